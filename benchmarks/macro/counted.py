@@ -122,7 +122,7 @@ def _disable_failure_detection() -> None:
         from strongroom_node.telemetry import watchdog
 
         # Its thread runs on a timer too, and would take the held heartbeat for a stall.
-        vars(watchdog).update(FIRST_SAMPLE_SECONDS=DAY_SECONDS, STALL_SECONDS=DAY_SECONDS)
+        vars(watchdog).update(FIRST_SAMPLE_DELAY_SECONDS=DAY_SECONDS, STALL_THRESHOLD_SECONDS=DAY_SECONDS)
 
 
 def run_server(control_path: str) -> int:

@@ -32,7 +32,7 @@ from strongroom_client.token_renewer import TokenRenewer, log_error
 from strongroom_client.watcher import POLL_SECONDS_DEFAULT, Watcher
 
 RETRIES_DEFAULT: Final = 6
-"""The retries of a request. Their delays add up to between 8 and 16 seconds, which outlasts a failover."""
+"""Default number of retries per request. Their delays add up to 8 to 16 seconds, which outlasts a failover."""
 
 Keys = list[str]
 
@@ -42,8 +42,8 @@ class Client(Session):
 
     `address` is one address, several nodes of a cluster, or complete Settings. Without Settings, whatever is not
     passed comes from Vault's environment variables, including `VAULT_TOKEN` if there is no `login`. `poll_seconds` is
-    the interval of `watch` where the server cannot report changes. With `inline`, each request carries the login and
-    no token is stored; `lease` and `watch` are then unavailable.
+    the polling interval of `watch` if the server cannot report changes. With `inline`, each request carries the login
+    credentials and no token is stored; `lease` and `watch` are then unavailable.
     """
 
     def __init__(
@@ -65,7 +65,7 @@ class Client(Session):
             settings, addresses = address, []
         else:
             settings = _read_environment()
-            addresses = [name for name in ([address] if isinstance(address, str) else address) if name]
+            addresses = [url for url in ([address] if isinstance(address, str) else address) if url]
             if login is None and (value := get_variable(os.environ, "TOKEN")):
                 login = token(value)
         if poll_seconds <= 0 or (timeout_seconds is not None and timeout_seconds <= 0):
@@ -136,8 +136,9 @@ class Client(Session):
     async def write(self, path: str, values: Mapping[str, Any] | None = None, *, cas: int | None = None) -> Secret:
         """Write a secret, or send `values` to any other path. Return the response, with the new `version` on KV v2.
 
-        With `cas`, the write succeeds only if that is the current version (0 for a new secret), and an uncertain
-        result is resolved by reading. Raises RequestRejected if nothing was written, or OutcomeUnknown.
+        With `cas`, the write succeeds only if that is the current version (0 for a new secret). If the outcome of
+        such a write is unknown, the client retries it and, on a conflict, reads the secret to learn whether the first
+        attempt succeeded. Raises RequestRejected if nothing was written, or OutcomeUnknown.
         """
         mount = await self.mounts.resolve(path)
         api_path, data = mount.to_data_path(path), dict(values or {})

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 UNKNOWN_NAMESPACE = "namespace not found"
-"""The error message of a 404 that means that the request's namespace does not exist, rather than its path."""
+"""The error message that distinguishes a 404 for an unknown namespace from a 404 for an unknown path."""
 
 
 class ClientError(Exception):

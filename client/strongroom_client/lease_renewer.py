@@ -25,8 +25,8 @@ class ReplaceReason(enum.Enum):
 class LeaseRenewer:
     """Renews one lease. `lease_id` is empty for a secret that has a TTL but no lease, such as most certificates.
 
-    With a `watcher`, a revocation is noticed at once instead of at the next renewal. `token` replaces the session's
-    token. `threshold` is the fraction of its TTL after which a lease that cannot be renewed is replaced.
+    With a `watcher`, a revocation is noticed at once instead of at the next renewal. `token`, if set, is used instead
+    of the session's token. A lease that cannot be renewed is replaced after the fraction `threshold` of its TTL.
     """
 
     def __init__(

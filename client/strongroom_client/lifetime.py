@@ -28,7 +28,11 @@ class Lifetime(NamedTuple):
         return self.granted_at + self.ttl_seconds if self.ttl_seconds > 0 else math.inf
 
     def compute_due_time(self, random: float, threshold: float = REPLACE_FRACTION_DEFAULT) -> float:
-        """Return when to renew (by 2/3 of the TTL) or, if not renewable, to replace (at `threshold` ± 0.05 of it)."""
+        """Return when to renew the token or lease, or when to replace it if it is not renewable.
+
+        Renewal is due after at most 2/3 of the TTL. Replacement is due after the fraction `threshold` ± 0.05 of the
+        TTL. `random` is a number between 0 and 1 that determines the jitter.
+        """
         if self.ttl_seconds <= 0:
             return math.inf
         if self.is_renewable:

@@ -8,7 +8,7 @@ from strongroom_client.errors import RequestRejected
 from strongroom_client.response import Response
 
 CACHE_TTL_SECONDS: Final = 300.0
-"""The TTL of a cached mount. Unless `invalidate` is called, it delays the detection of an upgrade from KV v1."""
+"""The TTL of a cached mount. An upgrade from KV v1 may go undetected this long, unless `invalidate` is called."""
 
 _KV2_PREFIXES: Final = ("data/", "metadata/", "subkeys/")
 
@@ -26,16 +26,20 @@ class Mount(NamedTuple):
         As in Vault's templates, a path that already has `data/`, `metadata/` or `subkeys/` is left unchanged.
         """
         path = path.strip("/")
-        name = path[len(self.path) :]
-        if not self.is_kv2 or name.startswith(_KV2_PREFIXES):
+        relative_path = path[len(self.path) :]
+        if not self.is_kv2 or relative_path.startswith(_KV2_PREFIXES):
             return path
-        return f"{self.path}data/{name}".rstrip("/")
+        return f"{self.path}data/{relative_path}".rstrip("/")
 
     def to_list_path(self, path: str) -> str:
         """Return the API path of a listing, with a trailing slash: `secret/team` becomes `secret/metadata/team/`."""
         path = path.strip("/") + "/"
-        name = path[len(self.path) :]
-        return f"{self.path}metadata/{name}" if self.is_kv2 and not name.startswith("metadata/") else path
+        relative_path = path[len(self.path) :]
+        return (
+            f"{self.path}metadata/{relative_path}"
+            if self.is_kv2 and not relative_path.startswith("metadata/")
+            else path
+        )
 
     def is_versioned(self, api_path: str) -> bool:
         """Return whether an API path holds a versioned secret, whose values are nested below `data`."""
@@ -92,13 +96,13 @@ class MountCache:
             if error.is_transient:
                 raise
             return Mount()
-        name, options = str(data.get("path") or ""), data.get("options")
-        start = f"/{path}/".find(f"/{name}")  # after the namespace, if the path starts with one
-        if not name or start < 0:
+        mount_path, options = str(data.get("path") or ""), data.get("options")
+        start = f"/{path}/".find(f"/{mount_path}")  # after the namespace, if the path starts with one
+        if not mount_path or start < 0:
             return Mount()
         kind = str(data.get("type") or "")
         is_kv2 = kind in {"kv", "generic"} and isinstance(options, dict) and str(options.get("version")) == "2"
-        mount = Mount(path[:start] + name, kind, is_kv2)
+        mount = Mount(path[:start] + mount_path, kind, is_kv2)
         self._mounts[mount.path] = (mount, self._session.clock.monotonic() + CACHE_TTL_SECONDS)
         return mount
 

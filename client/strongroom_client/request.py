@@ -53,7 +53,7 @@ def encode_query(query: Query) -> str:
 def encode_json(value: Any) -> bytes:
     """Encode JSON like Go: compact UTF-8, with angle brackets and ampersands escaped. Raises ContentInvalid.
 
-    Every JSON body is encoded here, so no value is altered on its way to the server.
+    Every JSON body is encoded here. A value that cannot be encoded is rejected instead of being sent in altered form.
     """
     try:
         return escape_markup(write_json(value)).encode()

@@ -1,4 +1,4 @@
-"""The retry policies of the async client, which never applies a write twice, and of the CLI. Does no I/O."""
+"""The retry policies of the async client and the CLI, without I/O. The async client never applies a write twice."""
 
 import enum
 from typing import Final

@@ -9,8 +9,8 @@ from strongroom_client.response import ResponseEnvelope
 class Secret(Mapping[str, Any]):
     """A read-only mapping of a secret's keys to its values. Its repr shows no value.
 
-    `version` and `metadata` are those of KV version 2, and otherwise None and empty. `lease_id` is empty and
-    `ttl_seconds` only a hint unless the secret is dynamic.
+    Only a KV version 2 secret has a `version` and `metadata`; for other secrets, `version` is None and `metadata` is
+    empty. Only a dynamic secret has a lease; for other secrets, `lease_id` is empty and `ttl_seconds` is only a hint.
     """
 
     def __init__(

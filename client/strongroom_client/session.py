@@ -31,6 +31,7 @@ CONNECTIONS_DEFAULT: Final = 10
 """Concurrent requests of one session; the default of `max_connections_per_host` in Vault's agent."""
 
 STALE_RETRY_SECONDS: Final = 0.05
+"""The delay before a request is retried after a 412 from a stale standby."""
 STALE_RETRIES_MAX: Final = 40
 """The retries after a 412, which means that a standby has not applied a write yet. That rarely takes over 2 s."""
 
@@ -79,7 +80,7 @@ class Session:
         self._endpoints = self._create_endpoints()
         self._extra_headers: dict[str, str] = {}
         self._on_pending: Callable[[str], None] | None = None
-        """Set only if requests wait for their approval."""
+        """Called with the accessor of a request that needs approval. If None, the request raises ApprovalRequired."""
         self._connection_semaphore = asyncio.Semaphore(connections_max)
         if any(endpoint.address.scheme == "https" for endpoint in self._endpoints):
             self.transport.load_tls()  # report a bad file now, not at the first request
@@ -182,7 +183,8 @@ class Session:
         self._on_pending(pending.accessor)
         try:
             await self._wait_for_decision(pending, token)
-        except (asyncio.CancelledError, ClientError):  # nothing else has the token, so an approval would be unusable
+        except (asyncio.CancelledError, ClientError):
+            # Withdraw the request. Only this call has the wrapping token, so the request could never run if approved.
             with contextlib.suppress(ClientError, TimeoutError):
                 async with asyncio.timeout(approval.WITHDRAW_TIMEOUT_SECONDS):
                     await self.request("PUT", pending.deny_path, {"accessor": pending.accessor}, token=token, retries=0)
@@ -207,7 +209,7 @@ class Session:
         """Send a request once, as it is, and return the response whatever its status. Raises ConnectionFailed.
 
         `target` is the encoded path and query, such as `/v1/secret/a?version=1`. No token or namespace is added. Only
-        the headers that describe the connection are replaced.
+        the connection-specific headers are replaced.
         """
         async with self.forward_stream(method, target, headers, body) as stream:
             return await stream.read()
@@ -296,7 +298,7 @@ class Session:
             raise
 
     def _fail_over(self, endpoint: Endpoint) -> None:
-        if self._endpoints[0] is endpoint:  # concurrent failures of one node must not skip the next
+        if self._endpoints[0] is endpoint:  # advance only once if several concurrent requests to one node fail
             self._endpoints.append(self._endpoints.pop(0))
 
 

@@ -1,4 +1,8 @@
-"""One consumer's view of a watched path or lease."""
+"""One consumer's subscription to the changes of a watched path or lease.
+
+A *watch* is a blocking request to `sys/watch`. The client sends the last *index* (version number) that it has seen for
+each path or lease, and the server responds when an index differs.
+"""
 
 import asyncio
 import enum
@@ -17,7 +21,7 @@ class WatchState(enum.Enum):
     """How changes of a path or lease are noticed."""
 
     PENDING = enum.auto()
-    """The first index has not arrived yet."""
+    """The server has not responded to the first watch request yet."""
     WATCHED = enum.auto()
     POLLED = enum.auto()
     """The watch is unavailable, at least for now."""
@@ -34,7 +38,7 @@ class WatchEntry:
     state: WatchState = WatchState.PENDING
     index: int | None = None
     is_open: bool = False
-    """Whether the server is waiting on `index` right now."""
+    """Whether a watch request is in flight in which the server waits for `index` to change."""
     excluded_until: float = -math.inf
     """The monotonic time until which watch requests omit this entry."""
     denials: int = 0
@@ -52,10 +56,11 @@ class WatchEntry:
             self.notify()
 
     def mark_open(self) -> None:
-        """Record that the server is waiting on `index`.
+        """Record that a watch request is in flight in which the server waits for `index` to change.
 
-        After polling, the subscribers of a listing or a missing secret are notified. Such a path can change and return
-        to an earlier index, so an unchanged index does not prove that the last poll saw the current state.
+        If the entry was being polled and is a listing or a missing secret, its subscribers are notified. Such a path
+        can change and return to an earlier index, so an unchanged index does not prove that the last poll saw the
+        current state.
         """
         was_polled, self.state, self.is_open = self.state is WatchState.POLLED, WatchState.WATCHED, True
         if was_polled and not self.is_lease and (self.index == 0 or self.name.endswith("/")):
@@ -99,7 +104,7 @@ class Subscription:
 
     @property
     def index(self) -> int | None:
-        """The latest index from the server, which is 0 for something that does not exist, or None."""
+        """The latest index from the server, or None if none has arrived. 0 means the path or lease does not exist."""
         return self._entry.index
 
     async def wait(self) -> None:

@@ -26,7 +26,7 @@ def log_error(action: str, error: ClientError) -> None:
 
 
 class TokenRenewer:
-    """Keeps one login method's token valid. The owner runs `run` as a task, and sets this as a session's `tokens`.
+    """Keeps one login method's token valid. Start `run` as a task, and assign the renewer to `Session.tokens`.
 
     `session` sends the logins and renewals, and may differ from the one that uses the token. With `wrap_ttl`, logins
     are response-wrapped: `envelope` then has `wrap_info`, and there is no token to use or renew.
@@ -112,7 +112,7 @@ class TokenRenewer:
         if self.envelope is None:
             await self._log_in_with_backoff()
         while True:
-            await self._renew_until_due()
+            await self._renew_until_login_is_needed()
             if (delay := self._logged_in_at + LOGIN_INTERVAL_SECONDS_MIN - self._clock.monotonic()) > 0:
                 await self._clock.sleep(delay)
             await self._log_in_with_backoff()
@@ -144,7 +144,7 @@ class TokenRenewer:
                     self._clock, self._login_requested, self._compute_delay(self._backoff, failures, error)
                 )
 
-    async def _renew_until_due(self) -> None:
+    async def _renew_until_login_is_needed(self) -> None:
         """Renew the token until a login is needed. An unreachable server never invalidates the token."""
         failures = 0
         due_at = self.lifetime.compute_due_time(self._clock.random(), RENEW_FRACTION)

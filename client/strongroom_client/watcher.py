@@ -34,10 +34,10 @@ _DENIED: Final = "permission denied"
 
 
 class Watcher:
-    """The watches of one token: the session's, or `token`. The owner runs `run` as a task.
+    """Watches paths and leases with `token`, or else with the session's token. The caller must start `run` as a task.
 
-    A path is polled at 0.85 to 0.95 of `poll_seconds` whenever it is not watched: against Vault and OpenBao, during an
-    outage, if the server cannot watch it, or if `enabled` is false.
+    A path that is not watched is polled, at an interval of 0.85 to 0.95 times `poll_seconds`. This happens if the
+    server is Vault or OpenBao, during an outage, if the server cannot watch the path, or if `enabled` is false.
     """
 
     def __init__(
@@ -51,8 +51,8 @@ class Watcher:
     ) -> None:
         self._poll_seconds, self._enabled, self._clock = poll_seconds, enabled, session.clock
         self._tokens = session.tokens if token is None else None
-        self._create_batch = partial(_Batch, session, token, on_error)
-        self._batches: list[_Batch] = []
+        self._create_batch = partial(_WatchBatch, session, token, on_error)
+        self._batches: list[_WatchBatch] = []
         self._batch_added = asyncio.Event()
 
     def watch_path(self, path: str, *, on_change: Callable[[], None] | None = None) -> Subscription:
@@ -94,7 +94,7 @@ class Watcher:
             subscription.notify()
         return subscription
 
-    def _select_batch(self, name: str, *, is_lease: bool) -> "_Batch":
+    def _select_batch(self, name: str, *, is_lease: bool) -> "_WatchBatch":
         for batch in self._batches:
             if name in batch.entries and batch.entries[name].is_lease == is_lease:
                 return batch
@@ -106,14 +106,14 @@ class Watcher:
         return self._batches[-1]
 
 
-class _Batch:
+class _WatchBatch:
     """The entries that share one watch request."""
 
     def __init__(self, session: Session, token: str | None, on_error: ErrorHandler, *, enabled: bool) -> None:
         self.entries: dict[str, WatchEntry] = {}
         self._session, self._clock, self._token, self._on_error = session, session.clock, token, on_error
         self._enabled = enabled
-        self._outdated = asyncio.Event()
+        self._request_outdated = asyncio.Event()
         """Set when the request in flight no longer matches the entries or the token."""
         self._paused_until = -math.inf if enabled else math.inf
         self._failures = 0
@@ -122,13 +122,13 @@ class _Batch:
         if self._paused_until > self._clock.monotonic():
             entry.fall_back()
         else:
-            self._outdated.set()
+            self._request_outdated.set()
 
     def release(self, entry: WatchEntry) -> None:
         if not entry.subscriptions:
             del self.entries[entry.name]
             if not self.entries:  # otherwise the next request simply leaves the entry out
-                self._outdated.set()
+                self._request_outdated.set()
 
     def reset(self) -> None:
         """Retry watching every entry at once, because a new token may have other permissions."""
@@ -136,14 +136,14 @@ class _Batch:
             self._paused_until, self._failures = -math.inf, 0
             for entry in self.entries.values():
                 entry.excluded_until, entry.denials = -math.inf, 0
-            self._outdated.set()
+            self._request_outdated.set()
 
     async def run(self) -> None:
         while True:
-            self._outdated.clear()
+            self._request_outdated.clear()
             now = self._clock.monotonic()
             if now < self._paused_until:
-                await wait_for_event(self._clock, self._outdated, self._paused_until - now)
+                await wait_for_event(self._clock, self._request_outdated, self._paused_until - now)
                 continue
             included = [entry for entry in self.entries.values() if entry.excluded_until <= now]
             retry_at = min(
@@ -152,7 +152,7 @@ class _Batch:
             )
             async with asyncio.TaskGroup() as tasks:
                 watch = tasks.create_task(self._watch(included)) if included else None
-                await wait_for_event(self._clock, self._outdated, retry_at - now)
+                await wait_for_event(self._clock, self._request_outdated, retry_at - now)
                 if watch is not None:
                     watch.cancel()
 
@@ -172,7 +172,7 @@ class _Batch:
                     self._apply(entries, result, started_at)
         except ClientError as error:
             self._handle_failure(entries, error, started_at)
-        self._outdated.set()
+        self._request_outdated.set()
 
     async def _send(self, entries: Sequence[WatchEntry], token: str) -> Body:
         body: Body = {"wait": WAIT_SECONDS}
@@ -180,7 +180,7 @@ class _Batch:
             body.setdefault("leases" if entry.is_lease else "paths", {})[entry.name] = entry.index
         try:
             async with self._session.open_long_poll(WATCH_PATH, body, token, IDLE_SECONDS_MAX) as stream:
-                # A leading space means that the server has compared the indexes and is waiting.
+                # The server sends a first space once it has found all entries unchanged and is waiting for a change.
                 first_chunk = await anext(stream, b"")
                 if stream.status == 200 and first_chunk.isspace():
                     for entry in entries:

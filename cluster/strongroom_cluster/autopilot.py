@@ -1,4 +1,4 @@
-"""Autopilot decisions: which nodes are healthy, which learner to promote, and which dead node to remove. Pure.
+"""Autopilot decisions: which nodes are healthy, which learner to promote, and which dead node to remove. No I/O.
 
 The rules and names follow HashiCorp's raft-autopilot, as Vault's integrated storage uses it.
 """
@@ -17,7 +17,9 @@ class AutopilotConfig:
 
     cleanup_dead_servers: bool = False
     last_contact_seconds_max: float = 10.0
+    """Vault's `last_contact_threshold`. A node is unhealthy after this long without contact."""
     dead_server_seconds: float = 86_400.0
+    """Vault's `dead_server_last_contact_threshold`. A node counts as dead after this long without contact."""
     stabilization_seconds: float = 10.0
     min_quorum: int = 0
     trailing_entries_max: int = 1000
@@ -80,7 +82,8 @@ def assess_health(
     health = {}
     for peer in peers:
         is_healthy = peer.is_leader or (
-            peer.last_index > 0  # never promote a node that has not connected: as a voter it could no longer join
+            # A node that has not connected yet must not be promoted, because a voter cannot complete a join.
+            peer.last_index > 0
             and peer.seconds_since_contact <= config.last_contact_seconds_max
             and last_index - peer.last_index <= config.trailing_entries_max
         )

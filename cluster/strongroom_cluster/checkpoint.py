@@ -23,8 +23,9 @@ _log = structlog.get_logger("strongroom.checkpoint")
 CHECKPOINT_PREFIX: Final = "checkpoint-"
 _TEMPORARY_DIRECTORY: Final = "new-checkpoint"
 
-# After a failed checkpoint, the first apply after this delay retries it. On a full disk an immediate retry would fail.
-RETRY_SECONDS: Final = 30.0
+# Delay before a failed checkpoint is retried, because an immediate retry would fail again on a full disk. The retry
+# starts when the next log entry is applied after the delay.
+RETRY_DELAY_SECONDS: Final = 30.0
 
 # The minimum growth of the journal between two checkpoints. This much replays in about a second: more would slow down
 # startup, and less would cause frequent copies.
@@ -103,8 +104,8 @@ class Checkpointer:
         self._sync_speed.is_checkpointing = False
         error = outcome.exception()
         if error is not None:
-            _log.error("checkpoint failed", index=index, error=str(error), retry_seconds=RETRY_SECONDS)
-            self._retry_at = _get_loop_time() + RETRY_SECONDS
+            _log.error("checkpoint failed", index=index, error=str(error), retry_seconds=RETRY_DELAY_SECONDS)
+            self._retry_at = _get_loop_time() + RETRY_DELAY_SECONDS
         elif outcome.result():
             _log.info("checkpoint created", index=index)
             self._due_bytes = written_bytes + max(self._bytes_min, self._backend.size_bytes() // 2)

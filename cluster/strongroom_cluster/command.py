@@ -1,7 +1,7 @@
 """Log commands: versioned msgpack with everything needed to apply them, and nothing that varies between nodes.
 
-A write command is `[1, [key, payload, key, payload, ...]]`. A payload is the record without its index (flags | body),
-or nil to delete. One command can hold several transactions, in order.
+A write command is `[1, [key, payload, key, payload, ...]]`. A payload is a record's flags and body, without the
+record's log index. A nil payload deletes the key. One command can hold several transactions, in order.
 """
 
 from collections.abc import Iterable

@@ -10,7 +10,7 @@ class ProposalRejected(ClusterError):
 
 
 class ProposalDiskFull(ProposalRejected):
-    """This node or too many others have no space for a command. Nothing was written, and reads still work."""
+    """The disk is full on this node, or on too many other nodes. Nothing was written, and reads still work."""
 
 
 class ProposalOutcomeUnknown(ClusterError):
@@ -34,4 +34,4 @@ class JournalFull(ClusterError):
 
 
 class LogTruncated(ClusterError):
-    """The log no longer has the requested entries: they were compacted, or the state was replaced after them."""
+    """The requested log entries are unavailable: they were compacted, or the whole store has been replaced since."""

@@ -1,4 +1,4 @@
-"""Format versions, which determine what nodes of different releases can exchange. Pure.
+"""Format versions, which determine what nodes of different releases can exchange. This module does no I/O.
 
 During a rolling upgrade, a cluster has members of two versions. Each side lists its formats in the connection
 handshake, so that the other sends nothing newer. The log and the store use `Members.format`, the latest format that all
@@ -25,6 +25,8 @@ class WireMessage(msgspec.Struct, frozen=True, array_like=True):
 
 
 class _Head(msgspec.Struct, array_like=True):
+    """The first element of any message, which is the code of its type."""
+
     code: int
 
 

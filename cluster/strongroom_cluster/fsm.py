@@ -9,13 +9,14 @@ from strongroom_cluster.traces import REQUEST_TAG_PREFIX, RequestTraces
 from strongroom_storage.backend import Backend, Change
 from strongroom_storage.entry import APPLIED_KEY, GENERATION_PREFIX, INDEX
 
-# Maps a key prefix to its class. Each class has a generation counter, which increases when one of its keys changes.
-# The first matching prefix wins.
+# Maps a key prefix to a class of records, such as policies or mounts. Each class has a generation counter, which
+# increases when one of its keys changes, so that caches can detect the change. The first matching prefix wins.
 GENERATION_CLASSES: Final = {
     b"sys/policy/": b"policy",
     b"core/mounts/": b"mounts",
     b"core/auth/": b"mounts",
-    # A group change affects many callers, so groups do not share the `identity` counter, which each first login bumps.
+    # Groups have their own counter, because a group change invalidates the cached data of many callers. The `identity`
+    # counter would do so too often, because each user's first login increments it.
     b"identity/group/id/": b"groups",
     b"identity/group/parent/": b"groups",
     b"identity/": b"identity",

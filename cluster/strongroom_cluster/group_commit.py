@@ -1,4 +1,4 @@
-"""Group commit: queued transactions are batched into one log command, and so share one sync."""
+"""Group commit: queued transactions are batched into one log command, so that they share one fsync."""
 
 import asyncio
 import time
@@ -27,8 +27,9 @@ BATCH_BYTES_MAX: Final = 512 << 10
 QUEUE_WRITES_MAX: Final = 16_384
 QUEUE_BYTES_MAX: Final = 64 << 20
 
-# A client that has just received a response often writes again at once, and a command costs far more than one write in
-# it. So a batch waits to reach its recent size, but at most this multiple of the previous command's latency.
+# A client that has just received a response often writes again at once, and proposing a command costs far more than
+# adding a write to a batch. A batch therefore waits until it has as many writes as were in flight or queued when the
+# previous command completed. It waits at most this multiple of the previous command's latency.
 _BATCH_WAIT_FACTOR: Final = 2.0
 BATCH_WAIT_SECONDS_MAX: Final = 0.01
 

@@ -1,4 +1,7 @@
-"""Read committed commands from an index, on any storage: the latest from memory, and older ones from the log."""
+"""Read committed log entries, starting at a given index, with any storage backend.
+
+The latest entries are cached in memory, and older ones are read from the stored log.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -23,8 +26,9 @@ _CACHED_OFFSETS_MAX: Final = 64
 class CommittedEntry(NamedTuple):
     """The entry with the index `log_index`.
 
-    `command` is empty if the entry changes no record. It is None if the state was replaced at this index, or if only
-    the term is known: a read can start just after such an entry, but cannot include it.
+    `command` is empty if the entry changes no record. It is None if the whole state was replaced at this index, as by a
+    snapshot restore, or if only the term is known. A read can start just after an entry whose `command` is None, but
+    cannot include it.
     """
 
     log_index: int
@@ -60,9 +64,9 @@ class LogHistory:
 
     def __init__(self, machine: StateMachine, read_stored: StoredEntryReader = _read_nothing) -> None:
         self.keep_bytes = 0
-        """How many bytes of the log compaction must retain, beyond what recovery needs."""
+        """The number of log bytes that compaction must retain, beyond what recovery needs."""
         self.last_write: CommittedEntry | None = None
-        """The last applied entry with a command, if there was one since `retain` and since the state was replaced."""
+        """The last applied entry with a command. Reset to None if retention is toggled or the state is replaced."""
         self._machine = machine
         self._read_stored = read_stored
         self._tail: dict[int, CommittedEntry] = {}

@@ -107,12 +107,13 @@ class MemoryJournal:
 class FileJournal:
     """A journal in a directory. Opening it verifies every record.
 
-    An interrupted write at the very end is truncated; any other corruption raises JournalCorrupt. Segments with no
-    entry above `trusted_index`, which a trusted store has already applied, are verified only when replayed.
+    An interrupted write at the very end is truncated; any other corruption raises JournalCorrupt. `trusted_index` is
+    the last index applied to a store that is known to be intact. Segments with no later entry are verified only when
+    they are replayed.
 
     `rewrite` writes the latest segment again, because after a failed or incomplete sync the kernel may consider pages
-    clean that never reached the disk. `create` starts a missing journal immediately, so that a store without a journal
-    can be recognized as corrupt instead of new.
+    clean that never reached the disk. If the journal is empty, `create` creates its first segment immediately, so that
+    a missing journal later indicates corruption rather than a new store.
     """
 
     def __init__(

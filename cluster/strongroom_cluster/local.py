@@ -183,7 +183,7 @@ class LocalLog:
             except StoreFull as error:
                 self._roll_back_batch(batch[applied_count:], error)
                 return
-            except Exception as error:  # noqa: BLE001  -- after any error, the store and the log differ now
+            except Exception as error:  # noqa: BLE001  -- any error leaves the store inconsistent with the log
                 self._fail_log(batch[applied_count:], error)
                 return
             if not proposal.future.done():

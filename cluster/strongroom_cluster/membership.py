@@ -109,14 +109,14 @@ def require_single_change(old: Members, new: Members) -> None:
         raise MembershipChangeRejected("the cluster configuration was changed concurrently")
 
 
-def find_common_format(members: Members, name: str, connected: Mapping[str, int]) -> int:
-    """Return the latest format that all members are known to read. The local node, `name`, reads `LATEST_FORMAT`.
+def find_common_format(members: Members, local_node: str, peer_formats: Mapping[str, int]) -> int:
+    """Return the latest format that all members are known to read. The local node reads `LATEST_FORMAT`.
 
-    `connected` maps peers to the format that they read. A disconnected member may return with an older version, so it
-    is assumed to read nothing newer than `members.format`.
+    `peer_formats` maps each connected peer to the latest format that it can read. A disconnected member may reconnect
+    with an older version, so it is assumed to read nothing newer than `members.format`.
     """
-    peers = members.addresses.keys() - {name}
-    return max(members.format, min((connected.get(other, OLDEST_FORMAT) for other in peers), default=LATEST_FORMAT))
+    peers = members.addresses.keys() - {local_node}
+    return max(members.format, min((peer_formats.get(peer, OLDEST_FORMAT) for peer in peers), default=LATEST_FORMAT))
 
 
 def encode_members(members: Members) -> bytes:

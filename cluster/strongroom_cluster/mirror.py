@@ -1,4 +1,7 @@
-"""A read-only mapping of a node's store for its worker processes. The writing process confirms its freshness."""
+"""The mirror: a read-only memory map of a node's store, used by the node's worker processes.
+
+The writer, which is the process that writes the store, confirms that the mirror is up to date.
+"""
 
 import asyncio
 import time
@@ -21,9 +24,10 @@ class MirrorLog:
     """The `OrderedLog` of a read-only process. It is never active, and is as fresh as the writing process.
 
     The *era* counts how often the writer's whole store was replaced. `request_writer_era` returns the writer's era
-    once the writer has obtained a read index, or raises ProposalRejected. `get_standalone_era` returns the era in
-    which no such call is needed because no other node can acknowledge writes, or -1. An era is trusted only if
-    `request_writer_era` has confirmed it since the file was opened; otherwise it may belong to another file.
+    once the writer has obtained a read index, or raises ProposalRejected. That call is unnecessary while no other node
+    can acknowledge writes. `get_standalone_era` returns the writer's era in that case, and -1 otherwise. An era is
+    trusted only if `request_writer_era` has confirmed it since the store file was opened, because an unconfirmed era
+    may belong to another file.
     """
 
     is_active = False
@@ -73,7 +77,7 @@ class MirrorLog:
             return
         async with self._reopen_lock:
             while writer_era != self.era:
-                self.era = -1  # requests in progress may mix two states
+                self.era = -1  # because requests in flight may read from both the old and the new file
                 self._backend.reopen()
                 previous_era, writer_era = writer_era, await self._request_writer_era()
                 if writer_era == previous_era:
@@ -83,7 +87,10 @@ class MirrorLog:
                         listener()
 
     def poll_changes(self) -> None:
-        """Pick up applied changes. Call this periodically: the writer cannot reuse pages that this process pins."""
+        """Make the changes that the writer has applied visible to this process.
+
+        Call this periodically, because the writer cannot reuse LMDB pages that this process's read transaction pins.
+        """
         self._backend.refresh()
         if self._backend.epoch != self._epoch:
             self._epoch = self._backend.epoch

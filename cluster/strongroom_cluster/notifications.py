@@ -12,11 +12,11 @@ class LogNotifier:
 
     def __init__(self) -> None:
         self.state = LeadershipState.STANDBY
-        self.is_full = False
+        self.is_disk_full = False
         self.on_state: list[Callable[[LeadershipState], None]] = []
         self.on_leader: list[Callable[[str | None], None]] = []
         self.on_applied: list[Callable[[int], None]] = []
-        self.on_full: list[Callable[[], None]] = []
+        self.on_disk_full: list[Callable[[], None]] = []
         self._applied_index = 0
         self._leadership: tuple[LeadershipState, str | None] = (LeadershipState.STANDBY, None)
         self._change_waiters: list[asyncio.Future[None]] = []
@@ -31,9 +31,9 @@ class LogNotifier:
 
     def set_disk_full(self, *, is_full: bool) -> None:
         """Record whether commands are rejected for lack of disk space, and notify the listeners when that starts."""
-        if is_full is not self.is_full:
-            self.is_full = is_full
-            for listener in self.on_full if is_full else ():
+        if is_full is not self.is_disk_full:
+            self.is_disk_full = is_full
+            for listener in self.on_disk_full if is_full else ():
                 listener()
 
     def set_leader(self, leader: str | None) -> None:
@@ -53,7 +53,8 @@ class LogNotifier:
     def set_applied_index(self, index: int, fail: Callable[[BaseException], None]) -> None:
         """Record the applied index and notify listeners and waiters.
 
-        A listener's error is passed to `fail`: a node must not continue without its housekeeping.
+        A listener's error is passed to `fail`, because the node must not continue if a listener's work, such as
+        checkpointing, has failed.
         """
         if index == self._applied_index:
             return
@@ -90,7 +91,10 @@ class LogNotifier:
 
 
 class NotifyingLog(ABC):
-    """The base of the clustered logs: their listeners and waits. A subclass reports its changes to `_notifier`."""
+    """Base class of the clustered logs. It lets callers register listeners and wait for changes.
+
+    A subclass reports its changes to `_notifier`.
+    """
 
     def __init__(self) -> None:
         self._notifier = LogNotifier()

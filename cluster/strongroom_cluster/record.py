@@ -1,4 +1,4 @@
-"""Encode journal records, and distinguish torn writes from corruption. Pure.
+"""Encode journal records, and distinguish torn writes from corruption. No I/O.
 
 Record: data length (4) | index (8) | term (8) | durable index (8) | CRC of the data (4) | CRC of the header (4) | data
 | end mark (1). All fields are big-endian; CRC is CRC-32. The *durable index* is the last index that had been synced
@@ -23,7 +23,7 @@ OVERHEAD_BYTES: Final = HEADER_BYTES + 1
 KIND_COMMAND: Final = 0
 KIND_NOOP: Final = 1  # the no-op entry that a new leader starts its term with
 KIND_MEMBERS: Final = 2
-KIND_RESTORE: Final = 3  # replaces the store with the staged state whose ID follows
+KIND_RESTORE: Final = 3  # replaces the store with a staged state (a restored snapshot), whose ID follows
 
 STAGE_ID_BYTES: Final = 16
 

@@ -113,7 +113,9 @@ class StoreDirectory:
         """
         if has_unfinished_import(self.path):
             raise StoreCorrupt(f"a takeover or migration into {self.path} was interrupted: run that command again")
-        shutil.rmtree(self.path / IMPORT_DIRECTORY, ignore_errors=True)  # a restore deletes the marker for a moment
+        # A snapshot restore briefly deletes the state marker. A leftover import directory would then look like an
+        # unfinished import.
+        shutil.rmtree(self.path / IMPORT_DIRECTORY, ignore_errors=True)
         marker = self.read_marker()
         segment_paths = sorted(self.journal.glob("*.log")) if self.journal.exists() else []
         first_index = int(segment_paths[0].stem) if segment_paths and segment_paths[0].stem.isdecimal() else None

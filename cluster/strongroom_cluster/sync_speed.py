@@ -1,9 +1,10 @@
-"""Decide whether the disk is fast enough to sync on the event loop."""
+"""Decide whether the disk is fast enough to run fsync on the event loop instead of a thread."""
 
 from collections import deque
 from typing import Final
 
-WINDOW_SYNCS: Final = 256
+SYNC_WINDOW_SIZE: Final = 256
+"""The number of recent syncs over which the mean duration is computed."""
 # An inline sync blocks the loop for its duration, while a thread handoff costs 0.1 ms even if the sync is instant. The
 # mean detects a slow disk without reacting to a busy machine, where an occasional sync waits milliseconds for a CPU.
 MEAN_SECONDS_MAX: Final = 0.002
@@ -17,17 +18,17 @@ class SyncSpeed:
 
     def __init__(self) -> None:
         self.is_checkpointing = False
-        self._durations: deque[float] = deque(maxlen=WINDOW_SYNCS)
+        self._durations: deque[float] = deque(maxlen=SYNC_WINDOW_SIZE)
         self._total_seconds = 0.0
 
     @property
     def is_slow(self) -> bool:
         """Return whether the next sync should run on a thread."""
-        return self.is_checkpointing or self._total_seconds > MEAN_SECONDS_MAX * WINDOW_SYNCS
+        return self.is_checkpointing or self._total_seconds > MEAN_SECONDS_MAX * SYNC_WINDOW_SIZE
 
     def record_sync(self, duration_seconds: float) -> None:
         """Record the duration of a sync."""
-        if len(self._durations) == WINDOW_SYNCS:
+        if len(self._durations) == SYNC_WINDOW_SIZE:
             self._total_seconds -= self._durations[0]
         self._durations.append(duration_seconds)
         self._total_seconds += duration_seconds

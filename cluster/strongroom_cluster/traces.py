@@ -1,8 +1,8 @@
 """Determine from the log what a forwarded request has written. Pure.
 
-The active node tags each transaction of a forwarded request with a final operation: the deletion of a key
-that never exists and that contains the request ID. This changes no store, on any version, and persists nothing. The
-standby sees the tag when it applies the entry.
+The active node tags each transaction of a forwarded request by appending one operation. That operation deletes a key
+that contains the request ID. The key never exists, so the deletion has no effect, even on a node of an older version.
+The standby sees the tag when it applies the entry, and records the transaction in the request's trace.
 
 Each leader starts its term with a no-op entry, and no entry of an earlier leader follows that entry. So once this node
 has applied the first entry of a later term, it has seen everything that the request will ever write.
@@ -45,7 +45,7 @@ class RequestTraces:
         self._active_term = 0
 
     def start_trace(self, request_id: str, active_term: int) -> None:
-        """Start tracing a request. No leader of a term after `active_term` executes it."""
+        """Start tracing a request that only a leader of `active_term` or of an earlier term may execute."""
         self._traces[request_id.encode()] = _Trace(active_term, [])
 
     def stop_trace(self, request_id: str) -> None:
@@ -80,5 +80,5 @@ class RequestTraces:
                     )
 
     def discard_all(self) -> None:
-        """Discard all traces after the state was replaced, because this node has not seen the skipped entries."""
+        """Discard all traces after a snapshot was installed, because this node has not seen the entries it covers."""
         self._traces.clear()

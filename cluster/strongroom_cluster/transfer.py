@@ -20,11 +20,11 @@ from strongroom_storage.errors import StorageError
 from strongroom_storage.files import sync_directory
 
 _APPLIED_POSITION: Final = Struct(">QQ")
-_BATCH_RECORDS: Final = 256
-_BATCH_BYTES: Final = 4 << 20
+_BATCH_RECORDS_MAX: Final = 256
+_BATCH_BYTES_MAX: Final = 4 << 20
 _IGNORED_FILES: Final = frozenset({"lock", "node-id", "lost+found"})
 _IMPORT_NAME_PREFIXES: Final = ("journal", "store", "state.new", CHECKPOINT_PREFIX, IMPORT_DIRECTORY)
-"""The prefixes of the file names that an import creates before it writes the state marker."""
+"""The prefixes of the file names that an import creates before it writes the marker file `state`."""
 
 _NODE_RECORDS_PREFIX: Final = b"core/raft/nodes/"
 """The records of the source's nodes. The destination's nodes may have other IDs, and store their own records."""
@@ -62,9 +62,9 @@ def open_state(backend: LMDBBackend) -> Iterator[ExportedState]:
 def import_state_into_directory(path: Path, state: ExportedState, local_records: Sequence[Change] = ()) -> None:
     """Create a journal-based storage in an empty directory. `local_records` holds records specific to that storage.
 
-    The journal starts after the state, so a checkpoint is created too. An error leaves the directory empty. After a
-    crash, servers reject the directory, and the next import deletes the leftover files. Raises TransferRejected,
-    StoreLocked or StoreFull.
+    The journal (the on-disk log) starts after `state.log_index`, so a checkpoint (a durable copy of the store) is
+    created too. An error leaves the directory empty. After a crash, servers reject the directory, and the next import
+    deletes the leftover files. Raises TransferRejected, StoreLocked or StoreFull.
     """
     directory = StoreDirectory(path)
     try:
@@ -84,7 +84,7 @@ def import_state_into_directory(path: Path, state: ExportedState, local_records:
 
 
 def require_empty_directory(path: Path) -> None:
-    """Raise TransferRejected if a directory exists and cannot receive a state."""
+    """Raise TransferRejected if a directory is not empty, ignoring `_IGNORED_FILES` and unfinished imports."""
     if not path.exists():
         return
     names = {entry.name for entry in path.iterdir()} - _IGNORED_FILES.union(_list_unfinished_import(path))
@@ -108,19 +108,19 @@ def _delete_unfinished_import(path: Path) -> None:
 
 def _write_files(path: Path, state: ExportedState, local_records: Sequence[Change]) -> None:
     temporary_path = path / IMPORT_DIRECTORY
-    live = temporary_path / "store"
+    store_path = temporary_path / "store"
     checkpoint = temporary_path / f"{CHECKPOINT_PREFIX}{state.log_index:020d}"
-    for created_path in (temporary_path, live, checkpoint):
+    for created_path in (temporary_path, store_path, checkpoint):
         created_path.mkdir(mode=0o700)
     sync_directory(path)
-    _write_store(live, state, local_records)
-    copy_file(live / DATA_FILE, checkpoint / DATA_FILE)
+    _write_store(store_path, state, local_records)
+    copy_file(store_path / DATA_FILE, checkpoint / DATA_FILE)
     journal = FileJournal(temporary_path / "journal", create=True)
     journal.reset(state.log_index)
     journal.close()
-    for created_path in (live, checkpoint, temporary_path):
+    for created_path in (store_path, checkpoint, temporary_path):
         sync_directory(created_path)
-    for created_path in (temporary_path / "journal", checkpoint, live):
+    for created_path in (temporary_path / "journal", checkpoint, store_path):
         created_path.rename(path / created_path.name)
     sync_directory(path)
 
@@ -144,7 +144,7 @@ def _split_into_batches(records: Iterator[tuple[bytes, bytes]]) -> Iterator[list
     for record in records:
         batch.append(record)
         size += len(record[1])
-        if len(batch) >= _BATCH_RECORDS or size >= _BATCH_BYTES:
+        if len(batch) >= _BATCH_RECORDS_MAX or size >= _BATCH_BYTES_MAX:
             yield batch
             batch = []
             size = 0

@@ -22,8 +22,8 @@ from strongroom_storage.write_future import WriteFuture
 class RequestWrites(msgspec.Struct):
     """The writes of one request. `index` is the log index of its latest committed write, or 0.
 
-    `era` is how often the whole store had been replaced, as by a restore, when the request started. If that count
-    changes, everything that the request read is stale.
+    `era` counts replacements of the whole store, such as snapshot restores, and is recorded when the request starts.
+    If the store's count changes later, everything that the request read is stale.
     """
 
     era: int = 0
@@ -34,9 +34,12 @@ class RequestWrites(msgspec.Struct):
     last_seen_write: WriteFuture | None = msgspec.field(name="basis", default=None)
     """The latest write that was in flight when this request opened a transaction."""
     request: str = ""
-    """The ID of a forwarded request that its sender traces in the log (`traces.py`); otherwise empty."""
+    """The request ID with which the writes are tagged, so that the forwarding node can find them in the log.
+
+    It is empty if the writes are not tagged. See `traces.py`.
+    """
     has_lost_leadership: Callable[[], bool] = msgspec.field(name="is_over", default=bool)
-    """For a traced request: whether this node has lost leadership since it arrived, even if only temporarily."""
+    """Returns whether this node has lost leadership, even briefly, since the request arrived. Set with `request`."""
 
     @property
     def has_no_effect(self) -> bool:
@@ -44,7 +47,7 @@ class RequestWrites(msgspec.Struct):
         return not (self.index or self.pending or self.has_unknown_outcome or self.has_side_effect)
 
     def track_write(self, future: WriteFuture) -> None:
-        """Track a write. Its outcome also covers all uncommitted writes that it was based on."""
+        """Track a write. Clear `last_seen_write`, because this write commits only if the writes that it saw do."""
         self.last_seen_write = None
         self.pending += 1
         future.add_done_callback(partial(self._record_outcome, future))

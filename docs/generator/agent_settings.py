@@ -54,7 +54,7 @@ def build_template_sections() -> Iterator[str]:
     yield format_settings(schema.TemplateConfig)
     yield "### `wait` in `template`"
     yield 'The short form is `wait = "MIN:MAX"`.'
-    yield format_parameters(templates._WAIT)
+    yield format_parameters(templates._WAIT_PARAMETERS)
     yield "### `exec` in `template`"
     yield "The older form is `command` and `command_timeout` in the template itself."
     yield format_settings(schema.CommandConfig)

@@ -25,7 +25,7 @@ TYPES: Mapping[Reader, str] = {
     agent_values.read_fraction: "number above 0, up to 1",
     agent_values.read_signal_name: "signal name",
     agent_values.read_subsystems: "list",
-    agent_values.read_token_use: "bool or `force`",
+    agent_values.read_auto_auth_token_mode: "bool or `force`",
     values.read_boolean: "bool",
     values.read_duration: "duration",
     values.read_mapping: "block",
@@ -40,9 +40,9 @@ TYPES: Mapping[Reader, str] = {
     schema._parse_log_level: "`trace`, `debug`, `info`, `warn` or `error`",
     schema._parse_libraries: "block",
     schema._parse_workers: f"`auto`, or 0 to {schema.WORKERS_MAX}",
-    telemetry._parse_period: "duration or `none`",
+    telemetry._parse_duration_or_none: "duration or `none`",
 }
-SPELLINGS = {(schema._parse_workers, -1): "auto", (agent_values.read_token_use, "never"): "false"}
+SPELLINGS = {(schema._parse_workers, -1): "auto", (agent_values.read_auto_auth_token_mode, "never"): "false"}
 """The defaults that a file spells differently from the decoded value."""
 CHOICES: Mapping[str, Iterable[str]] = {
     "proxy_protocol_behavior": listener._PROXY_BEHAVIORS,

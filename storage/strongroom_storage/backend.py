@@ -25,7 +25,10 @@ class Backend(Protocol):
 
     @property
     def epoch(self) -> int:
-        """Return a number that changes whenever the content may have changed. Reads are valid within their epoch."""
+        """Return a number that changes whenever the content may have changed.
+
+        The result of a read stays valid until this number changes.
+        """
         ...
 
     def get(self, key: bytes, /) -> bytes | None:

@@ -5,7 +5,10 @@ from collections.abc import Hashable
 from typing import Any, Final, TypeAlias
 
 TENANT_SHARE: Final = 0.25
-"""The fraction of the tenants' budget for one top-level namespace. Its descendants count too: it can create them."""
+"""The fraction of the tenants' total budget that one tenant may use.
+
+A tenant is a top-level namespace with its descendants, so that creating child namespaces does not increase its share.
+"""
 
 _EntryID: TypeAlias = tuple[int, Hashable]
 """The identity of a cache, and a key in it."""
@@ -15,7 +18,7 @@ _Entry: TypeAlias = tuple[dict[Any, Any], int, str]
 
 
 class _Account:
-    """Cache entries in the order of their insertion."""
+    """The cache entries that count against one limit, in insertion order, and their total size."""
 
     __slots__ = ("entries", "size_bytes")
 
@@ -27,9 +30,9 @@ class _Account:
 class CacheBudget:
     """Limits the estimated memory of several dictionaries, evicting the oldest entry of any of them.
 
-    The root namespace has `bytes_max`, and all tenants together have as much again, so a tenant never evicts an entry
-    of root. A tenant that has used its share evicts only its own entries. Lookups go straight to the dictionary, so
-    only an insertion pays for the limit.
+    The root namespace may use `bytes_max`. All tenants together have a separate budget of the same size, so a tenant
+    never evicts an entry of the root namespace. A tenant that has used its share evicts only its own entries. Lookups
+    go straight to the dictionary, so the limit adds overhead only to insertions.
     """
 
     def __init__(self, bytes_max: int) -> None:

@@ -40,7 +40,10 @@ def unpack(packed: bytes) -> Any:
 
 
 def _is_deeper_than(value: Any, levels: int) -> bool:
-    """Return whether containers nest deeper than `levels`. msgpack has already rejected cycles and 511 levels."""
+    """Return whether containers nest deeper than `levels`.
+
+    msgpack has already rejected values that have cycles or exceed its own limit of 511 levels.
+    """
     if isinstance(value, dict):
         return levels == 0 or any(
             _is_deeper_than(item, levels - 1) for item in value.values() if isinstance(item, _CONTAINER_TYPES)

@@ -1,4 +1,4 @@
-"""Parse PostgreSQL connection strings, as URLs and as `keyword=value` lists. Pure.
+"""Parse PostgreSQL connection strings, as URLs and as `keyword=value` lists. No I/O.
 
 The PostgreSQL storage and the database engine share this parser, and this is the only layer that both may import.
 The grammar is libpq's. Where Vault's driver pgx reads a URL differently, pgx wins: the last `@` ends the credentials,
@@ -96,8 +96,8 @@ def parse_parameters(text: str, *, strict: bool = False, shell_quoting: bool = F
     """Return the non-empty parameters by name. If one is repeated, its last value wins. Raises ConninfoInvalid.
 
     `strict` rejects a query item without `=`, as libpq does and pgx does not. `shell_quoting` selects the
-    syntax of the storage's configuration: `name="a b"` is quoted, `name= next=1` is empty, and a backslash in
-    quotes stays unless it precedes that quote or another backslash.
+    syntax of the storage's configuration. In it, a value may be in double quotes, and `name= next=1` leaves `name`
+    empty. Inside quotes, a backslash is literal unless it escapes the enclosing quote character or another backslash.
     """
     parameters: dict[str, str] = {}
     for name, value, _ in _tokenize(text, shell_quoting=shell_quoting):

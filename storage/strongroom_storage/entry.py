@@ -20,19 +20,21 @@ BODY_OFFSET: Final = FLAGS_OFFSET + 1
 # forged with disk access is never mistaken for one that the keyring authenticated.
 FLAGS_BARRIER: Final = 0
 FLAGS_PLAIN: Final = 1
-FLAGS_ROOT: Final = 2
+FLAGS_ROOT_KEY: Final = 2
 
 # Internal keys start with NUL, which is forbidden in callers' keys.
 RESERVED: Final = b"\x00"
 APPLIED_KEY: Final = b"\x00applied"  # index (8) | term (8) of the last applied command
-GENERATION_PREFIX: Final = b"\x00generation/"  # + a path class, such as "policy": its change counter (8)
+# Followed by the name of a class of records, such as "policy". The value is the change counter of that class (8 bytes).
+GENERATION_PREFIX: Final = b"\x00generation/"
 
-TENANT_PREFIX: Final = "ns/"  # + the ID of a namespace: its records, in the same layout as root's at the top level
+# A namespace stores its records under `ns/<namespace ID>/`. The root namespace uses the same layout without a prefix.
+TENANT_PREFIX: Final = "ns/"
 
 KEYRING_KEY: Final = b"core/keyring"
 
 # Keys that must be readable before unsealing. Only these may hold plain or root-key-encrypted records, and the barrier
-# rejects them for ordinary values. A record's class is determined by its key, regardless of its flags.
+# rejects them for ordinary values. The key, not the flags, determines how a record must be encrypted.
 _BOOTSTRAP_PREFIXES: Final = (KEYRING_KEY, b"core/seal", b"core/recovery", b"core/hsm/")
 
 

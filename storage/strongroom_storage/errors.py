@@ -10,7 +10,10 @@ class InputRefused(StorageError):
 
 
 class KeyInvalid(InputRefused):
-    """A key is empty, ends with a slash, holds a NUL or a parent reference, or belongs to another class of record."""
+    """A key is empty, ends with a slash, or contains a NUL or a parent reference.
+
+    Also raised if an encrypted record uses a key that is reserved for plaintext records, or the reverse.
+    """
 
 
 class KeyTooLong(InputRefused):
@@ -66,7 +69,7 @@ class FrameInvalid(StorageError):
 
 
 class KeyTermUnknown(FrameInvalid):
-    """A frame names a key term the keyring does not hold."""
+    """An encrypted value refers to a key term (the number of a barrier key) that is not in the keyring."""
 
 
 class KeyTermExhausted(StorageError):
@@ -90,4 +93,7 @@ class TransactionClosed(StorageError):
 
 
 class WriteFenced(StorageError):
-    """Another site writes this record, or this site is installing a copy of its state. Nothing was written."""
+    """Replication forbids this write, and nothing was written.
+
+    Either only the primary site may write the record, or this site is installing a snapshot from the primary.
+    """

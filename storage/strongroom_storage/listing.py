@@ -16,11 +16,11 @@ _SUCCESSOR_SUFFIX = b"\x00"
 _FIRST_DATA_KEY = b"\x01"  # internal keys start with NUL and are never listed
 _POSITION_BYTES_MAX = 511  # the longest key that LMDB can seek
 
-# The first and the largest batch size. The part of a batch after a subdirectory is wasted, so batches start small, and
-# only after two consecutive leaf names.
+# The first and the largest batch size. The keys that follow a subdirectory in a batch are discarded. Batches therefore
+# start small, and are used only after two consecutive leaf names.
 _BATCH_KEYS_MIN = 4
-_BATCH_KEYS_MAX = 64  # the last batch overshoots by half of this on average, and reading keys dominates the cost
-_BATCH_AFTER_LEAVES = 2
+_BATCH_KEYS_MAX = 64  # on average, half of the last batch is read needlessly, and reading keys is the main cost
+_LEAVES_BEFORE_BATCHING = 2
 
 
 def list_page(
@@ -36,7 +36,7 @@ def list_page(
     position = _compute_start_position(prefix, after)
     leaf_count = 0
     while len(names) != limit:
-        if leaf_count == _BATCH_AFTER_LEAVES and scan is not None:
+        if leaf_count == _LEAVES_BEFORE_BATCHING and scan is not None:
             position = _append_batches(scan, prefix, position, names, limit)
             leaf_count = 0
             continue
@@ -117,12 +117,12 @@ def count(scan: KeyScanner, prefix: bytes) -> int:
 
 
 def map_record_indexes(scan: RecordScanner, prefix: bytes) -> dict[str, int]:
-    """Map each key at any depth under `prefix`, relative to it, to the index of its last change."""
+    """Map each key at any depth under `prefix`, relative to it, to the log index of its last change."""
     indexes_by_key: dict[str, int] = {}
     read_batch, end = scan(prefix), prefix[:-1] + _BYTE_AFTER_SLASH
     strip_prefix, first = itemgetter(slice(len(prefix), None)), itemgetter(0)
     while records := read_batch(_BATCH_KEYS_MAX):
-        # Every change of a mount or quota scans its whole table, so no Python code runs for each record.
+        # Avoid a Python loop over the records, because every change of a mount or quota scans its entire table.
         keys, values = zip(*records, strict=True)
         end_index = bisect_left(keys, end)
         names = map(bytes.decode, map(strip_prefix, keys[:end_index]))
@@ -133,7 +133,7 @@ def map_record_indexes(scan: RecordScanner, prefix: bytes) -> dict[str, int]:
 
 
 def map_raw_record_indexes(scan: RecordScanner, prefix: bytes) -> dict[bytes, bytes]:
-    """Map each key at any depth under `prefix` to the index of its last change. Keys and indexes stay encoded."""
+    """Map each key at any depth under `prefix` to the log index of its last change. Keys and indexes stay encoded."""
     indexes: dict[bytes, bytes] = {}
     read_batch, end, size = scan(prefix), prefix[:-1] + _BYTE_AFTER_SLASH, INDEX.size
     while True:

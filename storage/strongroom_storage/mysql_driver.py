@@ -1,4 +1,4 @@
-"""The MySQL driver's connection with safe logins, for the MySQL storage and the database engine."""
+"""An aiomysql connection that rejects TLS and authentication downgrades, for the MySQL storage and database engine."""
 
 from typing import Any, Final
 

@@ -10,46 +10,46 @@ from strongroom_storage.backend import Seek
 class Overlay:
     """A map from keys to new plaintext, or to None for deletions. The keys are sorted lazily, on the first seek."""
 
-    __slots__ = ("_order", "_writers", "values")
+    __slots__ = ("_sorted_keys", "_writers", "values")
 
     def __init__(self) -> None:
         self.values: dict[bytes, bytes | None] = {}
         self._writers: dict[bytes, int] = {}
-        self._order: SortedList[bytes] | None = None
+        self._sorted_keys: SortedList[bytes] | None = None
 
     def set(self, key: bytes, value: bytes | None, writer: int = 0) -> None:
         """Set a key's value, or None for a deletion. `writer` identifies the transaction."""
-        if self._order is not None and key not in self.values:
-            self._order.add(key)
+        if self._sorted_keys is not None and key not in self.values:
+            self._sorted_keys.add(key)
         self.values[key] = value
         self._writers[key] = writer
 
     def remove_transaction_writes(self, keys: Iterable[bytes], writer: int) -> None:
-        """Remove the entries of `writer`, except those that a later writer has overwritten."""
+        """Remove the entries that transaction `writer` set, except those that a later transaction has overwritten."""
         writers = self._writers
         for key in keys:
             if writers.get(key) == writer:
                 del writers[key]
                 del self.values[key]
-                if self._order is not None:
-                    self._order.remove(key)
+                if self._sorted_keys is not None:
+                    self._sorted_keys.remove(key)
         if not writers:
-            self._order = None
+            self._sorted_keys = None
 
     def clear(self) -> None:
         """Remove all entries."""
         self.values.clear()
         self._writers.clear()
-        self._order = None
+        self._sorted_keys = None
 
     def seek(self, key: bytes) -> bytes | None:
         """Return the first key at or after `key`, including deleted keys, or None."""
         if not self.values:
             return None
-        if self._order is None:
-            self._order = SortedList(self.values)
-        position = self._order.bisect_left(key)
-        return self._order[position] if position < len(self._order) else None
+        if self._sorted_keys is None:
+            self._sorted_keys = SortedList(self.values)
+        position = self._sorted_keys.bisect_left(key)
+        return self._sorted_keys[position] if position < len(self._sorted_keys) else None
 
 
 def merge_seekers(base: Seek, *overlays: Overlay) -> Seek:

@@ -1,4 +1,4 @@
-"""A cache of decoded records. An entry is valid only while its record's index of last change is the same."""
+"""A cache of decoded records. An entry is valid only while its record's last-modified index is unchanged."""
 
 from collections.abc import Callable
 from typing import Any, Final
@@ -6,14 +6,14 @@ from typing import Any, Final
 from strongroom_storage.cache_budget import CacheBudget
 
 # Negative entries have their own limit, so that requests for nonexistent names cannot evict useful entries.
-ABSENCES_MAX: Final = 1_024
+NEGATIVE_ENTRIES_MAX: Final = 1_024
 
 BYTES_MAX: Final = 128 << 20
 """The cache's size limit: about 30,000 tokens, more than the tokens, policies and keys a busy node uses in a minute."""
 
 _ENTRY_OVERHEAD_BYTES: Final = 1024
 _DECODED_BYTES_PER_BYTE: Final = 8
-"""An object's memory is estimated from its record. Short strings and parsed policies grow by about this factor."""
+"""Estimated ratio of a decoded object's memory to its record's size, typical of short strings and parsed policies."""
 
 DecodedWrite = tuple[str, bytes, Callable[[bytes], Any], Any]
 """A path, the value written to it, a decoder, and the decoded object."""
@@ -24,8 +24,9 @@ _NO_EPOCH: Final = -1
 class RecordCache:
     """A bounded map from path to (epoch of the last check, record index, decoder, object).
 
-    An entry is used only if its index has been compared with the store in the current epoch, so it is never stale. When
-    the cache is full, the oldest entry is evicted, within the shares of `CacheBudget`.
+    The epoch is a counter that increases whenever the store changes. An entry is used only if its index has been
+    compared with the store in the current epoch, so it is never stale. When the cache is full, the oldest entry is
+    evicted, subject to each tenant's share of the cache (see `CacheBudget`).
 
     `absences` is the negative cache: it maps paths without a record to the epoch of that lookup.
     """
@@ -60,7 +61,7 @@ class RecordCache:
     def record_absence(self, key: str, epoch: int) -> None:
         """Record that a key does not exist in this epoch."""
         self.entries.pop(key, None)
-        if len(self.absences) >= ABSENCES_MAX:
+        if len(self.absences) >= NEGATIVE_ENTRIES_MAX:
             self.absences.clear()
         self.absences[key] = epoch
 

@@ -1,4 +1,4 @@
-"""Scopes: the part of the store that one tenant's components are built on."""
+"""Scopes: the part of the store that the components of one namespace read and write."""
 
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from strongroom_storage.transaction import Transaction
 
 CHANGE_MARKER_PREFIX: Final = "changed/"
-"""The prefix of the empty records whose indexes are the generations of a `PrefixScope`."""
+"""The prefix of change markers: empty records whose write index serves as a change counter of a `PrefixScope`."""
 
 _INDEX_BITS: Final = 64
 
@@ -36,15 +36,16 @@ class Scope(Protocol):
         ...
 
     def generation(self, name: str) -> int:
-        """Return a number that changes with every write to a class of the scope's paths."""
+        """Return a number that changes with every write to one class of records, such as `mounts`."""
         ...
 
 
 class PrefixScope:
     """The scope of the keys under one prefix.
 
-    The state machine counts changes only for the top-level paths. Here, a generation is the index of the empty record
-    `changed/<class>`, which a writer must rewrite with `mark_changed`.
+    The state machine maintains generations (change counters) only for top-level paths, not for those under a prefix.
+    This scope therefore uses the index at which the empty record `changed/<class>` was last written. A transaction that
+    changes a record of that class must call `mark_changed`.
     """
 
     __slots__ = ("_barrier", "_generations", "_prefix", "backend")
@@ -60,17 +61,17 @@ class PrefixScope:
         return StorageView(self._barrier, self._prefix + prefix)
 
     def generation(self, name: str) -> int:
-        """Return the generation of a class of paths; 0 if it has never changed. Raises BarrierSealed."""
+        """Return the generation of a class of records; 0 if it has never changed. Raises BarrierSealed."""
         epoch = self.backend.epoch
         cached = self._generations.get(name)
         if cached is not None and cached[0] == epoch:
             return cached[1]
         generation = self._barrier.root_view.index_of(self._prefix + CHANGE_MARKER_PREFIX + name)
-        if generation:  # a restored marker may have the index of the one that it replaces
+        if generation:  # after a snapshot restore, the generation must change even if the marker's index does not
             generation += self._barrier.keys.store_replacement_count << _INDEX_BITS
         self._generations[name] = (epoch, generation)
         return generation
 
     def mark_changed(self, tx: "Transaction", name: str) -> None:
-        """Start a new generation of a class of paths when the transaction is applied."""
+        """Start a new generation of a class of records when the transaction is applied."""
         tx.at(self.view(CHANGE_MARKER_PREFIX)).put(name, b"")

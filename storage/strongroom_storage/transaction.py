@@ -82,7 +82,10 @@ class Transaction:
             state.write_future = self._barrier.submit(state.writes.values, state.decoded)
 
     def _run_tenant_write_hooks(self) -> None:
-        """Run the barrier's hooks, which may add records or raise to reject the whole transaction."""
+        """Run the barrier's hooks for writes to a tenant (a namespace other than root).
+
+        A hook may add records, or raise to reject the whole transaction.
+        """
         try:
             self._barrier.run_tenant_write_hooks(Transaction(self._barrier, "", self._state))
         except BaseException:
@@ -117,7 +120,11 @@ class Transaction:
         return self._barrier.read(key)
 
     def get_checked(self, path: str, decode: Callable[[bytes], T]) -> T | None:
-        """Return the decoded value as this transaction sees it. Only applied values are cached."""
+        """Return the decoded value as this transaction sees it.
+
+        An applied value is decoded once and cached; each use checks that its record's index is unchanged. A value
+        that is not applied yet is decoded on every call.
+        """
         self._require_open()
         full_path = self._prefix + path
         key = full_path.encode("utf-8", "surrogatepass")  # an invalid key is in no overlay, and is rejected below
@@ -147,7 +154,7 @@ class Transaction:
         return sorted({key for overlay in overlays for key in listing.walk(overlay.seek, prefix)})
 
     def is_format_readable(self, number: int) -> bool:
-        """Return whether all nodes can read format `number`, like `StorageView.is_format_readable`."""
+        """Return whether all nodes can read this format version, like `StorageView.is_format_readable`."""
         return self._barrier.is_format_readable(number)
 
     def put(self, path: str, value: bytes) -> None:

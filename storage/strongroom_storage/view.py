@@ -16,20 +16,24 @@ T = TypeVar("T")
 
 
 class DecodedRecord(NamedTuple, Generic[T]):
-    """A decoded value with the index of its last change, `changed`.
+    """A decoded value with the index of its last change, `modify_index`.
 
-    `store` is how often the entire store has been replaced: a restored record may reuse another record's index.
+    `store_replacement_count` is how often the entire store has been replaced. It is needed because a restored record
+    may reuse another record's index.
     """
 
-    store: int
-    changed: int
+    store_replacement_count: int
+    modify_index: int
     value: T
 
 
 class PrefixState(NamedTuple):
-    """The keys under a prefix at one time, for `StorageView.list_changes`. `store` is as in `DecodedRecord`."""
+    """The keys under a prefix at one time, for `StorageView.list_changes`.
 
-    store: int
+    `store_replacement_count` is as in `DecodedRecord`.
+    """
+
+    store_replacement_count: int
     indexes: Mapping[bytes, bytes]
 
 
@@ -106,9 +110,9 @@ class StorageView:
         return value
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
-        """Return up to `limit` (-1: all) sorted names directly under a path that follow `after`: `a`, `dir/`.
+        """Return the sorted names directly under a path, starting after `after`. At most `limit`, or all for -1.
 
-        A subdirectory costs one seek, whatever its size.
+        The name of a subdirectory ends with a slash. A subdirectory costs one seek, whatever its size.
         """
         self._barrier.require_unsealed()
         backend = self._backend
@@ -130,7 +134,7 @@ class StorageView:
         """
         return self._barrier.is_format_readable(number)
 
-    if not TYPE_CHECKING:  # so that mypy rejects the released names
+    if not TYPE_CHECKING:  # so that mypy rejects these deprecated aliases
 
         def forget(self, path: str) -> None:
             """Call `evict`, with a deprecation warning."""
@@ -152,12 +156,12 @@ class StorageView:
         Unchanged entries are reused from `known`, a previous result, which is much cheaper than decoding them.
         """
         self._barrier.require_unsealed()
-        store, loaded_records = self._barrier.keys.store_replacement_count, {}
+        replacement_count, loaded_records = self._barrier.keys.store_replacement_count, {}
         start = listing.encode_page_start(self.prefix, folder, "")[0]
         for path, index in listing.map_record_indexes(self._backend.scan_records, start).items():
             entry = known.get(path)
-            if entry is None or entry.changed != index or entry.store != store:
-                entry = DecodedRecord(store, index, decode(self.get(folder + path) or b""))
+            if entry is None or entry.modify_index != index or entry.store_replacement_count != replacement_count:
+                entry = DecodedRecord(replacement_count, index, decode(self.get(folder + path) or b""))
             loaded_records[path] = entry
         return loaded_records
 
@@ -172,7 +176,7 @@ class StorageView:
             self._barrier.keys.store_replacement_count,
             listing.map_raw_record_indexes(self._backend.scan_records, start),
         )
-        if before is not None and before.store == state.store:
+        if before is not None and before.store_replacement_count == state.store_replacement_count:
             changed = {key for key, _ in state.indexes.items() ^ before.indexes.items()}
         else:
             changed = {*state.indexes, *(before.indexes if before else ())}
@@ -188,7 +192,10 @@ class StorageView:
         return StorageView(self._barrier, self.prefix + path)
 
     def transaction(self) -> Transaction:
-        """Create a write transaction to enter at once. Raises BarrierSealed, NotActive, LogBusy or LogFailed."""
+        """Create a write transaction. Use it in a `with` statement immediately.
+
+        Raises BarrierSealed, NotActive, LogBusy or LogFailed.
+        """
         return Transaction(self._barrier, self.prefix)
 
     def __repr__(self) -> str:

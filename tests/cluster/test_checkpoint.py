@@ -48,7 +48,7 @@ async def test_checkpoint_is_retried_after_a_full_disk(tmp_path: Path, store, mo
     assert not list_checkpoints(tmp_path)
     checkpointer.after_apply(20)
     assert checkpointer._copy_future is None
-    clock[0] += checkpoint.RETRY_SECONDS
+    clock[0] += checkpoint.RETRY_DELAY_SECONDS
     checkpointer.after_apply(20)
     while checkpointer._copy_future is not None:
         await asyncio.sleep(0.001)

@@ -1,6 +1,6 @@
 """`SyncSpeed` decides whether syncs run on the event loop or on a thread."""
 
-from strongroom_cluster.sync_speed import MEAN_SECONDS_MAX, WINDOW_SYNCS, SyncSpeed
+from strongroom_cluster.sync_speed import MEAN_SECONDS_MAX, SYNC_WINDOW_SIZE, SyncSpeed
 
 
 def record_syncs(*seconds: float) -> SyncSpeed:
@@ -15,17 +15,17 @@ def test_new_disk_is_assumed_fast() -> None:
 
 
 def test_disk_is_slow_when_the_mean_sync_time_exceeds_the_limit() -> None:
-    assert record_syncs(*[MEAN_SECONDS_MAX * 1.1] * WINDOW_SYNCS).is_slow
-    assert not record_syncs(*[MEAN_SECONDS_MAX * 0.9] * WINDOW_SYNCS).is_slow
+    assert record_syncs(*[MEAN_SECONDS_MAX * 1.1] * SYNC_WINDOW_SIZE).is_slow
+    assert not record_syncs(*[MEAN_SECONDS_MAX * 0.9] * SYNC_WINDOW_SIZE).is_slow
 
 
 def test_occasional_slow_sync_does_not_make_a_disk_slow() -> None:
-    assert not record_syncs(*[0.0003, 0.0003, 0.0003, 0.005] * WINDOW_SYNCS).is_slow
+    assert not record_syncs(*[0.0003, 0.0003, 0.0003, 0.005] * SYNC_WINDOW_SIZE).is_slow
 
 
 def test_stalled_disk_is_slow_until_it_recovers() -> None:
-    speed = record_syncs(*[0.0003] * WINDOW_SYNCS, 0.3, 0.3)
+    speed = record_syncs(*[0.0003] * SYNC_WINDOW_SIZE, 0.3, 0.3)
     assert speed.is_slow
-    for _ in range(WINDOW_SYNCS):
+    for _ in range(SYNC_WINDOW_SIZE):
         speed.record_sync(0.0003)
     assert not speed.is_slow

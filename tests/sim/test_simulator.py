@@ -104,7 +104,7 @@ def test_simulator_detects_acks_without_a_term() -> None:
     detected = 0
     for seed in range(10):
         try:
-            ReturningLeader(seed, SyncObjFixes(term_tagged_acks=False)).run_scenario()
+            ReturningLeader(seed, SyncObjFixes(ignores_acks_from_other_terms=False)).run_scenario()
         except Violation as violation:
             detected += "is committed, but only" in str(violation)
         ReturningLeader(seed, SyncObjFixes()).run_scenario()

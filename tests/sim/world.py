@@ -337,9 +337,9 @@ class SimNode:
         work, self._work = self._work, None
         has_truncated = any(isinstance(step, int) for step in work.steps)
         core.journal.write(work)
-        core.on_synced(may_skip_iteration=self.world.plan.skips_iterations)
+        core.on_synced(may_skip_wakeup=self.world.plan.skips_iterations)
         self.clear_recovered_entries(core.journal)
-        for index, stage in core.journal.restores:
+        for index, stage in core.journal.unapplied_restores:
             if stage not in self.disk.stages and index > self.machine.applied_index:
                 raise Violation(f"{self.name} has a restore in its log at {index}, and not what it restores")
         if has_truncated:

@@ -29,7 +29,7 @@ class _WrappedAppRoleLogin:
         return await send_login(session, build_approle_login(self._mount, role_id, secret_id), wrap_ttl)
 
     async def _unwrap(self, session: "Session", token: str) -> str:
-        """Check where a wrapping token was created, which reveals a substituted token, and unwrap it."""
+        """Verify a wrapping token's creation path to detect a substituted token, then unwrap the token."""
         try:
             lookup = await session.request("PUT", "sys/wrapping/lookup", {"token": token}, token="", idempotent=True)
             creation_path = str(lookup.data().get("creation_path") or "")

@@ -20,7 +20,7 @@ RESPONSE_BYTES_MAX: Final = 1 << 20
 """The limit on an IMDS response, far above the size of a token or of the instance metadata."""
 REASON_CHARACTERS_MAX: Final = 300
 
-_APPLICATION_VARIABLES: Final = ("AZURE_CLIENT_SECRET", "AZURE_CLIENT_CERTIFICATE_PATH")
+_SERVICE_PRINCIPAL_VARIABLES: Final = ("AZURE_CLIENT_SECRET", "AZURE_CLIENT_CERTIFICATE_PATH")
 _PLATFORM_VARIABLES: Final = ("AZURE_FEDERATED_TOKEN_FILE", "IDENTITY_ENDPOINT", "MSI_ENDPOINT")
 """Set by AKS workload identity, App Service, Container Apps, Service Fabric, Arc and Cloud Shell."""
 _TRANSIENT_STATUSES: Final = frozenset({404, 410, 429})
@@ -32,8 +32,8 @@ class AzureIdentityUnreachable(CredentialsUnavailable):
 
 
 def find_identity_source(environment: Mapping[str, str]) -> str | None:
-    """Return the variable that selects this host's identity, or None for the managed identity of a virtual machine."""
-    return next((name for name in (*_APPLICATION_VARIABLES, *_PLATFORM_VARIABLES) if environment.get(name)), None)
+    """Return the environment variable that selects this host's identity, or None for a VM's managed identity."""
+    return next((name for name in (*_SERVICE_PRINCIPAL_VARIABLES, *_PLATFORM_VARIABLES) if environment.get(name)), None)
 
 
 def fetch_host_token(
@@ -121,7 +121,7 @@ def _fetch_library_token(source: str, scope: str, client_id: str, authority: str
     login_options = options | ({"authority": authority} if authority else {})
     credential: Any
     try:
-        if source in _APPLICATION_VARIABLES:
+        if source in _SERVICE_PRINCIPAL_VARIABLES:
             credential = identity.EnvironmentCredential(**login_options)
         elif source == "AZURE_FEDERATED_TOKEN_FILE":
             credential = identity.WorkloadIdentityCredential(client_id=client_id or None, **login_options)

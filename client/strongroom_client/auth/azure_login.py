@@ -47,7 +47,10 @@ def build_azure_login(
 
 
 def _fetch_resource_group(environment: Mapping[str, str]) -> dict[str, str]:
-    """Return the subscription and resource group of a pod's node. Other platforms have no metadata service."""
+    """Return the subscription and resource group of the Kubernetes node on which this pod runs.
+
+    The result is empty on a platform without the instance metadata service, such as App Service.
+    """
     try:
         instance = azure_host.fetch_instance(environment)
     except CredentialsUnavailable:

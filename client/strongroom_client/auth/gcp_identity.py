@@ -16,7 +16,7 @@ CLOUD_PLATFORM_SCOPE: Final = "https://www.googleapis.com/auth/cloud-platform"
 REQUEST_TIMEOUT_SECONDS: Final = 10.0
 """The timeout of each request. The library's default is two minutes."""
 REASON_CHARACTERS_MAX: Final = 300
-_UNKNOWN_LIFETIME_SECONDS: Final = 600.0
+_FALLBACK_TOKEN_TTL_SECONDS: Final = 600.0
 
 
 class GoogleUnreachable(CredentialsUnavailable):
@@ -57,7 +57,11 @@ def open_transport() -> Iterator[Any]:
 
 
 def fetch_identity(key_file: str = "") -> GoogleIdentity:
-    """Obtain an access token with the content of a service account's key file, or else the default credentials."""
+    """Obtain an access token.
+
+    `key_file` is the content of a service account's JSON key file, not its path. If it is empty, Application Default
+    Credentials are used.
+    """
     with open_transport() as transport:
         import google.auth  # noqa: PLC0415
 
@@ -67,7 +71,7 @@ def fetch_identity(key_file: str = "") -> GoogleIdentity:
             credentials, _ = google.auth.default([CLOUD_PLATFORM_SCOPE], transport)
         credentials.refresh(transport)
     expiry = credentials.expiry and credentials.expiry.replace(tzinfo=UTC)
-    expires_in = (expiry - datetime.now(UTC)).total_seconds() if expiry else _UNKNOWN_LIFETIME_SECONDS
+    expires_in = (expiry - datetime.now(UTC)).total_seconds() if expiry else _FALLBACK_TOKEN_TTL_SECONDS
     return GoogleIdentity(credentials.token, expires_in, getattr(credentials, "service_account_email", None) or "")
 
 

@@ -40,7 +40,7 @@ class GCPLoginSettings(NamedTuple):
     type: str = ""
     service_account: str = ""
     credentials: str = ""
-    """The content of a key file. By default, that of `GOOGLE_CREDENTIALS`, or else the default credentials."""
+    """The content of a key file. Defaults to `GOOGLE_CREDENTIALS`, and then to Application Default Credentials."""
     jwt_ttl_seconds: float = JWT_TTL_SECONDS_DEFAULT
 
     def validate(self) -> None:
@@ -130,7 +130,8 @@ def gcp(
 ) -> LoginMethod:
     """Log in as this GCP instance (`gce`), or as a service account (`iam`, which needs google-auth).
 
-    `credentials` is the content of a key file. Without `type`, credentials or an account select `iam`.
+    `credentials` is the content of a key file. `type` defaults to `iam` if credentials or a service account are set,
+    and to `gce` otherwise.
     """
     settings = GCPLoginSettings(role, type, service_account, credentials, jwt_ttl_seconds)
     settings.validate()

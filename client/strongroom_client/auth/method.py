@@ -54,8 +54,8 @@ async def send_login(session: "Session", request: LoginRequest, wrap_ttl: str) -
 def is_denied_by_policy(error: RequestRejected) -> bool:
     """Return whether a 403 comes from the policies of a valid token, rather than from an invalid token.
 
-    Vault adds "invalid token" to the message. OpenBao and older versions of Vault send a bare "permission denied" for
-    an invalid token, and a list of errors for a policy.
+    For an invalid token, Vault adds "invalid token" to the message, while OpenBao and older versions of Vault send a
+    bare "permission denied". A denial by policy is formatted as a multierror ("1 error occurred: ...").
     """
     message = "".join(error.errors)
     return error.status == 403 and "error occurred" in message and "invalid token" not in message

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
 FORM: Final = "application/x-www-form-urlencoded; charset=utf-8"
-"""The content type of a request."""
+"""The `Content-Type` of a Query API request, whose body is form-encoded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,18 +39,26 @@ def sign_request(
     headers = {"Content-Type": FORM, "Host": urlsplit(url).netloc, "X-Amz-Date": timestamp, **(extra_headers or {})}
     if keys.session_token:
         headers["X-Amz-Security-Token"] = keys.session_token
-    lines = sorted((name.lower(), " ".join(value.split())) for name, value in headers.items())
-    names = ";".join(name for name, _ in lines)
-    canonical = "\n".join(
-        ("POST", "/", "", *(f"{name}:{value}" for name, value in lines), "", names, hashlib.sha256(body).hexdigest())
+    canonical_headers = sorted((name.lower(), " ".join(value.split())) for name, value in headers.items())
+    signed_headers = ";".join(name for name, _ in canonical_headers)
+    canonical_request = "\n".join(
+        (
+            "POST",
+            "/",
+            "",
+            *(f"{name}:{value}" for name, value in canonical_headers),
+            "",
+            signed_headers,
+            hashlib.sha256(body).hexdigest(),
+        )
     )
     scope = f"{timestamp[:8]}/{region}/{service}/aws4_request"
     signature = f"AWS4{keys.secret_key}".encode()
     for part in (
         *scope.split("/"),
-        "\n".join((ALGORITHM, timestamp, scope, hashlib.sha256(canonical.encode()).hexdigest())),
+        "\n".join((ALGORITHM, timestamp, scope, hashlib.sha256(canonical_request.encode()).hexdigest())),
     ):
         signature = hmac.digest(signature, part.encode(), "sha256")
     credential = f"Credential={keys.access_key}/{scope}"
-    headers["Authorization"] = f"{ALGORITHM} {credential}, SignedHeaders={names}, Signature={signature.hex()}"
+    headers["Authorization"] = f"{ALGORITHM} {credential}, SignedHeaders={signed_headers}, Signature={signature.hex()}"
     return headers

@@ -47,7 +47,7 @@ class SystemClock:
         """Wait for `seconds`, counting the time that the machine is suspended."""
         deadline = self.monotonic() + seconds
         await asyncio.sleep(min(seconds, SLEEP_SECONDS_MAX))
-        while (remaining := deadline - self.monotonic()) > 0:  # noqa: ASYNC110  -- there is no event for a resume
+        while (remaining := deadline - self.monotonic()) > 0:  # noqa: ASYNC110  -- no event signals a wake-up
             await asyncio.sleep(min(remaining, SLEEP_SECONDS_MAX))
 
 

@@ -7,7 +7,7 @@ from typing import Final
 CERTIFICATE: Final = "CERTIFICATE"
 KEY: Final = "PRIVATE KEY"
 _LABEL: Final = re.compile(rb"(?:^|\r)(?:\xef\xbb\xbf)?-----BEGIN ([A-Z0-9 ]+)-----", re.MULTILINE)
-_NAMES: Final = {CERTIFICATE: "certificate", KEY: "private key"}
+_PEM_TYPE_DESCRIPTIONS: Final = {CERTIFICATE: "certificate", KEY: "private key"}
 _BYTES_MAX: Final = 1 << 20
 
 
@@ -36,4 +36,4 @@ def diagnose_pem(data: bytes, name: str, pem_type: str) -> str:
         reason = "it is DER; convert it to PEM with openssl"
     else:
         reason = f'no line begins with "-----BEGIN {pem_type}-----"'
-    return f"{name}: no {_NAMES[pem_type]} in PEM: {reason}"
+    return f"{name}: no {_PEM_TYPE_DESCRIPTIONS[pem_type]} in PEM: {reason}"

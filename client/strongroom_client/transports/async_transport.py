@@ -78,7 +78,8 @@ class _Connection:
         """Send a request and return the head of its response."""
         events = (head, h11.Data(data=body or b""), h11.EndOfMessage())
         self.writer.write(b"".join(self.protocol.send(event) or b"" for event in events))
-        # No drain: the loop sends the rest while we read, and a server may respond before it has the whole body.
+        # `drain()` is not called, because a server may respond before it has the whole body. The event loop sends the
+        # buffered data while the response is being read.
         while not isinstance(event := await self.receive(), h11.Response):
             if not isinstance(event, h11.InformationalResponse):
                 raise EOFError  # noqa: TRY004  -- the only other event is the end of the connection
@@ -129,7 +130,7 @@ class ResponseStream:
         """Return the next chunk. The timeout applies to each chunk."""
         if self.status == 101:
             chunk, self._early_data = self._early_data, b""
-            with contextlib.suppress(OSError):  # the new protocol reports an abrupt end itself
+            with contextlib.suppress(OSError):  # the upgraded protocol detects a lost connection itself
                 async with asyncio.timeout(self._timeout_seconds):
                     chunk = chunk or await self._connection.reader.read(READ_BYTES)
             if chunk:
@@ -237,12 +238,17 @@ class Transport:
 
     def _release(self, route: _Route, connection: _Connection, generation: int) -> None:
         protocol = connection.protocol
-        is_clean = (
+        is_reusable = (
             protocol.our_state is protocol.their_state is h11.DONE
             and not protocol.trailing_data[0]
             and not connection.writer.transport.get_write_buffer_size()
         )
-        if is_clean and self.keep_alive and generation == self._generation and len(self._idle) < IDLE_CONNECTIONS_MAX:
+        if (
+            is_reusable
+            and self.keep_alive
+            and generation == self._generation
+            and len(self._idle) < IDLE_CONNECTIONS_MAX
+        ):
             protocol.start_next_cycle()
             connection.idle_since = time.monotonic()
             self._idle.append((route, connection))

@@ -69,7 +69,10 @@ class Endpoint:
         return Target(url, (self.address.netloc + self.address.path) if is_socket else "")
 
     def build_auth_headers(self, target: Target) -> dict[str, str]:
-        """Return the Basic auth header for the credentials in the address, like Go, or no header for another host."""
+        """Return a Basic auth header if the server's address contains credentials, as Go's HTTP client does.
+
+        Return no header if the target is a different host, as it may be after a redirect.
+        """
         if self.address.username is None or target.url.netloc != self.address.netloc.rpartition("@")[2]:
             return {}
         return {"Authorization": build_basic_auth(self.address)}

@@ -85,7 +85,7 @@ def is_archived(key: bytes) -> bool:
     """Return whether a record of the store is included in an archive.
 
     The log position and the membership are specific to one cluster, and are excluded. Generation counters are included,
-    because a restore must set them to higher values.
+    because a restore must set each counter above its archived value.
     """
     return not key.startswith(RESERVED) or key.startswith(GENERATION_PREFIX)
 

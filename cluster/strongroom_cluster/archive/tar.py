@@ -1,4 +1,4 @@
-"""The subset of tar that an archive uses: a few regular files with known names. Pure.
+"""The subset of tar that an archive uses: a few regular files with known names. No I/O.
 
 A general tar reader would accept links, devices, path traversal and unbounded headers. This one rejects them all.
 """

@@ -24,7 +24,7 @@ from strongroom_storage.entry import (
     BODY_OFFSET,
     FLAGS_BARRIER,
     FLAGS_OFFSET,
-    FLAGS_ROOT,
+    FLAGS_ROOT_KEY,
     GENERATION_PREFIX,
     INDEX,
     KEY_BYTES_MAX,
@@ -63,7 +63,7 @@ class RestoreContext:
 
 @dataclass(frozen=True, slots=True)
 class UnpackedArchive:
-    """A state that is ready to be restored. With `has_same_keys`, unsealed nodes stay unsealed."""
+    """An archive that is ready to be restored. If it uses the cluster's keys (`has_same_keys`), nodes stay unsealed."""
 
     contents: ArchiveContents
     has_same_keys: bool
@@ -109,7 +109,8 @@ def unpack_archive(
     return UnpackedArchive(contents, keyring is not None)
 
 
-# The generation counters allowed in an archive, and their maximum, which leaves room for every restore to raise them.
+# The generation counters (change counts per class of records) that an archive may contain, and their maximum value.
+# Each restore increments them, so the maximum is far below the point of overflow.
 _GENERATION_KEYS: Final = frozenset(GENERATION_PREFIX + name for name in GENERATION_CLASSES.values())
 _GENERATION_MAX: Final = 1 << 62
 
@@ -159,7 +160,7 @@ def _validate_records(records: list[tuple[bytes, bytes]], snapshot_index: int) -
 
 
 def _stage_records(draft: StageDraft, context: RestoreContext, records: list[tuple[bytes, bytes]]) -> None:
-    """Stage the records that do not belong to the current cluster, with their indexes clamped."""
+    """Stage the records outside `context.local_prefixes`, with their indexes clamped to `context.index`."""
     staged = []
     for key, record in records:
         if key.startswith(context.local_prefixes):
@@ -173,7 +174,7 @@ def _stage_records(draft: StageDraft, context: RestoreContext, records: list[tup
 def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:
     """Return the archive's keyring, or None if the root key does not decrypt it. Raises ArchiveInvalid."""
     record = get(KEYRING_KEY)
-    if record is None or record[FLAGS_OFFSET] != FLAGS_ROOT:
+    if record is None or record[FLAGS_OFFSET] != FLAGS_ROOT_KEY:
         raise ArchiveInvalid("the snapshot has no keyring, so it could never be unsealed")
     try:
         return Keyring.decrypt(root_key, KEYRING_KEY, record[BODY_OFFSET:])

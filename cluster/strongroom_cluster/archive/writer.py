@@ -13,7 +13,7 @@ from strongroom_cluster.snapshots.stream import ReadView, StreamSizeCounter, str
 from strongroom_storage.entry import RESERVED
 
 # Keys compress, but ciphertext does not. Measured: with 1,000-byte records compression saves 7 % at 40 MB/s, and with
-# 100-byte records 50 % at 100 MB/s. States with larger records are therefore stored uncompressed.
+# 100-byte records 50 % at 100 MB/s. The state is therefore compressed only if its mean record size is below this limit.
 _COMPRESSED_MEAN_RECORD_BYTES_MAX: Final = 400
 _RAW_DEFLATE_WBITS: Final = -15
 _GZIP_HEADER: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"  # RFC 1952: deflate, no name, no time, any system
@@ -26,7 +26,7 @@ _KEEPALIVE_INTERVAL_BYTES: Final = 32 << 20
 _EMPTY_BLOCK: Final = b"\x00\x00\x00\xff\xff"
 
 _PREFIXES_MAX: Final = 64
-_FIRST_DATA_KEY: Final = b"\x01"  # keys from here on are not reserved
+_FIRST_DATA_KEY: Final = b"\x01"  # all internal keys sort before this one
 
 
 class ArchiveWriter:
@@ -81,7 +81,7 @@ class ArchiveWriter:
         """Count all records and their sizes, yielding periodically."""
         size_counter = self._size_counter
         add = size_counter.add
-        reported_bytes = records = size = 0
+        bytes_at_last_keepalive = records = size = 0
         prefix = RESERVED
         for key, record in self._iter_records():
             add(key, record)
@@ -90,13 +90,13 @@ class ArchiveWriter:
                 prefix, records, size = key.partition(b"/")[0], 0, 0
             records += 1
             size += len(key) + len(record)
-            if size_counter.size - reported_bytes > _KEEPALIVE_INTERVAL_BYTES:
-                reported_bytes = size_counter.size
+            if size_counter.size - bytes_at_last_keepalive > _KEEPALIVE_INTERVAL_BYTES:
+                bytes_at_last_keepalive = size_counter.size
                 yield
         self._add_prefix_totals(prefix, records, size)
 
     def _add_prefix_totals(self, prefix: bytes, records: int, size: int) -> None:
-        """Add a run of records to the totals of their prefix."""
+        """Add the count and size of consecutive records with one key prefix to that prefix's totals."""
         if prefix == RESERVED:
             return
         counts, name = self._counts, prefix.decode("utf-8", "replace")

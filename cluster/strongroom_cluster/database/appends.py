@@ -103,7 +103,8 @@ class AppendQueue:
     async def _wait_for_proposal_or_renew_lease(self) -> None:
         """Wait for a proposal, and renew the lease if none arrives in time.
 
-        The interval starts when a statement is sent: if a stall delayed its response, the lease may have expired.
+        The renewal interval is measured from when the last statement was sent, because the lease may already have
+        expired by the time a delayed response arrives.
         """
         await sleep_unless_woken(self._wakeup, max(0.0, self._renewed_at + RENEW_INTERVAL_SECONDS - time.monotonic()))
         if not self._queued and not self._is_stopping:
@@ -150,7 +151,7 @@ class AppendQueue:
     async def _restore_snapshot(self, proposal: _Proposal, snapshot: StoredSnapshot, index: int) -> None:
         """Commit a snapshot in place of entry `index`. Other nodes find that entry missing and load the snapshot."""
         try:
-            is_restored = await self._leader_lease.restore(index, snapshot.id, snapshot.parts)
+            is_restored = await self._leader_lease.restore(index, snapshot.id, snapshot.part_count)
         except DatabaseRejected as error:
             _fail_proposals([proposal], ProposalRejected(f"the database rejected the restore: {error}"))
             return
@@ -166,8 +167,8 @@ class AppendQueue:
         try:
             load_task.result()
         except (DatabaseUnreachable, DatabaseRejected):
-            await self._leader_lease.release()  # every follower loads the snapshot, including this node
-        # The waiting proposals are based on the replaced state.
+            await self._leader_lease.release()  # this node then loads the snapshot as a follower
+        # Reject the queued proposals, because they are based on the state that the snapshot replaced.
         queued, self._queued = self._queued, []
         _fail_proposals(queued, ProposalRejected("a snapshot was restored concurrently"))
         if await self._wait_until_applied(index, _APPLY_TIMEOUT_SECONDS):
@@ -191,7 +192,7 @@ class AppendQueue:
         return batch
 
     async def _acknowledge_batch(self, batch: list[_Proposal], first_index: int, term: int) -> None:
-        """Apply and acknowledge committed entries. If leadership was lost, wait for the follower task instead."""
+        """Apply and acknowledge committed entries. After losing leadership, let the follower task apply them."""
         if self._leader_lease.term:
             for index, proposal in enumerate(batch, first_index):
                 self._copy.apply(index, term, proposal.entry)

@@ -17,11 +17,15 @@ from strongroom_storage.errors import StorageError
 _log = structlog.get_logger("strongroom.database")
 
 LOG_BYTES_MIN: Final = 64 << 20
+"""The log must grow by at least this much before the next snapshot is due."""
 TRAILING_ENTRIES: Final = 10_000
-"""Entries retained after compaction, up to `LOG_BYTES_MIN`, for nodes that were briefly unreachable."""
+"""Number of entries retained after compaction, so that a node that was briefly unreachable can catch up.
+
+Fewer are retained if their total size exceeds `LOG_BYTES_MIN`.
+"""
 
 _POLL_INTERVAL_SECONDS: Final = 5.0
-_RETRY_SECONDS: Final = 60.0  # long, because each failed attempt uploads snapshot parts that are then discarded
+_RETRY_DELAY_SECONDS: Final = 60.0  # long, because each failed attempt uploads snapshot parts that are then discarded
 
 
 def is_snapshot_due(log_bytes: int, store_bytes: int, log_bytes_min: int) -> bool:
@@ -41,7 +45,7 @@ class LogCompactor:
         log_bytes_min: int = LOG_BYTES_MIN,
         trailing_entries: int = TRAILING_ENTRIES,
     ) -> None:
-        self.get_keep_bytes: Callable[[], int] = int
+        self.get_history_retention_bytes: Callable[[], int] = int
         """Returns how many bytes of the log must be retained for `LogHistory`."""
         self._database = database
         self._copy = copy
@@ -72,7 +76,7 @@ class LogCompactor:
                 return
             except (ClusterError, StorageError) as error:  # StorageError if the local copy is replaced meanwhile
                 _log.warning("log compaction failed", reason=str(error))
-                delay = _RETRY_SECONDS
+                delay = _RETRY_DELAY_SECONDS
             await self._wait_unless_stopping(delay)
         self._snapshot_applied_bytes = None
         self._close_session()
@@ -101,7 +105,7 @@ class LogCompactor:
             read_view.close()
         await self._snapshots.commit(session, snapshot)
         self._snapshot_applied_bytes = applied_bytes
-        keep_bytes = self.get_keep_bytes()
+        keep_bytes = self.get_history_retention_bytes()
         keep_entries = position.index if keep_bytes else self._trailing_entries
         await self._snapshots.delete_obsolete(
             session, position.index, keep_entries, max(keep_bytes, self._log_bytes_min)

@@ -1,4 +1,7 @@
-"""Connect to whichever database server accepts writes, and verify that the local copy is a prefix of its log."""
+"""Connect to whichever database server accepts writes, and verify that this node has not diverged from its log.
+
+The *local copy* is this node's store. The entries applied to it must be a prefix of the database's log.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
@@ -20,7 +23,7 @@ from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 
 _log = structlog.get_logger("strongroom.database")
 
-RETRY_SECONDS: Final = 0.05
+RETRY_DELAY_SECONDS: Final = 0.05
 # The backoff at startup matches OpenBao's, so that the same `max_connect_retries` gives about the same total wait.
 BACKOFF_SECONDS_MIN: Final = 0.015
 BACKOFF_SECONDS_MAX: Final = 5.0
@@ -41,11 +44,11 @@ class DatabaseConnector:
         self, dialect: DatabaseDialect, get_position: Callable[[], CopyPosition], directory: Path, node_id: str
     ) -> None:
         self.format = OLDEST_FORMAT
-        """The latest format that all nodes can read, as last seen. It never decreases."""
+        """The latest storage format that all nodes support, as last read from the database. It never decreases."""
         self.history_id = ""
         """The random ID that the log got when its tables were created, which distinguishes it from any other log."""
         self.not_isolated = asyncio.Event()
-        """Cleared during a drill that isolates this node. The leader and the follower wait for it before each query."""
+        """Cleared while a failover drill isolates this node. Leader and follower queries wait until it is set."""
         self.not_isolated.set()
         self._dialect = dialect
         self._get_position = get_position
@@ -156,7 +159,7 @@ class DatabaseConnector:
                         f'node_id "{self._node_id}" is in use by a node at {other_host}, and this node is at'
                         f" {address}. Set a unique node_id on each node, or stop the other node"
                     )
-                await asyncio.sleep(RETRY_SECONDS)
+                await asyncio.sleep(RETRY_DELAY_SECONDS)
         finally:
             session.terminate()
 

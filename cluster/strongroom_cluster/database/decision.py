@@ -10,8 +10,11 @@ LEASE_SECONDS: Final = 3.0
 
 RECONNECT_GRACE_SECONDS: Final = 0.1
 
-NOTICE_TTL_SECONDS: Final = 0.5
-"""How long a stall notice extends the leader's lease: ten notice intervals, enough to renew it after the stall."""
+STALL_NOTICE_TTL_SECONDS: Final = 0.5
+"""How long a `StallNotice` extends the leader's lease.
+
+This is ten times the interval between notices, so that the leader has time to renew its lease after the stall.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +42,7 @@ class StallNotice:
 def extend_lease_for_stall(leader_row: LeaderRow, notice: StallNotice, now: float) -> LeaderRow:
     """Return the leader row, with a renewed lease if its holder has just reported a stall."""
     is_from_holder = (notice.sender, notice.term) == (leader_row.holder, leader_row.term)
-    is_fresh = now - notice.received_at <= NOTICE_TTL_SECONDS
+    is_fresh = now - notice.received_at <= STALL_NOTICE_TTL_SECONDS
     return replace(leader_row, seconds_since_renewal=0.0) if is_from_holder and is_fresh else leader_row
 
 
@@ -58,7 +61,7 @@ class CopyPosition:
 
     index: int
     term: int
-    history_id: str  # empty for a copy that was never connected
+    history_id: str  # identifies the database that was copied; empty if the copy was never connected to one
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +84,7 @@ def describe_divergence(position: CopyPosition, extent: LogExtent, directory: st
     elif position.index > extent.last_index:
         reason = (
             f"this node has applied entry {position.index}, but the last index in the database is"
-            f" {extent.last_index}: it was restored"
+            f" {extent.last_index}: the database was restored"
             " from a backup, or lost acknowledged entries in a database failover"
         )
     elif position.index and extent.term not in {None, position.term}:

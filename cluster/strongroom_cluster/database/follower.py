@@ -37,7 +37,7 @@ class DatabaseFollower:
         self._on_applied = on_applied
         self._load_snapshot = load_snapshot
         self._session: DatabaseSession | None = None
-        self._is_log_continuous = True  # the local copy is known to be a prefix of the log
+        self._is_copy_log_prefix = True  # the local copy is known to be a prefix of the log
         self._readers: list[asyncio.Future[int | None]] = []
         self._fetch_requested = asyncio.Event()
 
@@ -81,23 +81,23 @@ class DatabaseFollower:
             self._database.record_format(leader_row.format)
             target_index = target_index or leader_row.last_index
             previous_index = self._copy.machine.applied_index  # a restored state may have been loaded meanwhile
-            for entry in entries if self._is_log_continuous else ():
+            for entry in entries if self._is_copy_log_prefix else ():
                 if entry.log_index != self._copy.machine.applied_index + 1:
                     break
                 self._copy.apply(*entry)
             if self._copy.machine.applied_index == previous_index < target_index:
-                await self._load_snapshot(session)  # the next entry was compacted, or continuity cannot be verified
-                self._is_log_continuous = True
+                await self._load_snapshot(session)  # the next entry was compacted, or the local copy may have diverged
+                self._is_copy_log_prefix = True
             if self._copy.machine.applied_index > previous_index:
                 self._on_applied()
-            if self._copy.machine.applied_index >= target_index:  # the leader may outpace this node forever
+            if self._copy.machine.applied_index >= target_index:  # a moving target might never be reached
                 return leader_row
 
     async def _open(self) -> DatabaseSession:
         await self._database.not_isolated.wait()
         if self._session is None or not self._session.is_open:
             self._session = await self._database.open()
-            self._is_log_continuous = self._database.is_position_verified
+            self._is_copy_log_prefix = self._database.is_position_verified
             self._copy.record_history_id(self._database.history_id)
         return self._session
 

@@ -43,5 +43,6 @@ async def _read_entries(session: DatabaseSession, first: int, last: int, bytes_m
         bytes_max -= sum(entry.size_bytes for entry in batch)
     if entries:
         return entries
-    snapshot = await session.find_latest_snapshot()  # a restored snapshot replaces an entry
+    # A snapshot restore occupies a log index, but stores a snapshot there instead of an entry.
+    snapshot = await session.find_latest_snapshot()
     return [CommittedEntry(first, snapshot.term, None)] if snapshot is not None and snapshot.log_index == first else []

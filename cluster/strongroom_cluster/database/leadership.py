@@ -6,7 +6,7 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.database.connector import RETRY_SECONDS, DatabaseConnector
+from strongroom_cluster.database.connector import RETRY_DELAY_SECONDS, DatabaseConnector
 from strongroom_cluster.database.decision import LeaderRow
 from strongroom_cluster.database.port import (
     BATCH_BYTES_MAX,
@@ -20,7 +20,7 @@ from strongroom_cluster.errors import ProposalTimedOut
 
 _log = structlog.get_logger("strongroom.database")
 
-RESOLVE_TIMEOUT_SECONDS: Final = 5.0
+RECONNECT_TIMEOUT_SECONDS: Final = 5.0
 """How long to try to reconnect to the database before the outcome of an append counts as unknown."""
 
 
@@ -82,7 +82,7 @@ class LeaderLease:
         return term
 
     async def restore(self, index: int, snapshot_id: int, parts: int) -> bool:
-        """Commit a stored snapshot as entry `index`. Return False if another node leads.
+        """Commit a stored snapshot as entry `index`. Return False if another node is the leader.
 
         Raises DatabaseRejected if the snapshot was not committed, or ProposalTimedOut if that is unknown.
         """
@@ -134,20 +134,20 @@ class LeaderLease:
     async def _resolve_append(self, index: int, term: int) -> int:
         """Determine the outcome of an append that got no response. Raises ProposalTimedOut."""
         _, entry = await self._reconnect_and_fence(index)
-        if entry.term is None and entry.is_covered:
+        if entry.term is None and entry.is_covered_by_snapshot:
             raise ProposalTimedOut("the outcome is unknown: a later leader has compacted that part of the log")
         is_committed = entry.term == term
         _log.info("outcome of an interrupted append resolved", index=index, is_committed=is_committed)
         return term if is_committed else 0
 
     async def _reconnect_and_fence(self, index: int = 0) -> tuple[DatabaseSession, EntryStatus]:
-        """Reconnect, and raise the term unless another node has taken over.
+        """Reconnect, and increase the term unless another node has taken over.
 
         Return the new session and the status of entry `index`, which is read after the old session is fenced. Raises
         ProposalTimedOut.
         """
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + RESOLVE_TIMEOUT_SECONDS
+        deadline = loop.time() + RECONNECT_TIMEOUT_SECONDS
         while True:
             try:
                 if self._session is not None:
@@ -163,7 +163,7 @@ class LeaderLease:
                 if loop.time() >= deadline:
                     self._lose_leadership(f"the database is unreachable: {error}")
                     raise ProposalTimedOut("the database is unreachable") from error
-            await asyncio.sleep(RETRY_SECONDS)
+            await asyncio.sleep(RETRY_DELAY_SECONDS)
 
     def _lose_leadership(self, reason: str) -> None:
         if self.term:

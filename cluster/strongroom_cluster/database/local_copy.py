@@ -37,7 +37,10 @@ def open_backend(directory: StoreDirectory) -> LMDBBackend:
 
 
 class LocalCopy:
-    """Applies entries to the local copy. `era` counts the calls of `replace`, which notify `on_replaced`."""
+    """Applies entries to the local copy.
+
+    `era` counts how often the entire copy was replaced. The `on_replaced` callbacks run after each replacement.
+    """
 
     def __init__(self, backend: LMDBBackend) -> None:
         self.machine = StateMachine(backend)
@@ -54,7 +57,7 @@ class LocalCopy:
         return CopyPosition(self.machine.applied_index, self.machine.applied_term, history_id.decode())
 
     def record_history_id(self, history_id: str) -> None:
-        """Record the history ID of the database, unless the copy already has one."""
+        """Record the history ID, the random ID of the database's log, unless the copy already has one."""
         if self.backend.get(HISTORY_KEY) is None:
             self.backend.apply([(HISTORY_KEY, history_id.encode())])
 

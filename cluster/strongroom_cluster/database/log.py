@@ -10,7 +10,7 @@ import structlog
 
 from strongroom_cluster.database.appends import AppendQueue
 from strongroom_cluster.database.compaction import LogCompactor
-from strongroom_cluster.database.connector import RETRY_SECONDS, DatabaseConnector
+from strongroom_cluster.database.connector import RETRY_DELAY_SECONDS, DatabaseConnector
 from strongroom_cluster.database.decision import (
     LEASE_SECONDS,
     LeaderRow,
@@ -45,12 +45,12 @@ _Readers = list["asyncio.Future[int | None]"]
 class DatabaseLog(NotifyingLog):
     """An `OrderedLog` over a database. `load_snapshot` replaces this node's local copy with the latest snapshot.
 
-    `load_snapshot` is called without a session for a snapshot that this node has restored. The node applies new entries
-    from `start` to `close`, and can be the leader only between `start_campaigning` and `stop_campaigning`. `on_failure`
-    is called once if this node must stop.
+    `load_snapshot` receives None instead of a database session if this node restored the snapshot itself. The node
+    applies new entries from `start` to `close`, and can be the leader only between `start_campaigning` and
+    `stop_campaigning`. `on_failure` is called once if this node must stop.
     """
 
-    is_full = False  # detected only by attempting a write
+    is_full = False  # a full disk is detected only by attempting a write
     lacks_acknowledged_entries = False
     has_stalled_peer = False  # a read index never waits for another node
 
@@ -71,11 +71,14 @@ class DatabaseLog(NotifyingLog):
         """The leader's ID, as known to this node."""
         self.leader_address = ""
         self.traceable_term = 0
-        """The last seen term of another node's leadership; 0 if no leader is known."""
+        """The known leader's term, or 0. A standby needs it to recognize its forwarded writes in the log."""
         self.addresses: Mapping[str, str] = {}
         """The members and their addresses. The node layer sets them, because only it can decrypt the store."""
         self.peer_addresses: Collection[str] = ()
-        """The addresses of all nodes that could take over, which get stall notices. The node layer sets them."""
+        """The addresses of all nodes that could take over. The node layer sets them.
+
+        These nodes receive a stall notice when this node's event loop is blocked, so that they delay a takeover.
+        """
         self._campaign_conditions: list[Callable[[], bool]] = []
         self.reads_rejected = 0
         """The number of reads rejected because the database did not respond."""
@@ -91,7 +94,7 @@ class DatabaseLog(NotifyingLog):
         )
         self._may_lead = False
         self._no_campaign_until = 0.0
-        self._leader_absence = (0, 0.0)  # the term whose session is missing, and since when
+        self._leader_absence = (0, 0.0)  # the leader's term, and since when its database session has been gone
         self._stall_notice = StallNotice()
         self._lease_holder = ""  # the node that the leader row names, even if its lease has expired
         self._outage_reasons: set[str] = set()  # already logged for the current outage
@@ -122,7 +125,7 @@ class DatabaseLog(NotifyingLog):
         return self._appends.is_busy
 
     @property
-    def append_seconds(self) -> ObservationRing:
+    def append_latency_seconds(self) -> ObservationRing:
         """Return the latencies of committing proposals in the database and applying them locally."""
         return self._appends.latency_seconds
 
@@ -164,8 +167,9 @@ class DatabaseLog(NotifyingLog):
         return await self._appends.restore(snapshot)
 
     async def upgrade_format(self, node_ids: Collection[str]) -> None:
-        """Raise the cluster's format to this version's if this node leads and `node_ids` and all others support it.
+        """Upgrade the cluster's format to the latest one that this version supports, if this node is active.
 
+        Nothing changes unless all `node_ids` are connected and every connected node supports the new format.
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
         if self.is_active:
@@ -203,11 +207,11 @@ class DatabaseLog(NotifyingLog):
 
     @property
     def stall_term(self) -> int:
-        """Return the term in which this node leads, or 0 if it is a standby or has lost the database."""
+        """Return the term in which this node leads, or 0 if it is a standby or is disconnected from the database."""
         return self._leader_lease.term if self._leader_lease.is_connected else 0
 
     def on_peer_stalled(self, peer: str, term: int) -> None:
-        """Record a stall notice, if it comes from the holder of the leader row that was read last."""
+        """Record that a peer's event loop is blocked, if that peer held the leader lease when it was last read."""
         if peer == self._lease_holder:
             self._stall_notice = StallNotice(peer, term, time.monotonic())
 
@@ -276,7 +280,7 @@ class DatabaseLog(NotifyingLog):
             except (DatabaseUnreachable, DatabaseRejected, ProposalTimedOut) as error:
                 self._log_outage(str(error))
                 resolve_readers(readers, None)
-                await asyncio.sleep(RETRY_SECONDS)
+                await asyncio.sleep(RETRY_DELAY_SECONDS)
             except StoreFull as error:
                 if not self.is_blocked_by_full_disk:
                     _log.warning(

@@ -13,7 +13,7 @@ from strongroom_cluster.errors import ClusterError
 CONNECT_TIMEOUT_SECONDS: Final = 2.0
 QUERY_TIMEOUT_SECONDS: Final = 3.0
 """The timeout of a statement, far above what it needs. It also bounds the wait for a lost synchronous replica."""
-CREATE_TIMEOUT_SECONDS: Final = 30.0
+CREATE_TABLES_TIMEOUT_SECONDS: Final = 30.0
 
 FETCH_ENTRIES_MAX: Final = 64
 FETCH_BYTES_MAX: Final = 16 << 20
@@ -59,7 +59,7 @@ class EntryStatus(NamedTuple):
     """The term of an entry, or None if the log lacks it; and whether a snapshot covers its index."""
 
     term: int | None
-    is_covered: bool
+    is_covered_by_snapshot: bool
 
 
 class StoredSnapshot(NamedTuple):
@@ -68,7 +68,7 @@ class StoredSnapshot(NamedTuple):
     id: int
     log_index: int
     term: int
-    parts: int
+    part_count: int
 
 
 class DatabaseSession(Protocol):
@@ -98,16 +98,20 @@ class DatabaseSession(Protocol):
         """Find the tables, or create them. Several nodes may do so at the same time."""
 
     async def register(self, index: int, node_format: int) -> LogExtent:
-        """Prepare the session for the operations below, and return the log's extent with the term of entry `index`.
+        """Prepare the session for the operations below, and return the log's history ID and last index.
 
-        `node_format` is the latest format that this node reads.
+        The result includes the term of entry `index`. `node_format` is the latest data format version that this node
+        can read.
         """
 
     async def claim_node_id(self) -> str | None:
-        """Return None if no other process is connected with this node's ID, else that process's host or ""."""
+        """Check whether another process is connected with this node's ID.
+
+        Return that process's host, "" if its host is unknown, or None if there is no such process.
+        """
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
-        """Raise the format to `number` if all `node_ids` are connected, and every connected node reads that format."""
+        """Raise the format version to `number` if all `node_ids` are connected and all connected nodes support it."""
 
     # Following
 
@@ -120,9 +124,9 @@ class DatabaseSession(Protocol):
     # Leading
 
     async def take_leadership(self, term: int, address: str) -> int:
-        """Start a term that belongs to this session, if leadership is free. Return the new term, or 0.
+        """Start a term that belongs to this session, if no other node holds the leader's lease.
 
-        It waits for an append in flight, as does `raise_term`.
+        Return the new term, or 0 if none was started. Like `raise_term`, this method waits for an append in flight.
         """
 
     async def raise_term(self, term: int) -> int:
@@ -132,7 +136,7 @@ class DatabaseSession(Protocol):
         """Renew the lease, and return whether the term is still current."""
 
     async def release(self, term: int) -> None:
-        """Mark leadership as free."""
+        """Release the leader's lease, so that another node can become the leader."""
 
     async def append(self, term: int, first: int, entries: Sequence[bytes]) -> bool:
         """Commit all entries from index `first` on, or none, and renew the lease as needed. Return False if fenced."""
@@ -158,7 +162,7 @@ class DatabaseSession(Protocol):
         """Commit a snapshot if all its parts exist, and return whether it was committed."""
 
     async def find_compactable_index(self, size: int) -> int:
-        """Return the last index that is not among the latest `size` bytes of the log, or 0."""
+        """Return the highest index that can be compacted while keeping the latest `size` bytes of the log, or 0."""
 
     async def delete_entries(self, term: int, last: int) -> bool:
         """Delete one batch of the entries up to `last`, and return whether there were any.
@@ -174,7 +178,7 @@ class DatabaseSession(Protocol):
 
 
 class DatabaseDialect(Protocol):
-    """One node's access to a database: its servers, and the tables there. Creating it performs no network I/O."""
+    """Opens one node's sessions with the servers of a database. Creating a dialect performs no network I/O."""
 
     @property
     def name(self) -> str:

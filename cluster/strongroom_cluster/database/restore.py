@@ -24,7 +24,7 @@ class RestorableLog(Protocol):
 
 
 class DatabaseRestorer:
-    """Restores the states of archives. Their drafts are staged in `directory`."""
+    """Restores snapshot archives. Each is first unpacked into a *draft*, a temporary store in `directory`."""
 
     def __init__(
         self,

@@ -48,8 +48,8 @@ class DatabaseSnapshots:
         self._active_uploads.add(snapshot.id)
         try:
             while (part := await self._run_in_executor(next, parts, None)) is not None:
-                await session.put_part(snapshot.id, snapshot.parts, part)
-                snapshot = snapshot._replace(parts=snapshot.parts + 1)
+                await session.put_part(snapshot.id, snapshot.part_count, part)
+                snapshot = snapshot._replace(part_count=snapshot.part_count + 1)
         except BaseException:
             self.end_upload(snapshot)
             raise
@@ -69,7 +69,9 @@ class DatabaseSnapshots:
                 raise DatabaseRejected("another node is the leader, or parts of the snapshot are missing")
         finally:
             self.end_upload(snapshot)
-        _log.info("snapshot written to the database", index=snapshot.log_index, bytes_max=snapshot.parts * PART_BYTES)
+        _log.info(
+            "snapshot written to the database", index=snapshot.log_index, bytes_max=snapshot.part_count * PART_BYTES
+        )
 
     async def delete_obsolete(self, session: DatabaseSession, index: int, keep_entries: int, keep_bytes: int) -> None:
         """Delete the entries that the snapshot at index `index` covers, and all obsolete snapshots and parts.
@@ -77,8 +79,8 @@ class DatabaseSnapshots:
         The latest entries are retained, up to `keep_entries` in number and `keep_bytes` in bytes.
         """
         term = self._get_term()
-        last = min(index, max(index - keep_entries, await session.find_compactable_index(keep_bytes)))
-        while await session.delete_entries(term, last):
+        last_index_to_delete = min(index, max(index - keep_entries, await session.find_compactable_index(keep_bytes)))
+        while await session.delete_entries(term, last_index_to_delete):
             pass
         await session.delete_old_snapshots(term)
         while await session.delete_orphaned_parts(term, self._active_uploads):
@@ -108,7 +110,7 @@ class DatabaseSnapshots:
         """Download a snapshot into a new directory. Return False if a newer one replaced it meanwhile."""
         temporary_store, parser = await self._run_in_executor(_create_temporary_store, directory), SnapshotParser()
         try:
-            for part in range(snapshot.parts):
+            for part in range(snapshot.part_count):
                 data = await session.get_part(snapshot.id, part)
                 if data is None:
                     return False

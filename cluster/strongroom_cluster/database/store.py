@@ -100,7 +100,7 @@ class DatabaseStore:
 
     @property
     def shared_backend(self) -> LMDBBackend:
-        """Return the backend that other processes may map."""
+        """Return the backend whose file other processes may memory-map."""
         return self.backend
 
     @property
@@ -152,7 +152,10 @@ class DatabaseStore:
             self._connect_to_leader(self.log.leader)
 
     def set_isolated(self, *, is_isolated: bool) -> None:
-        """Start or stop ignoring the other nodes and the database, for a drill. The lease expires meanwhile."""
+        """Start or stop simulating a partition from the other nodes and the database, for a failover drill.
+
+        If this node is the leader, its lease expires while it is isolated.
+        """
         self.peer_connections.set_isolated(is_isolated=is_isolated)
         if is_isolated:
             self._database.not_isolated.clear()
@@ -221,8 +224,8 @@ def open_database_store(
     async def load_snapshot(session: DatabaseSession | None) -> None:
         """Load the latest snapshot. `session` is None for a snapshot that this node has restored.
 
-        If the node loses leadership during that load, its follower requests the same snapshot; only the first call
-        loads it.
+        If the node loses leadership while it loads a restored snapshot, it calls this function again as a follower.
+        Only the first call loads the snapshot.
         """
         era = copy.era
         async with load_lock:
@@ -242,5 +245,5 @@ def open_database_store(
     store = DatabaseStore(
         settings, StoreFiles(directory, backend), copy, database, log, handle_forwarded, clock, snapshots
     )
-    compactor.get_keep_bytes = lambda: store.history.keep_bytes
+    compactor.get_history_retention_bytes = lambda: store.history.keep_bytes
     return store

@@ -1,4 +1,4 @@
-"""The frames of the forwarding protocol: msgpack arrays `[code, field, ...]`, with every field validated. Pure.
+"""The frames of the forwarding protocol: msgpack arrays `[code, field, ...]`, with every field validated. No I/O.
 
 On the wire, a frame is its length (4 bytes, big-endian) and its body. Request numbers increase by one per connection.
 """

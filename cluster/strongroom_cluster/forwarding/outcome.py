@@ -37,5 +37,5 @@ ForwardHandler = Callable[[ForwardedRequest], Awaitable[ForwardedResponse]]
 
 
 async def reject_request(_request: ForwardedRequest) -> ForwardedResponse:
-    """Reject every request. This is the `ForwardHandler` of a store that has no real one yet."""
+    """Reject every request. A store uses this `ForwardHandler` until the real handler is set."""
     raise ForwardRejected("this node is not serving requests yet")

@@ -66,7 +66,10 @@ class ForwardReceiver:
                 link.abort()
 
     def renew(self, credentials: NodeCredentials) -> None:
-        """Drain and close the connections of peers whose CA is no longer trusted. They may reconnect."""
+        """Apply renewed credentials by draining and closing the connections of peers whose CA is no longer trusted.
+
+        Those peers may reconnect.
+        """
         for link in self._links:
             if not link.is_trusted(credentials.trusted_cas):
                 link.announce_shutdown()

@@ -30,7 +30,7 @@ from strongroom_cluster.tls.rejections import RejectionLog
 CONNECT_TIMEOUT_SECONDS: Final = 1.0
 IN_FLIGHT_MAX: Final = 512
 IN_FLIGHT_BYTES_MAX: Final = 64 << 20
-WAITING_MAX: Final = 4096
+WAITING_REQUESTS_MAX: Final = 4096
 
 
 class ForwardSender:
@@ -156,7 +156,7 @@ class ForwardSender:
         if isinstance(error, ssl.SSLError | CertificateInvalid):
             self.rejection_log.report_rejection(str(error), target[0])
         elif error is None:
-            # A link to another node may have opened just now, for a request that has not been sent yet.
+            # Retire the old links, but keep a link to another node if a request is still waiting to be sent on it.
             for other in [other for other in self._links if other == target or other not in self._waiting_targets]:
                 self._links.pop(other).retire()
             self._links[target] = dial.result()
@@ -349,7 +349,7 @@ class _InFlightLimit:
     async def acquire(self, size: int) -> None:
         """Reserve capacity until `release`. Raises ForwardRejected if too many requests are already waiting."""
         if self._waiters or not self._has_capacity(size):
-            if len(self._waiters) >= WAITING_MAX:
+            if len(self._waiters) >= WAITING_REQUESTS_MAX:
                 raise ForwardRejected("too many requests are waiting for the active node")
             waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._waiters.append((waiter, size))

@@ -1,4 +1,4 @@
-"""The server's address, the login and the TLS settings of `storage "mysql"`."""
+"""The server's address, the credentials and the TLS settings of `storage "mysql"`."""
 
 import ssl
 from dataclasses import dataclass, field
@@ -17,7 +17,7 @@ class MySQLSettingInvalid(ClusterError):
 
 @dataclass(frozen=True, slots=True)
 class MySQLAddress:
-    """A server and its login. With `tls`, a connection without TLS is never used."""
+    """A server's address and the credentials for it. If `tls` is set, every connection must use TLS."""
 
     host: str
     port: int

@@ -22,7 +22,7 @@ from strongroom_cluster.stalls.timer import SteppedTimer
 from strongroom_storage.mysql_driver import NO_TLS, UNSUPPORTED_PLUGIN, GuardedConnection
 
 TRANSFER_BYTES_PER_SECOND_MIN: Final = 2 << 20
-"""The slowest transfer rate that a statement's timeout allows for. A busy server stored 8 MiB in a second."""
+"""The transfer rate from which a statement's timeout is computed. We measured 8 MiB per second on a busy server."""
 
 PROFILE_CACHE_TTL_SECONDS: Final = 5.0
 """How long the server's variables are cached. An operator may enable semisynchronous replication at any time."""
@@ -146,7 +146,7 @@ class MySQLConnection:
     def require_writable(self, read_only: object) -> None:
         """Close the connection if the value of `read_only` is on. Raises DatabaseUnreachable.
 
-        A primary is demoted without a restart, so its sessions could continue to read stale data.
+        Demoting a primary does not close its connections, so they could otherwise continue to read stale data.
         """
         if not is_off(read_only):
             self.terminate()
@@ -184,7 +184,7 @@ async def _log_in(address: MySQLAddress) -> MySQLConnection:
         password=address.password.encode().decode("latin-1"),  # the driver sends these characters as bytes
         ssl=address.tls,
         charset="utf8mb4",
-        client_flag=CLIENT.FOUND_ROWS,  # a fenced update counts as matched even if it changes no value
+        client_flag=CLIENT.FOUND_ROWS,  # fencing needs the count of matched rows, not of changed rows
         autocommit=None,  # `_SETTINGS` sets it
         program_name="strongroom",
     )

@@ -22,14 +22,16 @@ IDLE_TIMEOUT_SECONDS: Final = 10
 
 @dataclass(frozen=True, slots=True)
 class NodeRegistration:
-    """A node's registration: its quoted key, the latest format that it reads, and its cluster's lock names."""
+    """The values with which a node registers in the nodes table and takes its lock."""
 
     node: str
+    """The node's primary key in that table: the hash of its ID, as an SQL literal."""
     format: int
+    """The latest log format version that the node can read."""
     locks: LockNames
 
     def build_upsert(self, tables: Tables) -> str:
-        """Build a statement that creates or changes the node's row, and so always has something to commit."""
+        """Build an upsert of the node's row. It increments a counter, so that the statement is never a no-op."""
         return (
             f"INSERT INTO {tables.nodes} VALUES ({self.node}, {self.format}, '', 0)"
             " ON DUPLICATE KEY UPDATE commits = commits + 1"
@@ -57,7 +59,7 @@ class NodeLock:
         """
         if self._keepalive_task is None and await self._acquire_or_ping(registration):
             self._keepalive_task = asyncio.get_running_loop().create_task(
-                self._hold(registration), name="mysql node lock"
+                self._run_keepalive_loop(registration), name="mysql node lock"
             )
         return self._keepalive_task is not None
 
@@ -69,9 +71,9 @@ class NodeLock:
             await connection.execute(f"SET SESSION wait_timeout = {IDLE_TIMEOUT_SECONDS}")
         if self._is_held:
             connection.require_writable((await connection.query("SELECT @@global.read_only"))[0][0])
-        elif (await connection.query(f"SELECT GET_LOCK({registration.locks.build_node_name(registration.node)}, 0)"))[
-            0
-        ][0]:
+        elif (
+            await connection.query(f"SELECT GET_LOCK({registration.locks.build_node_lock_name(registration.node)}, 0)")
+        )[0][0]:
             await connection.execute(registration.build_upsert(self._tables))
             await connection.execute(
                 f"UPDATE {self._tables.nodes} SET format = {registration.format},"
@@ -80,7 +82,7 @@ class NodeLock:
             self._is_held = True
         return self._is_held
 
-    async def _hold(self, registration: NodeRegistration) -> None:
+    async def _run_keepalive_loop(self, registration: NodeRegistration) -> None:
         while True:
             await asyncio.sleep(PING_INTERVAL_SECONDS)
             try:

@@ -58,7 +58,8 @@ class Tables:
         self._database = database
         self._prefix = prefix
         self.leader, self.log, self.nodes = self._qualify("lead"), self._qualify("log"), self._qualify("nodes")
-        self.states, self.state = self._qualify("states"), self._qualify("state")
+        self.snapshots = self._qualify("states")
+        self.snapshot_parts = self._qualify("state")
 
     def _qualify(self, suffix: str) -> str:
         return f"{quote_identifier(self._database)}.{quote_identifier(f'{self._prefix}_{suffix}')}"
@@ -76,7 +77,7 @@ class Tables:
             (
                 f"INSERT IGNORE INTO {self.leader} SELECT 1, 0, '', '', UTC_TIMESTAMP(6), {quote_text(history_id)},"
                 f" {LATEST_FORMAT} FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM {self.log})"
-                f" AND NOT EXISTS (SELECT 1 FROM {self.states})"
+                f" AND NOT EXISTS (SELECT 1 FROM {self.snapshots})"
             ),
         ]
 
@@ -103,17 +104,17 @@ class LockNames:
 
     prefix: str
 
-    def build_term_name(self, term: int | str) -> str:
+    def build_term_lock_name(self, term: int | str) -> str:
         """Build the lock name for the session that owns a term. `term` is a number or a column name."""
         return f"CONCAT('{self.prefix}:term:', {term})"
 
-    def build_node_name(self, node: str) -> str:
-        """Build the lock name for a running node. `node` is the result of `quote_node` or a column name."""
+    def build_node_lock_name(self, node: str) -> str:
+        """Build the lock name for a running node. `node` is the result of `quote_node_id_hash` or a column name."""
         return f"CONCAT('{self.prefix}:node:', {node})"
 
 
-def quote_node(node_id: str) -> str:
-    """Return the literal that identifies a node: a hash, because IDs may be long and differ only in case."""
+def quote_node_id_hash(node_id: str) -> str:
+    """Return a node ID's hash as an SQL literal. IDs are hashed because they may be long or differ only in case."""
     return f"'{_hash_name(node_id)}'"
 
 

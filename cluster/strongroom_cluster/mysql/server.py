@@ -1,4 +1,4 @@
-"""Derive from a server's system variables what the log may rely on, and which settings are unsafe. No I/O."""
+"""Derive a server's durability guarantees and unsafe settings from its system variables. No I/O."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -14,7 +14,10 @@ SEMISYNC_TIMEOUT_MILLISECONDS_MIN: Final = 86_400_000
 """The shortest semisync timeout without a warning. It cannot be infinite; a day suffices to notice a lost replica."""
 
 # MySQL renamed the variables in 8.0.26; the plugin that is loaded decides which names exist.
-_SEMISYNC: Final = {"rpl_semi_sync_source": "wait_no_replica", "rpl_semi_sync_master": "wait_no_slave"}
+_SEMISYNC_WAIT_VARIABLE_BY_PREFIX: Final = {
+    "rpl_semi_sync_source": "wait_no_replica",
+    "rpl_semi_sync_master": "wait_no_slave",
+}
 VARIABLES: Final = (
     "binlog_format",
     "group_replication_group_name",
@@ -30,7 +33,7 @@ VARIABLES: Final = (
     "wsrep_provider",
     *(
         f"{prefix}_{name}"
-        for prefix, wait_variable in _SEMISYNC.items()
+        for prefix, wait_variable in _SEMISYNC_WAIT_VARIABLE_BY_PREFIX.items()
         for name in ("enabled", "timeout", wait_variable)
     ),
 )
@@ -51,7 +54,7 @@ class ServerProfile:
     is_read_only: bool
     packet_bytes_max: int
     are_reads_durable: bool
-    """Whether a commit is durable before others see it. Otherwise InnoDB makes it visible during the fsync."""
+    """Whether a commit is on disk before other sessions can read it. If not, they can read it during the fsync."""
     is_synchronous: bool
     """Whether a commit waits for another server. A former primary then cannot commit, but still serves queries."""
     risks: tuple[str, ...]
@@ -61,7 +64,7 @@ def assess_server(variables: Mapping[str, str]) -> ServerProfile:
     """Build the profile of a server. Raises DatabaseUnsupported, which names the variable."""
     if reasons := list(_list_unsupported_settings(variables)):
         raise DatabaseUnsupported("; ".join(reasons))
-    is_semisync = any(variables.get(f"{prefix}_enabled") == "ON" for prefix in _SEMISYNC)
+    is_semisync = any(variables.get(f"{prefix}_enabled") == "ON" for prefix in _SEMISYNC_WAIT_VARIABLE_BY_PREFIX)
     return ServerProfile(
         # A reader of Amazon Aurora lags behind its writer, and sets only innodb_read_only.
         is_read_only=not all(is_off(variables.get(name, "OFF")) for name in ("read_only", "innodb_read_only")),
@@ -98,7 +101,7 @@ def _list_risks(variables: Mapping[str, str]) -> Iterator[str]:
         yield f"the database runs with innodb_flush_log_at_trx_commit = {flush}: a crash can lose acknowledged writes"
     if variables.get("log_bin") == "ON" and (sync := variables.get("sync_binlog")) != "1":
         yield f"the database runs with sync_binlog = {sync}: a power failure can lose acknowledged writes"
-    for prefix, wait_variable in _SEMISYNC.items():
+    for prefix, wait_variable in _SEMISYNC_WAIT_VARIABLE_BY_PREFIX.items():
         if variables.get(f"{prefix}_enabled") != "ON":
             continue
         if variables.get("log_bin") != "ON":

@@ -12,7 +12,7 @@ import structlog
 from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow, LogExtent
 from strongroom_cluster.database.port import (
     BATCH_BYTES_MAX,
-    CREATE_TIMEOUT_SECONDS,
+    CREATE_TABLES_TIMEOUT_SECONDS,
     FETCH_BYTES_MAX,
     FETCH_ENTRIES_MAX,
     TERM_STEP_MAX,
@@ -24,7 +24,7 @@ from strongroom_cluster.database.port import (
 )
 from strongroom_cluster.mysql.connection import MySQLConnection, StatementFailed, compute_timeout
 from strongroom_cluster.mysql.node_lock import NodeLock, NodeRegistration
-from strongroom_cluster.mysql.schema import Tables, encode_blob, quote_node, quote_text
+from strongroom_cluster.mysql.schema import Tables, encode_blob, quote_node_id_hash, quote_text
 from strongroom_storage.crypto.entropy import random_bytes
 
 _log = structlog.get_logger("strongroom.mysql")
@@ -35,7 +35,7 @@ RENEW_INTERVAL_SECONDS: Final = 0.5
 An idle leader renews one second after its last append, so renewals are at most half a lease duration apart.
 """
 
-# Rows deleted per statement. The binary log gets a copy of each, and deleting parts blocks appends.
+# Rows deleted per statement. The binary log gets a copy of each row, and deleting snapshot parts blocks appends.
 _DELETE_ENTRIES_MAX: Final = 100
 _DELETE_PARTS_MAX: Final = 4
 _MAINTENANCE_TIMEOUT_SECONDS: Final = 30.0  # for compaction, which scans the log and keeps no request waiting
@@ -61,7 +61,7 @@ class MySQLSession:
         self._renewed_at = 0.0
         self._last_index_sql = (
             f"GREATEST(COALESCE((SELECT MAX(log_index) FROM {tables.log}), 0),"
-            f" COALESCE((SELECT MAX(log_index) FROM {tables.states}), 0))"
+            f" COALESCE((SELECT MAX(log_index) FROM {tables.snapshots}), 0))"
         )
 
     @property
@@ -76,7 +76,7 @@ class MySQLSession:
 
     @property
     def batch_bytes_max(self) -> int:
-        """Return half a packet, which leaves room for base64 and the statement."""
+        """Return the size limit of a batch: at most half of `max_allowed_packet`, to leave room for base64 and SQL."""
         return min(BATCH_BYTES_MAX, self._connection.profile.packet_bytes_max // 2)
 
     def terminate(self) -> None:
@@ -86,7 +86,7 @@ class MySQLSession:
     # Setup
 
     async def has_tables(self) -> bool:
-        """Return whether the leader row exists, which is created last."""
+        """Return whether all tables exist, by checking for the leader row, which is created last."""
         try:
             return bool(await self._query(f"SELECT 1 FROM {self._tables.leader}"))
         except StatementFailed as error:
@@ -98,7 +98,7 @@ class MySQLSession:
         """Create the database and the tables unless the leader row exists, and check their storage engine."""
         if not await self.has_tables():
             for statement in self._tables.build_create_statements(random_bytes(16).hex()):
-                await self._execute(statement, timeout_seconds=CREATE_TIMEOUT_SECONDS)
+                await self._execute(statement, timeout_seconds=CREATE_TABLES_TIMEOUT_SECONDS)
             _log.info("tables created", server=self._connection.server)
         if rows := await self._query(self._tables.build_engine_query()):
             name, engine = rows[0]
@@ -109,10 +109,10 @@ class MySQLSession:
         tables = self._tables
         history_id, last_index, term, cluster_format = await self._read_from_leader_row(
             f"history, {self._last_index_sql}, COALESCE((SELECT term FROM {tables.log} WHERE log_index = {index}),"
-            f" (SELECT MAX(term) FROM {tables.states} WHERE log_index = {index})), format"
+            f" (SELECT MAX(term) FROM {tables.snapshots} WHERE log_index = {index})), format"
         )
         self._registration = NodeRegistration(
-            quote_node(self._node_id), node_format, tables.derive_lock_names(history_id)
+            quote_node_id_hash(self._node_id), node_format, tables.derive_lock_names(history_id)
         )
         if self._connection.profile.is_synchronous:
             await self._commit_dummy_write()
@@ -126,11 +126,16 @@ class MySQLSession:
         return rows[0][0] if rows else ""
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
-        """Raise the format if all `node_ids` hold their locks, and every node that holds its lock reads that format."""
-        is_running = f"IS_USED_LOCK({self._registration.locks.build_node_name('node')}) IS NOT NULL"
+        """Raise the cluster's format version to `number` if all `node_ids` run and every running node supports it.
+
+        A node counts as running while it holds its lock.
+        """
+        is_running = f"IS_USED_LOCK({self._registration.locks.build_node_lock_name('node')}) IS NOT NULL"
         rows = await self._query(f"SELECT node, format FROM {self._tables.nodes} WHERE {is_running}")
         formats = {quote_text(node): node_format for node, node_format in rows}
-        if min(formats.values(), default=0) < number or any(quote_node(node) not in formats for node in node_ids):
+        if min(formats.values(), default=0) < number or any(
+            quote_node_id_hash(node) not in formats for node in node_ids
+        ):
             return False
         return await self._update_leader_row(term, f"format = {number}", f" AND format < {number}")
 
@@ -149,8 +154,9 @@ class MySQLSession:
             cluster_format,
             read_only,
         ) = await self._read_from_leader_row(
-            f"term, holder, address, {_LEASE_AGE}, IS_USED_LOCK({self._registration.locks.build_term_name('term')}),"
-            f" {self._last_index_sql}, format, CONCAT(@@global.read_only)"  # MariaDB's JSON would have a bare OFF
+            f"term, holder, address, {_LEASE_AGE},"
+            f" IS_USED_LOCK({self._registration.locks.build_term_lock_name('term')}),"
+            f" {self._last_index_sql}, format, CONCAT(@@global.read_only)"  # else MariaDB's JSON has an unquoted OFF
         )
         self._connection.require_writable(read_only)
         if verify_primary and self._connection.profile.is_synchronous:
@@ -177,7 +183,7 @@ class MySQLSession:
         return leader_row, [LogEntry(*row) for row in rows]
 
     async def _commit_dummy_write(self) -> None:
-        """Commit a write, which proves two things about what this session has read.
+        """Commit a write, to prove that the data that this session has read so far will not be lost.
 
         That data is durable, because the redo log is synced in order. With synchronous replication it is also on a
         replica that still follows this server, because the binary log is acknowledged in order.
@@ -198,7 +204,7 @@ class MySQLSession:
         return await self._start_term(
             term,
             f", holder = {quote_text(self._node_id)}, address = {quote_text(address)}",
-            f" AND (holder = '' OR IS_USED_LOCK({self._registration.locks.build_term_name(term)}) IS NULL"
+            f" AND (holder = '' OR IS_USED_LOCK({self._registration.locks.build_term_lock_name(term)}) IS NULL"
             f" OR ABS({_LEASE_AGE}) > {int(LEASE_SECONDS * _MICROSECONDS_PER_SECOND)})",
         )
 
@@ -207,20 +213,22 @@ class MySQLSession:
         return await self._start_term(term)
 
     async def _start_term(self, term: int, assignments: str = "", condition: str = "") -> int:
-        """Choose the next term and take its lock first, so that no node sees the term without a live owner."""
+        """Start a new term. Its lock is taken first, so that no node sees the term and thinks its leader is gone."""
         next_term = await self._lock_next_term(term)
         if await self._update_leader_row(
             term, f"term = {next_term}, renewed = UTC_TIMESTAMP(6){assignments}", condition
         ):
             return next_term
-        await self._execute(f"DO RELEASE_LOCK({self._registration.locks.build_term_name(next_term)})")
+        await self._execute(f"DO RELEASE_LOCK({self._registration.locks.build_term_lock_name(next_term)})")
         return 0
 
     async def _lock_next_term(self, term: int) -> int:
         """Choose a later term and take its lock. Raises DatabaseRejected; returning 0 would signal lost leadership."""
         for _ in range(_TERM_ATTEMPTS_MAX):
             next_term = term + 1 + int.from_bytes(random_bytes(8), "big") % TERM_STEP_MAX
-            if (await self._query(f"SELECT GET_LOCK({self._registration.locks.build_term_name(next_term)}, 0)"))[0][0]:
+            if (await self._query(f"SELECT GET_LOCK({self._registration.locks.build_term_lock_name(next_term)}, 0)"))[
+                0
+            ][0]:
                 return next_term
         raise DatabaseRejected("GET_LOCK does not grant the lock for a new term")
 
@@ -252,11 +260,11 @@ class MySQLSession:
 
     async def find_entry(self, index: int) -> EntryStatus:
         """Return the term of the entry at an index, and whether a snapshot covers that index."""
-        ((term, is_covered),) = await self._query(
+        ((term, is_covered_by_snapshot),) = await self._query(
             f"SELECT (SELECT term FROM {self._tables.log} WHERE log_index = {index}),"
-            f" EXISTS (SELECT 1 FROM {self._tables.states} WHERE log_index >= {index})"
+            f" EXISTS (SELECT 1 FROM {self._tables.snapshots} WHERE log_index >= {index})"
         )
-        return EntryStatus(term, bool(is_covered))
+        return EntryStatus(term, bool(is_covered_by_snapshot))
 
     # Snapshots and compaction
 
@@ -277,7 +285,8 @@ class MySQLSession:
     async def find_latest_snapshot(self) -> StoredSnapshot | None:
         """Return the latest committed snapshot."""
         rows = await self._query(
-            f"SELECT id, log_index, term, parts FROM {self._tables.states} ORDER BY log_index DESC, term DESC LIMIT 1"
+            f"SELECT id, log_index, term, parts FROM {self._tables.snapshots}"
+            " ORDER BY log_index DESC, term DESC LIMIT 1"
         )
         if not rows:
             return None
@@ -286,12 +295,14 @@ class MySQLSession:
 
     async def put_part(self, snapshot_id: int, number: int, data: bytes) -> None:
         """Store one part of a snapshot."""
-        head = f"INSERT INTO {self._tables.state} VALUES ({snapshot_id}, {number}, ".encode()
+        head = f"INSERT INTO {self._tables.snapshot_parts} VALUES ({snapshot_id}, {number}, ".encode()
         await self._execute(head + encode_blob(data) + b")", timeout_seconds=compute_timeout(len(data)))
 
     async def get_part(self, snapshot_id: int, number: int) -> bytes | None:
         """Return one part of a snapshot."""
-        rows = await self._query(f"SELECT data FROM {self._tables.state} WHERE id = {snapshot_id} AND part = {number}")
+        rows = await self._query(
+            f"SELECT data FROM {self._tables.snapshot_parts} WHERE id = {snapshot_id} AND part = {number}"
+        )
         return rows[0][0] if rows else None
 
     async def commit_snapshot(self, term: int, snapshot: StoredSnapshot) -> bool:
@@ -299,15 +310,16 @@ class MySQLSession:
         tables = self._tables
         return bool(
             await self._execute(
-                f"INSERT INTO {tables.states} SELECT {snapshot.id}, {snapshot.log_index}, {snapshot.term},"
-                f" {snapshot.parts}"
+                f"INSERT INTO {tables.snapshots} SELECT {snapshot.id}, {snapshot.log_index}, {snapshot.term},"
+                f" {snapshot.part_count}"
                 f" FROM {tables.leader} WHERE id = 1 AND term = {term}"
-                f" AND (SELECT COUNT(*) FROM {tables.state} WHERE id = {snapshot.id}) = {snapshot.parts} FOR UPDATE"
+                f" AND (SELECT COUNT(*) FROM {tables.snapshot_parts} WHERE id = {snapshot.id})"
+                f" = {snapshot.part_count} FOR UPDATE"
             )
         )
 
     async def delete_entries(self, term: int, last: int) -> bool:  # noqa: ARG002
-        """Delete one batch of entries, without a fence: reading the leader row would block appends."""
+        """Delete one batch of entries. The term is not checked, because reading the leader row would block appends."""
         return await self._delete(
             f"{self._tables.log} WHERE log_index <= {last} ORDER BY log_index LIMIT {_DELETE_ENTRIES_MAX}"
         )
@@ -315,16 +327,16 @@ class MySQLSession:
     async def delete_old_snapshots(self, term: int) -> None:  # noqa: ARG002
         """Delete all snapshots except the latest, and the rows of nodes that are not running."""
         if latest := await self.find_latest_snapshot():
-            await self._delete(f"{self._tables.states} WHERE log_index < {latest.log_index}")
+            await self._delete(f"{self._tables.snapshots} WHERE log_index < {latest.log_index}")
         await self._delete(
-            f"{self._tables.nodes} WHERE IS_USED_LOCK({self._registration.locks.build_node_name('node')}) IS NULL"
+            f"{self._tables.nodes} WHERE IS_USED_LOCK({self._registration.locks.build_node_lock_name('node')}) IS NULL"
         )
 
     async def delete_orphaned_parts(self, term: int, active_uploads: Collection[int]) -> bool:
-        """Delete one batch of orphaned parts. The fence protects the parts that the next leader uploads."""
+        """Delete one batch of orphaned snapshot parts. The term check protects those that the next leader uploads."""
         tables = self._tables
         return await self._delete(
-            f"{tables.state} WHERE id NOT IN (SELECT id FROM {tables.states})"
+            f"{tables.snapshot_parts} WHERE id NOT IN (SELECT id FROM {tables.snapshots})"
             + "".join(f" AND id <> {snapshot_id}" for snapshot_id in active_uploads)
             + f" AND EXISTS (SELECT 1 FROM {tables.leader} WHERE id = 1 AND term = {term} LOCK IN SHARE MODE)"
             f" ORDER BY id, part LIMIT {_DELETE_PARTS_MAX}"
@@ -337,8 +349,8 @@ class MySQLSession:
 def build_append(tables: Tables, term: int, first: int, entries: Sequence[bytes]) -> bytes:
     """Build the statement that inserts entries only if `term` is current.
 
-    FOR UPDATE holds the leader row until the commit. Without it a takeover would not wait, and the entries of the old
-    term could appear after the new leader has read the end of the log.
+    FOR UPDATE locks the leader row until the commit. Without it a new leader would not wait for this statement, and the
+    entries of the old term could appear after the new leader has read the end of the log.
     """
     rows = [
         b"%d AS i, %d AS s, %b AS d" % (index, len(data), encode_blob(data))

@@ -1,10 +1,10 @@
-"""The join protocol: a new node proves that it has the cluster's seal, and is admitted. No I/O except randomness.
+"""The join protocol: a new node proves that it can unseal the cluster, and is admitted. No I/O except randomness.
 
 The proof uses the *join key*, which is derived from the root key. It is stored wrapped by the seal, and any client can
 fetch the wrapped form: unwrapping it takes the same unseal keys or KMS as the root key. Times are passed in.
 
 1. The new node requests a challenge for its ID: a nonce, encrypted under a key derived from the join key.
-2. It responds with a proof: a MAC of its ID, address and role under that nonce.
+2. It responds with a proof: a MAC of its ID, address and role, with that nonce as the key.
 3. The active node verifies the proof, checks that the membership allows the join, and issues a certificate.
 4. The new node decrypts the grant: its certificate and key, the CA and the members, encrypted like the nonce.
 
@@ -36,13 +36,13 @@ from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.errors import CodecInvalid, FrameInvalid
 
 NEW_CHALLENGE_ADVICE: Final = "request a new one"
-"""The end of each rejection that a new challenge can resolve. Joining nodes match on this text."""
+"""The suffix of each error message that a retry with a new challenge can resolve. Joining nodes match on this text."""
 
 CHALLENGE_TTL_SECONDS: Final = 60.0
 CHALLENGE_BYTES_MAX: Final = 1024
 GRANT_BYTES_MAX: Final = 256 << 10
 SOLVED_CHALLENGES_MAX: Final = 1024
-# Challenges encrypted under one salt's key: far below the limit of AES-GCM, even during a flood.
+# After this many challenges, a key is derived from a new salt, so that even a flood stays far below AES-GCM's limit.
 CHALLENGES_PER_SALT_MAX: Final = 1 << 24
 
 # A voter that has been unreachable this long may be replaced by a wiped node with the same ID. This is much longer than

@@ -1,6 +1,6 @@
 """The cluster port: a mutual TLS 1.3 handshake, then the cluster protocol negotiated with ALPN.
 
-Unauthenticated clients can only be rejected. Their resource use is bounded, and their log messages are rate-limited.
+Unauthenticated clients are always rejected. Their resource use is bounded, and logging of rejections is rate-limited.
 """
 
 import asyncio
@@ -19,9 +19,10 @@ HANDSHAKES_PER_ADDRESS_MAX: Final = 8
 HANDSHAKE_TIMEOUT_SECONDS: Final = 2.0
 CONNECTIONS_MAX: Final = 256
 _BACKLOG: Final = 128
-_ACCEPT_RETRY_SECONDS: Final = 0.1
+_ACCEPT_RETRY_DELAY_SECONDS: Final = 0.1
 
 LinkFactory = Callable[[], asyncio.Protocol]
+"""Creates a link, which is the `asyncio.Protocol` that handles one connection to a peer."""
 
 
 class ClusterListener:
@@ -89,7 +90,7 @@ class ClusterListener:
             self.rejection_log.report_rejection(f"accept failed: {error}", "")
             loop = asyncio.get_running_loop()
             loop.remove_reader(server_socket)
-            loop.call_later(_ACCEPT_RETRY_SECONDS, self._listen)
+            loop.call_later(_ACCEPT_RETRY_DELAY_SECONDS, self._listen)
             return
         client_socket.setblocking(False)
         remote_address = f"{address[0]}:{address[1]}"

@@ -22,7 +22,7 @@ from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.tls.rejections import RejectionLog
 
 # How long requests in flight, in either direction, may take to finish when the connections are closed.
-GRACE_SECONDS: Final = 2.0
+CLOSE_GRACE_PERIOD_SECONDS: Final = 2.0
 
 # How long a former leader has to respond to the requests that it was already sent.
 ABANDON_DELAY_SECONDS: Final = 0.5
@@ -54,9 +54,11 @@ class ConsensusTransport(Protocol):
 class PeerConnections:
     """The peer connections, which are opened and closed each time the node is unsealed and sealed.
 
-    `transport` carries consensus messages, and is None if a database orders the log. `handler` handles forwarded
-    requests, and `is_member` decides which peers may send them. `participant` is the log, which sends and receives
-    stall notices: messages that a node is alive but its event loop is blocked.
+    `transport` carries consensus messages, and is None if the log is in a database instead of Raft. `handler` handles
+    forwarded requests, and `is_member` decides which peers may send them.
+
+    A stall notice tells peers that a node is alive but its event loop is blocked. A separate process, the stall
+    reporter, sends this node's notices. `participant` supplies the term for them, and handles the notices of peers.
     """
 
     def __init__(
@@ -70,8 +72,8 @@ class PeerConnections:
     ) -> None:
         self.port = port
         self.rejection_log = RejectionLog()
-        self.notices = NoticeReceiver(self._handle_notice, self.rejection_log)
-        self.reporter: ReporterSupervisor | None = None
+        self.stall_notice_receiver = NoticeReceiver(self._handle_stall_notice, self.rejection_log)
+        self.stall_reporter: ReporterSupervisor | None = None
         self._participant = participant
         self._host = host
         self._transport = transport
@@ -106,7 +108,7 @@ class PeerConnections:
         self._incoming = ForwardReceiver(self._handle_forwarded, self._is_member, self.rejection_log)
         # Stall notices come first: ALPN follows the server's order, and a stall reporter also offers the forwarding
         # protocol, for older nodes.
-        protocols: dict[str, LinkFactory] = {STALL_NOTICES: self.notices.create_link}
+        protocols: dict[str, LinkFactory] = {STALL_NOTICES: self.stall_notice_receiver.create_link}
         protocols |= dict.fromkeys(FORWARDING, self._incoming.create_link)
         if self._transport is not None:
             protocols |= dict.fromkeys(self._transport.protocols, self._transport.create_link)
@@ -115,22 +117,29 @@ class PeerConnections:
         self.port = listener.port
         self._listener = listener
         self._outgoing = ForwardSender(credentials)
-        self.reporter = ReporterSupervisor(self._participant, credentials)
-        self.reporter.start()
+        self.stall_reporter = ReporterSupervisor(self._participant, credentials)
+        self.stall_reporter.start()
 
     def renew(self, credentials: NodeCredentials) -> None:
-        """Use a new certificate and CAs. Connections under a CA that is no longer trusted are closed soon after."""
+        """Use a new certificate and CAs. Connections to peers whose CA is no longer trusted are closed soon after."""
         self._credentials = credentials
-        for component in (self._listener, self._incoming, self._outgoing, self._transport, self.notices, self.reporter):
+        for component in (
+            self._listener,
+            self._incoming,
+            self._outgoing,
+            self._transport,
+            self.stall_notice_receiver,
+            self.stall_reporter,
+        ):
             if component is not None:
                 component.renew(credentials)
 
     def report_leader_change(self) -> None:
-        """Pass a change of leader to the stall reporter at once: a new active node has work to do, and may stall."""
-        if self.reporter is not None:
-            self.reporter.record_heartbeat()
+        """Notify the stall reporter of a leader change at once, because a new active node is busy and may stall."""
+        if self.stall_reporter is not None:
+            self.stall_reporter.record_heartbeat()
 
-    def _handle_notice(self, peer: str, term: int) -> None:
+    def _handle_stall_notice(self, peer: str, term: int) -> None:
         if self._not_isolated.is_set():
             self._participant.on_peer_stalled(peer, term)
 
@@ -188,8 +197,8 @@ class PeerConnections:
         """
         if self._transport is not None:
             self._transport.is_isolated = is_isolated
-        if self.reporter is not None:
-            self.reporter.is_isolated = is_isolated
+        if self.stall_reporter is not None:
+            self.stall_reporter.is_isolated = is_isolated
         if is_isolated:
             self._not_isolated.clear()
         else:
@@ -205,16 +214,16 @@ class PeerConnections:
         await self._not_isolated.wait()
         return response
 
-    async def close(self, grace_seconds: float = GRACE_SECONDS) -> None:
+    async def close(self, grace_seconds: float = CLOSE_GRACE_PERIOD_SECONDS) -> None:
         """Stop accepting requests, let running ones finish within the grace period, then disconnect. Idempotent."""
         listener, incoming, outgoing = self._listener, self._incoming, self._outgoing
         self._listener = self._incoming = self._outgoing = self._credentials = None
-        if self.reporter is not None:
-            self.reporter.close()
-            self.reporter = None
+        if self.stall_reporter is not None:
+            self.stall_reporter.close()
+            self.stall_reporter = None
         if listener is not None:
             await listener.close()
-        self.notices.close()
+        self.stall_notice_receiver.close()
         if incoming is not None:
             await incoming.close(grace_seconds)
         if outgoing is not None:

@@ -8,7 +8,7 @@ import asyncpg
 
 from strongroom_cluster.database.port import (
     CONNECT_TIMEOUT_SECONDS,
-    CREATE_TIMEOUT_SECONDS,
+    CREATE_TABLES_TIMEOUT_SECONDS,
     QUERY_TIMEOUT_SECONDS,
     DatabaseRejected,
     DatabaseUnreachable,
@@ -31,7 +31,7 @@ _SETTINGS: Final = {
     "tcp_keepalives_count": "3",
     "jit": "off",
 }
-# The first query of a session runs under the role's search path, so it names everything with its schema.
+# The first query of a session runs under the role's search path, so all its names are schema-qualified.
 _DESCRIBE_SERVER: Final = (
     "SELECT pg_catalog.current_schemas(false)::pg_catalog.text[], pg_catalog.current_setting('fsync'),"
     " pg_catalog.current_setting('synchronous_standby_names')"
@@ -108,7 +108,7 @@ class PostgresqlConnection:
         Raises DatabaseUnreachable or DatabaseRejected.
         """
         try:
-            async with asyncio.timeout(CREATE_TIMEOUT_SECONDS), self._connection.transaction():
+            async with asyncio.timeout(CREATE_TABLES_TIMEOUT_SECONDS), self._connection.transaction():
                 await self._connection.execute("SELECT pg_advisory_xact_lock($1)", lock_key)
                 if not await self._connection.fetch(exists_query, *arguments):
                     await self._connection.execute(script)
@@ -152,11 +152,13 @@ async def require_session_mode(address: DatabaseAddress, server: tuple[str, int]
         if (await sessions[0].query(_SELECT_BACKEND_PID))[0][0] == sessions[0].login_backend_pid:
             return
         sessions.append(await _log_in(address, server, application_name, statement_cache_size=0))
-        pairs = {(client, (await sessions[client].query(_SELECT_BACKEND_PID))[0][0]) for client in _PROBE_ORDER}
+        client_pid_pairs = {
+            (client, (await sessions[client].query(_SELECT_BACKEND_PID))[0][0]) for client in _PROBE_ORDER
+        }
     finally:
         for session in sessions:
             session.terminate()
-    if not len(pairs) == len({backend for _, backend in pairs}) == len(sessions):
+    if not len(client_pid_pairs) == len({pid for _, pid in client_pid_pairs}) == len(sessions):
         raise DatabaseUnsupported(
             f"{sessions[0].server} is a connection pooler in transaction or statement mode: put it in session mode,"
             " or connect to PostgreSQL directly"

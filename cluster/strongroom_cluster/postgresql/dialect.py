@@ -33,4 +33,4 @@ class PostgresqlDialect:
         return PostgresqlSession(connection, self._context, node_id, risks)
 
     async def close(self) -> None:
-        """Do nothing: the sessions hold all locks."""
+        """Do nothing, because each lock belongs to a session and is released when that session closes."""

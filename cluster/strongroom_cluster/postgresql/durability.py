@@ -26,7 +26,10 @@ def list_durability_risks(fsync: str, standby_names: str, host_count: int) -> li
     required = int(match[1]) if match else 1
     names = [name.strip('"') for name in _STANDBY_NAME.findall(match[2] if match else standby_names)]
     if "*" in names:
-        risks.append(f"synchronous_standby_names lets any standby confirm a commit (*): with several, {_FAILOVER_RISK}")
+        risks.append(
+            "synchronous_standby_names lets any standby confirm a commit (*): if there are several standbys,"
+            f" {_FAILOVER_RISK}"
+        )
     elif required < len(names):
         risks.append(
             f"only {required} of {len(names)} synchronous_standby_names must confirm a commit: {_FAILOVER_RISK}"

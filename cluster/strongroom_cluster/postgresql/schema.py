@@ -1,4 +1,7 @@
-"""The tables, and every statement on them.
+"""The tables of the PostgreSQL storage, and every SQL statement that uses them.
+
+`lead` has one row, which names the leader (`holder`). `log` holds the log entries. `states` lists the snapshots, and
+`state` holds their data in chunks (`part`).
 
 Sessions run with `search_path = pg_catalog, pg_temp`, so that no other user's function or operator can shadow a
 built-in one. Tables are therefore named with their schema.
@@ -80,14 +83,14 @@ class Statements:
 # PostgreSQL checks the function's privilege even in a branch that is not taken, so each read also has a variant
 # without this call.
 _VERIFY_PRIMARY: Final = "pg_logical_emit_message(true, 'strongroom', '')"
-_IS_HOLDER_CONNECTED: Final = (
+_IS_LEADER_CONNECTED: Final = (
     "EXISTS (SELECT FROM pg_stat_get_activity(nullif({row}.backend, 0)) AS s WHERE {row}.backend <> 0"
     " AND (s.backend_start IS NULL OR s.backend_start = {row}.started))"
 )
 _LAST_INDEX: Final = "greatest((SELECT max(index) FROM {log}), (SELECT max(index) FROM {states}), 0)"
 _LEADER_ROW: Final = (
     "l.term, l.holder, l.address, extract(epoch FROM clock_timestamp() - l.renewed)::float8 AS seconds_since_renewal, "
-    + _IS_HOLDER_CONNECTED.format(row="l")
+    + _IS_LEADER_CONNECTED.format(row="l")
     + f" AS is_connected, {_LAST_INDEX} AS last_index, l.format,"
     + " current_setting('synchronous_standby_names') AS standbys"
 )
@@ -104,9 +107,10 @@ _ASSIGN_TO_THIS_SESSION: Final = (
 _TERM_IS_CURRENT: Final = "SELECT FROM {lead} WHERE term = $1"
 # Each session holds a shared advisory lock with two keys: one for the cluster and node ID, and one for the process.
 _NODE_KEY: Final = "hashtext(l.history || {})"
-# A second shared lock has a single key: this class ("STRO") in the upper half, and the latest format that the session's
-# node supports in the lower half. The first release with this storage takes no such lock, and reads format 2.
-_FORMAT_CLASS: Final = 0x5354524F
+# Each session also holds the format lock, a shared advisory lock with one 64-bit key. The upper half of the key is this
+# constant ("STRO"), and the lower half is the latest storage format version that the session's node supports. The
+# first release with this storage takes no such lock, and reads format 2.
+_FORMAT_LOCK_CLASS_ID: Final = 0x5354524F
 _SELECT_LOCKS: Final = (
     "SELECT pid, classid::bigint, objid::bigint, objsubid FROM pg_locks WHERE locktype = 'advisory'"
     " AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
@@ -126,7 +130,7 @@ _TEMPLATES: Final = Statements(
         + " AS last_index, coalesce((SELECT term FROM {log} WHERE index = $1),"
         " (SELECT max(term) FROM {states} WHERE index = $1)) AS term,"
         " current_setting('synchronous_standby_names') AS standbys,"
-        f" pg_advisory_lock_shared({_FORMAT_CLASS << 32} + $4::int) AS format_lock,"
+        f" pg_advisory_lock_shared({_FORMAT_LOCK_CLASS_ID << 32} + $4::int) AS format_lock,"
         f" pg_advisory_lock_shared({_NODE_KEY.format('$2::text')}, $3::int) AS node_lock FROM {{lead}} AS l"
     ),
     find_duplicates=(
@@ -139,20 +143,20 @@ _TEMPLATES: Final = Statements(
     read_leader_and_verify=f"SELECT {_LEADER_ROW}, {_VERIFY_PRIMARY} AS proof FROM {{lead}} AS l",
     fetch=f"SELECT {_LEADER_ROW}, {_ENTRIES}",
     fetch_and_verify=f"SELECT {_LEADER_ROW}, (SELECT {_VERIFY_PRIMARY}) AS proof, {_ENTRIES}",
-    # Every known node must be connected, and every node's session must hold the format lock, because sealed nodes are
-    # not known members but still follow the log.
+    # Every node in $3 must be connected. Every Strongroom session must also hold a format lock for at least the new
+    # format, because a sealed node is not listed in $3 but still reads the log.
     upgrade_format=(
         f"WITH k AS ({_SELECT_LOCKS}) UPDATE {{lead}} AS l SET format = $2::int WHERE term = $1 AND format < $2::int"
         " AND NOT EXISTS (SELECT FROM unnest($3::text[]) AS node WHERE NOT EXISTS"
         f" (SELECT FROM k WHERE objsubid = 2 AND classid = {_NODE_KEY.format('node')} & 4294967295))"
         " AND NOT EXISTS (SELECT FROM pg_stat_activity AS s WHERE s.datname = current_database()"
         " AND starts_with(s.application_name, 'strongroom ') AND NOT EXISTS (SELECT FROM k"
-        f" WHERE k.pid = s.pid AND objsubid = 1 AND classid = {_FORMAT_CLASS} AND objid >= $2::int))"
+        f" WHERE k.pid = s.pid AND objsubid = 1 AND classid = {_FORMAT_LOCK_CLASS_ID} AND objid >= $2::int))"
         " RETURNING format"
     ),
     take_leadership=(
         f"UPDATE {{lead}} AS l SET term = {_NEXT_TERM}, holder = $2, address = $3, {_ASSIGN_TO_THIS_SESSION}"
-        f" WHERE term = $1 AND (holder = '' OR NOT {_IS_HOLDER_CONNECTED.format(row='l')}"
+        f" WHERE term = $1 AND (holder = '' OR NOT {_IS_LEADER_CONNECTED.format(row='l')}"
         " OR abs(extract(epoch FROM clock_timestamp() - renewed)) > $4) RETURNING term"
     ),
     append=(
@@ -164,7 +168,7 @@ _TEMPLATES: Final = Statements(
     raise_term=f"UPDATE {{lead}} SET term = {_NEXT_TERM}, {_ASSIGN_TO_THIS_SESSION} WHERE term = $1 RETURNING term",
     find_entry=(
         "SELECT (SELECT term FROM {log} WHERE index = $1) AS term,"
-        " EXISTS (SELECT FROM {states} WHERE index >= $1) AS is_covered"
+        " EXISTS (SELECT FROM {states} WHERE index >= $1) AS is_covered_by_snapshot"
     ),
     measure_log_bytes="SELECT coalesce(sum(octet_length(data)), 0)::bigint FROM {log} WHERE index > $1",
     find_latest_snapshot="SELECT id, index, term, parts FROM {states} ORDER BY index DESC, term DESC LIMIT 1",

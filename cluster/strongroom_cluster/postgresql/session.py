@@ -27,7 +27,7 @@ class SessionContext:
     may_create: bool
     process_id: int  # a random ID of this process
     statements: Statements  # usable once `create_tables` has found the schema
-    has_standbys: bool = False
+    has_synchronous_standbys: bool = False
     has_logged_verify_failure: bool = False
 
 
@@ -109,22 +109,28 @@ class PostgresqlSession:
         return _parse_leader_row(rows[0]), entries
 
     async def _read(self, query: str, verifying_query: str, *arguments: object) -> list[Any]:
-        """Run `query`, or `verifying_query` if the server has synchronous standbys. They can be added at any time."""
-        rows = [] if self._context.has_standbys else await self._query(query, *arguments)
+        """Run `query`, or `verifying_query` if the server has synchronous standbys, which can be added at any time.
+
+        `verifying_query` also commits a WAL record, which proves that the server is still the primary.
+        """
+        rows = [] if self._context.has_synchronous_standbys else await self._query(query, *arguments)
         if not rows or rows[0]["standbys"]:
             rows = await self._run_verifying_query(verifying_query, *arguments)
-        self._context.has_standbys = bool(rows[0]["standbys"])
+        self._context.has_synchronous_standbys = bool(rows[0]["standbys"])
         return rows
 
     async def _run_verifying_query(self, query: str, *arguments: object) -> list[Any]:
         try:
             return await self._query(query, *arguments)
         except DatabaseRejected as error:
-            self._context.has_standbys = False  # the operator may remove the standbys instead of granting the privilege
+            # The operator may remove the standbys instead of granting EXECUTE on pg_logical_emit_message.
+            self._context.has_synchronous_standbys = False
             if not self._context.has_logged_verify_failure:
                 self._context.has_logged_verify_failure = True
                 _log.warning(
-                    "reads fail: with synchronous standbys they must commit; see grants.sql", reason=str(error)
+                    "database read rejected; with synchronous standbys, reads need EXECUTE on pg_logical_emit_message"
+                    " (see grants.sql)",
+                    reason=str(error),
                 )
             raise
 

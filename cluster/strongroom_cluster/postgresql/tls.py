@@ -1,4 +1,4 @@
-"""Verify the database server with the system's CA certificates. The driver handles every other kind of TLS."""
+"""Verify the database server with the system's CA certificates. The driver handles all other TLS configurations."""
 
 import os
 import ssl
@@ -22,7 +22,7 @@ def needs_system_cas(info: Conninfo) -> bool:
 
 
 class SystemTLS:
-    """TLS settings whose CAs are loaded once, because that takes tens of milliseconds."""
+    """A TLS context that trusts the system's CAs. It loads them only once, because loading takes tens of ms."""
 
     def __init__(self, info: Conninfo) -> None:
         """Load the CAs. Raises ValueError for an unknown TLS version."""

@@ -21,7 +21,8 @@ class ClusterConfiguration:
     """The latest configuration in this node's log, and the peers that the node connects to as a result.
 
     `progress` is the leader's replication state for each peer. `connected` maps each reachable peer to the latest
-    format that it reads. `cluster_disks` reports whether the voters have the disk space to commit entries.
+    format (the version of messages, log entries and records) that the peer can read. `cluster_disks` reports whether
+    the voters have the disk space to commit entries.
     """
 
     def __init__(self, context: RaftContext, raft: SyncObjRaft) -> None:
@@ -53,9 +54,9 @@ class ClusterConfiguration:
     def is_excluded(self) -> bool:
         """Return whether a majority of the other known voters report that this node is not a member.
 
-        The node was then removed while it was down and will never receive that log entry. A minority may have an
-        outdated configuration. A peer therefore retracts its report by treating this node as a member, and a message
-        from a leader retracts all reports.
+        The node was then removed while it was down and will never receive that log entry. A majority is required
+        because a minority may have an outdated configuration. A peer's report is discarded when that peer treats this
+        node as a member again. A message from a leader discards all reports.
         """
         if not self.excluded_by:
             return False
@@ -68,7 +69,7 @@ class ClusterConfiguration:
         if peer in self.members.voters:
             self.excluded_by.add(peer)
         if self.is_excluded and not was_excluded:
-            self._context.events.log(RaftEvent.EXCLUDED, reported_by=",".join(sorted(self.excluded_by)))
+            self._context.events.log(RaftEvent.REMOVAL_REPORTED, reported_by=",".join(sorted(self.excluded_by)))
 
     def record_still_member(self, peer: str, *, is_leader: bool) -> None:
         """Record that a peer treats this node as a member."""
@@ -113,7 +114,7 @@ class ClusterConfiguration:
         self._update_peers()
 
     def force_adopt_latest(self) -> None:
-        """Adopt the configuration even if the log is unchanged, because the state machine's may differ."""
+        """Adopt the latest configuration even if the log is unchanged, because the stored configuration may differ."""
         self._encoded_members = _NO_CONFIGURATION
         self.adopt_latest()
 
@@ -194,13 +195,13 @@ class ClusterConfiguration:
     def may_send(self, peer: str) -> bool:
         """Return whether entries may be sent to a peer. The entry that removes a peer is sent only once committed.
 
-        Otherwise it could be the only node with that entry. It would not campaign, and it would deny its vote to every
-        candidate because its own log is more up-to-date.
+        Otherwise the removed peer could be the only node with that entry. That peer would not campaign, and it would
+        deny its vote to every candidate because its own log is more up-to-date.
         """
         return peer not in self.removed_peers or self._raft.commit_index >= self._members_index
 
     def release_removed_peers(self, current_time: float) -> None:
-        """Disconnect from removed nodes that have received their removal or can no longer receive it."""
+        """Disconnect from removed nodes that have received the entry that removes them, or can no longer receive it."""
         released_peers = {
             name
             for name, (_, deadline) in self.removed_peers.items()
@@ -228,7 +229,7 @@ class ClusterConfiguration:
             progress.end_snapshot()
 
     def _update_peers(self) -> None:
-        """Connect to the members, and to removed nodes that have not yet received their removal."""
+        """Connect to the members, and to removed nodes that have not yet received the entry that removes them."""
         removed_peers = {name: address for name, (address, _) in self.removed_peers.items() if name not in self.members}
         addresses = {**self.members.addresses, **removed_peers}
         addresses.pop(self._context.name, None)

@@ -66,7 +66,7 @@ class SnapshotWriter(Protocol):
 
 
 class StageWriter(Protocol):
-    """An incoming state that is being staged for a restore."""
+    """An incoming snapshot that is being staged: stored next to the live store until a restore installs it."""
 
     def write(self, data: bytes, on_stored: StoredCallback) -> None:
         """Accept the next chunk and call `on_stored`, possibly later."""
@@ -104,8 +104,8 @@ class StagedStates(Protocol):
 class ReplicatedStateMachine(Protocol):
     """The state machine, which applies commands and supports snapshots.
 
-    `stages` are the states that a restore can install. `era` counts replacements of the entire state. `is_restored` is
-    true if the last replacement was a restore rather than a leader's snapshot.
+    `stages` holds the staged snapshots that a restore can install. `era` counts replacements of the entire state.
+    `is_restored` is true if the last replacement was a restore rather than a leader's snapshot.
     """
 
     stages: StagedStates
@@ -118,7 +118,7 @@ class ReplicatedStateMachine(Protocol):
         ...
 
     def members(self) -> bytes | None:
-        """Return the latest applied configuration."""
+        """Return the latest applied membership configuration, encoded."""
         ...
 
     def apply(self, index: int, term: int, kind: int, payload: bytes) -> None:
@@ -157,7 +157,7 @@ class SyncObjCallbacks(Protocol):
         """Record that this node has durably voted for itself."""
         ...
 
-    def on_elected_leader(self) -> None:
+    def reset_leader_state(self) -> None:
         """Initialize the leader's state after an election, just before the term's first entry is appended."""
         ...
 

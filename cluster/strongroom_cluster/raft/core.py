@@ -89,7 +89,7 @@ class RaftCore:
             disks=self.disks, restore_coordinator=self.restore_coordinator, leader_replication=self.leader_replication,
             reads=follower_reads, wake=wake,
         )  # fmt: skip
-        self.restore_coordinator.delete_unreferenced()
+        self.restore_coordinator.delete_unreferenced_staged_states()
         self.configuration.adopt_latest()
         self.elections.campaign_if_sole_voter()
 
@@ -109,14 +109,14 @@ class RaftCore:
     def has_only_entries_to_write(self) -> bool:
         """Return whether the next journal write is the only pending work, so that the driver can skip the iteration."""
         journal = self.journal
-        is_writable = journal.is_dirty and not journal.is_full  # an iteration reports a full disk
+        is_writable = journal.is_dirty and not journal.is_full  # a full disk needs `run_iteration` to report it
         return is_writable and self.is_sole_leader and self.raft.applied_index == journal.durable_index
 
     @property
     def may_propose(self) -> bool:
         """Return whether `propose` currently accepts commands."""
         remains_leader = self.transfer.successor is None and self.failure is None
-        return self.raft.is_established_leader and remains_leader and not self.journal.restores
+        return self.raft.is_established_leader and remains_leader and not self.journal.unapplied_restores
 
     @property
     def lacks_space(self) -> bool:
@@ -211,10 +211,13 @@ class RaftCore:
         self.wake()
         return successor
 
-    # Participation
+    # Peer connections, withdrawal and failure
 
     def on_connected(self, peer: str, peer_format: int = OLDEST_FORMAT) -> None:
-        """Handle a new connection to a peer that reads format `peer_format`. Earlier in-flight messages are lost."""
+        """Handle a new connection to a peer. Messages that were in flight on an earlier connection are lost.
+
+        `peer_format` is the format version of the messages and log entries that the peer can read.
+        """
         self.events.log(RaftEvent.CONNECTED, peer=peer)
         self.configuration.connect(peer, peer_format)
         self.wake()
@@ -309,10 +312,10 @@ class RaftCore:
             return None
         return journal.take_unwritten() if self.space.may_attempt_write(DiskConsumer.JOURNAL, now()) else None
 
-    def on_synced(self, *, may_skip_iteration: bool = False) -> None:
+    def on_synced(self, *, may_skip_wakeup: bool = False) -> None:
         """Record and acknowledge a completed journal write, which may be partial if the disk is full.
 
-        With `may_skip_iteration`, the driver is not woken if the next step depends on another node.
+        With `may_skip_wakeup`, the driver is not woken if the next step depends on another node.
         """
         if self.failure is not None:
             return
@@ -321,7 +324,7 @@ class RaftCore:
             self.disks.record_write_result(DiskConsumer.JOURNAL, is_full=self.journal.is_full)
             self.follower_replication.send_deferred_ack()
             self.catchup.install_if_ready()
-            if not (may_skip_iteration and self._is_waiting_for_peers()):
+            if not (may_skip_wakeup and self._is_waiting_for_peers()):
                 self.wake()
 
     def _is_waiting_for_peers(self) -> bool:
@@ -350,7 +353,7 @@ class RaftCore:
         self.configuration.end_quorum_recovery()
         self.configuration.force_adopt_latest()
         self._follower_reads.complete_ready(index)
-        self.restore_coordinator.delete_unreferenced()
+        self.restore_coordinator.delete_unreferenced_staged_states()
 
     # Messages
 
@@ -430,15 +433,15 @@ class _CallbackDispatcher:
         """Record that this node has durably voted for itself."""
         self._core.elections.on_election_started()
 
-    def on_elected_leader(self) -> None:
-        """Reset the leader's state: acks from earlier terms are not valid in this one."""
+    def reset_leader_state(self) -> None:
+        """Reset the leader's state for the new term, because acks from earlier terms are not valid in it."""
         core = self._core
         core.configuration.begin_term()
         core.deferred_ack.drop()
         core.transfer.end()
         core.leader_replication.begin_term()
         core.entries.abandoned_index = 0
-        core.restore_coordinator.on_elected_leader()
+        core.restore_coordinator.reset_leader_state()
         core.configuration.update_cluster_disks()
 
     def on_became_leader(self) -> None:

@@ -10,7 +10,7 @@ from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 
 class DiskMonitor:
-    """Records when disks fill up or recover. See `space` for the rules."""
+    """Records when disks fill up or recover. The `space` module describes how low disk space is handled."""
 
     def __init__(self, context: RaftContext, raft: SyncObjRaft, configuration: ClusterConfiguration) -> None:
         self._context = context
@@ -51,7 +51,7 @@ class DiskMonitor:
         elif was_full:
             progress.restart(progress.match_index + 1 if progress.match_index else progress.next_index)
         if disk_status is DiskStatus.PLENTY:
-            self._delay_transfer()  # space may be back everywhere, and this node has not noticed yet
+            self._delay_transfer()  # this node's disk may have recovered too, but not been checked yet
         self._context.events.log(RaftEvent.PEER_DISK_STATUS, peer=peer, space=disk_status.name.lower())
         self._configuration.update_cluster_disks()
 

@@ -44,7 +44,7 @@ class Elections:
         self._deferred_ack = deferred_ack
         self._step_down_reason = REASON_NO_QUORUM
         self._leader_contact_at = self._became_leader_at = self._lost_leadership_at = now()
-        self._is_leader_lost = False  # whether the leader disconnected since it was last heard
+        self._has_leader_disconnected = False  # whether the leader disconnected since it was last heard
         self._votes: set[str] = set()
         self._pre_votes: set[str] | None = None  # None unless a pre-vote is in progress
         self._has_won_pre_vote = False
@@ -56,21 +56,24 @@ class Elections:
     def record_leader_contact(self) -> None:
         """Record contact with the leader of the current term."""
         self._leader_contact_at = now()
-        self._is_leader_lost = False
+        self._has_leader_disconnected = False
         self._cancel_pre_vote()
 
     def on_leader_disconnected(self) -> None:
-        """Campaign soon, and allow others to, because the leader disconnected, as when its process exits.
+        """Handle a lost connection to the leader, which may have exited: campaign soon, and allow votes for others.
 
         This cannot depose a leader that other nodes still hear from, because they deny the pre-vote.
         """
-        self._is_leader_lost = True
+        self._has_leader_disconnected = True
         delay = self._context.timings.compute_lost_leader_delay(self._context.random())
         self._raft.election_deadline = min(self._raft.election_deadline, now() + delay)
 
     def on_leader_stalled(self, peer: str) -> bool:
-        """Count a stall notice as a heartbeat if `peer` is the leader and connected. Return whether it counted."""
-        if peer != self._raft.leader or self._is_leader_lost:
+        """Count a stall notice as a heartbeat if `peer` is the leader and connected. Return whether it counted.
+
+        A stall notice reports that the peer is alive but its event loop is blocked.
+        """
+        if peer != self._raft.leader or self._has_leader_disconnected:
             return False
         self.record_leader_contact()
         self._raft.postpone_election()
@@ -80,7 +83,7 @@ class Elections:
         """Extend the election timeout after this node has stalled: the leader's heartbeats may still be unread."""
         raft, timings = self._raft, self._context.timings
         if (
-            not self._is_leader_lost
+            not self._has_leader_disconnected
             and not raft.is_transfer_target
             and not self._has_won_pre_vote
             and raft.leader is not None
@@ -95,7 +98,7 @@ class Elections:
     @property
     def _has_live_leader(self) -> bool:
         is_recent = now() - self._leader_contact_at < self._context.timings.election_seconds_min
-        return self._raft.is_leader or (is_recent and not self._is_leader_lost)
+        return self._raft.is_leader or (is_recent and not self._has_leader_disconnected)
 
     @property
     def _leaderless_seconds(self) -> float:

@@ -28,8 +28,8 @@ class _PendingProposal(NamedTuple):
 class EntryPipeline:
     """Appends proposals, applies committed entries and notifies the proposers.
 
-    `pending` holds the unresolved proposals by index. `abandoned_index` is the index of the latest proposal that was
-    abandoned while it could not be committed.
+    `pending` holds the unresolved proposals by index. `abandoned_index` is the index of the latest proposal that
+    timed out because of a lack of disk space. The leader rejects new proposals until that entry is applied.
     """
 
     def __init__(
@@ -104,8 +104,8 @@ class EntryPipeline:
         if is_restore:
             self._context.journal.evict_before_restore(index)
             if self._raft.is_leader:
-                # Tell the followers now that this entry is committed: with the restored keys, this node may leave the
-                # cluster before the next round.
+                # Send the new commit index to the followers immediately, because the restored keys may make this node
+                # leave the cluster before the next replication round.
                 self._leader_replication.send_round()
         elif data[0] == KIND_MEMBERS:
             self._configuration.end_quorum_recovery()
@@ -114,10 +114,14 @@ class EntryPipeline:
     def _record_apply_stats(self, entries: int, duration_seconds: float) -> None:
         stats = self._context.stats
         stats.applied += entries
-        stats.apply_entries.observe(entries)
+        stats.entries_per_apply.observe(entries)
         stats.apply_seconds.observe(duration_seconds)
 
     def _reject_overwritten(self) -> None:
-        """Reject pending proposals from earlier terms. This term's first entry is applied, so they were overwritten."""
+        """Reject the pending proposals from earlier terms, whose entries were overwritten.
+
+        The first entry of the current term has been applied, so every committed proposal of an earlier term is already
+        resolved.
+        """
         for index in [index for index, pending in self.pending.items() if pending.term < self._raft.term]:
             self.pending.pop(index).on_resolved(None)

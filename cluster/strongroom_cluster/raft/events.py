@@ -45,7 +45,7 @@ class RaftEvent(StrEnum):
     DISK_FULL = "disk full"
     DISK_RECOVERED = "disk has space again"
     PEER_DISK_STATUS = "peer disk space changed"
-    EXCLUDED = "peers report that this node was removed"
+    REMOVAL_REPORTED = "peers report that this node was removed"
     MEMBER_AGAIN = "peer reports that this node is a member again"
     STOPPED = "consensus stopped"
 
@@ -83,7 +83,9 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
     RaftEvent.VOTE_NOT_SAVED: EventSpec(
         "The disk has no space to store the term and the vote, so no vote is cast", 0.0, "warning"
     ),
-    RaftEvent.ELECTED: EventSpec("This node is the leader, the given milliseconds after its last contact with one"),
+    RaftEvent.ELECTED: EventSpec(
+        "This node won the election; the event gives the milliseconds since its last contact with a leader"
+    ),
     RaftEvent.FOLLOWING_LEADER: EventSpec("This node follows the given leader in the given term"),
     RaftEvent.TRANSFER_STARTED: EventSpec("This node is transferring leadership to the peer, for the given reason"),
     RaftEvent.TRANSFER_FAILED: EventSpec("The leadership transfer failed or timed out", 0.0, "warning"),
@@ -103,10 +105,12 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
     RaftEvent.SNAPSHOT_RECEIVING: EventSpec("Progress of an incoming snapshot"),
     RaftEvent.SNAPSHOT_INSTALLED: EventSpec("The store now matches the leader's at the given index"),
     RaftEvent.SNAPSHOT_UNUSABLE: EventSpec(
-        "The snapshot was corrupt or did not fit, and will be resent", 0.0, "warning"
+        "The snapshot was corrupt or did not fit on the disk, and will be resent", 0.0, "warning"
     ),
     RaftEvent.DISK_SLOW: EventSpec("A sync took the given number of seconds", 10.0, "warning"),
-    RaftEvent.DISK_LOW: EventSpec("Less than the reserve is free, so this node rejects new writes", 0.0, "warning"),
+    RaftEvent.DISK_LOW: EventSpec(
+        "Free disk space is below the reserved minimum, so this node rejects new writes", 0.0, "warning"
+    ),
     RaftEvent.DISK_FULL: EventSpec(
         "The journal or the store cannot grow, so this node waits for space", 0.0, "warning"
     ),
@@ -114,7 +118,7 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
     RaftEvent.PEER_DISK_STATUS: EventSpec(
         "The peer's free space changed: plenty, low or none", _FLAPPING_INTERVAL_SECONDS
     ),
-    RaftEvent.EXCLUDED: EventSpec("This node was removed while it was down", 0.0, "warning"),
+    RaftEvent.REMOVAL_REPORTED: EventSpec("This node was removed while it was down", 0.0, "warning"),
     RaftEvent.MEMBER_AGAIN: EventSpec("This node is a member again"),
     RaftEvent.STOPPED: EventSpec("Raft stopped after a failure that left this node's state unreliable", 0.0, "error"),
 }

@@ -27,7 +27,7 @@ class JournalWriter:
         batch = self._core.take_next_write()
         if batch is None:
             return
-        self._context.stats.sync_entries.observe(len(batch.steps))
+        self._context.stats.entries_per_sync.observe(len(batch.steps))
         started_at, previous_sync_at = now(), self._last_sync_started_at
         self._last_sync_started_at = started_at
         if not self._context.sync_speed.is_slow and started_at - previous_sync_at < SYNC_IDLE_SECONDS:
@@ -36,7 +36,7 @@ class JournalWriter:
             except Exception as error:  # noqa: BLE001  -- the state of the disk is now unknown
                 self._core.fail(error)
             else:
-                self._core.on_synced(may_skip_iteration=True)
+                self._core.on_synced(may_skip_wakeup=True)
             return
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, thread_name_prefix="journal")
@@ -51,7 +51,7 @@ class JournalWriter:
             self._core.fail(error)
         else:
             self._record_sync_duration(sync_future.result())
-            self._core.on_synced(may_skip_iteration=True)
+            self._core.on_synced(may_skip_wakeup=True)
 
     def _record_sync_duration(self, seconds: float) -> None:
         self._context.sync_speed.record_sync(seconds)

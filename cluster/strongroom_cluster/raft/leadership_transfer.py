@@ -26,10 +26,12 @@ class LeadershipTransfer:
             raise ProposalRejected("this node is not the leader")
         members, connected = self._configuration.members, self._configuration.connected
         voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
-        # A leader that is short of disk space needs a successor that is not.
-        worst_status = DiskStatus.LOW if self._context.space.disk_status is DiskStatus.PLENTY else DiskStatus.PLENTY
+        # If the leader is low on disk space, the successor must have enough. Otherwise a low disk is acceptable.
+        worst_allowed_status = (
+            DiskStatus.LOW if self._context.space.disk_status is DiskStatus.PLENTY else DiskStatus.PLENTY
+        )
         eligible = sorted(
-            name for name, peer in voters.items() if name in connected and peer.disk_status <= worst_status
+            name for name, peer in voters.items() if name in connected and peer.disk_status <= worst_allowed_status
         )
         candidates = [name for name in eligible if target in {None, name}]
         if not candidates:

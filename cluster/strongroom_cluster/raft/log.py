@@ -71,7 +71,10 @@ class RaftLog(NotifyingLog):
 
     @property
     def traceable_term(self) -> int:
-        """Return the known leader's term if that leader tags its writes for other nodes (`traces.py`), else 0."""
+        """Return the current term if a leader is known and it tags the writes of forwarded requests, else 0.
+
+        The tag lets the forwarding standby recognize those writes in the log (see `traces.py`).
+        """
         return self.core.raft.term if self.core.raft.leader and self.members.format >= FIRST_TAGGING_FORMAT else 0
 
     @property
@@ -148,7 +151,7 @@ class RaftLog(NotifyingLog):
 
     def watch_disk_full(self, listener: Callable[[], None]) -> None:
         """Call `listener` when disk space runs out, so that queued proposals can fail instead of waiting."""
-        self._notifier.on_full.append(listener)
+        self._notifier.on_disk_full.append(listener)
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
         """Append a command; see `OrderedLog`. The outcome is reported as unknown after `commit_timeout_seconds`."""
@@ -297,13 +300,13 @@ class RaftLog(NotifyingLog):
         return [address for name, address in self.members.addresses.items() if name != self.core.name]
 
     def on_peer_stalled(self, peer: str, term: int) -> None:
-        """Pass a stall notice to the core."""
+        """Report to the core that a peer's event loop is blocked."""
         if self._is_running:
             self.core.stalls.on_notice(peer, term)
 
     @property
     def has_stalled_peer(self) -> bool:
-        """Return whether a read index may be waiting for a node that is alive but stalled."""
+        """Return whether a read index may be waiting for a node that is alive but whose event loop is blocked."""
         return self.core.stalls.has_stalled_peer
 
     # Running the core on the event loop
@@ -324,7 +327,7 @@ class RaftLog(NotifyingLog):
                 if self.core.raft.is_leader:
                     self.core.leader_replication.record_last_contact()
             self._run_iteration()
-            self._proposals.expire(current_time, is_disk_full=self._notifier.is_full or self.core.space.is_full)
+            self._proposals.expire(current_time, is_disk_full=self._notifier.is_disk_full or self.core.space.is_full)
             delay = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)
             self._tick_handle = self._loop.call_later(delay, self._tick)
 
@@ -337,7 +340,7 @@ class RaftLog(NotifyingLog):
     def _handle_wake(self) -> None:
         self._is_wake_scheduled = False
         if self.core.has_only_entries_to_write:
-            self._write_journal()  # which wakes the log again
+            self._write_journal()  # the completed write calls `_wake` again if work remains
         else:
             self._run_iteration()
 

@@ -15,7 +15,7 @@ from strongroom_cluster.raft.messages import AppendEntries, LogEntry
 class SyncObjFixes:
     """Fixes to pysyncobj that a test can disable, to verify that the simulator detects the bugs they prevent."""
 
-    term_tagged_acks: bool = True
+    ignores_acks_from_other_terms: bool = True
     truncates_conflicts_only: bool = True
 
 
@@ -29,7 +29,10 @@ class DeferredAck:
         self.pending: tuple[str, int, int, int] | None = None  # leader, term, last index to acknowledge, round
 
     def defer(self, leader: str, term: int, match_index: int, round_number: int) -> None:
-        """Defer a response to the latest round, covering all entries received from this leader in this term."""
+        """Defer the response to a round (one numbered set of AppendEntries), replacing any earlier deferred response.
+
+        The response acknowledges all entries received from this leader in this term.
+        """
         if self.pending is not None and self.pending[:2] == (leader, term):
             match_index = max(match_index, self.pending[2])
         self.pending = (leader, term, match_index, round_number)
@@ -61,7 +64,7 @@ def match_entries(
     previous, term, entries = message.previous_index, message.previous_term, message.entries
     base = journal.base_index
     if previous < base:
-        # Entries up to the base are committed and therefore match. Only later entries can be new.
+        # Entries up to `base`, the oldest one in memory, are committed and so match. Only later entries can be new.
         last_index = previous + len(entries)
         if last_index <= base:
             return MatchResult(match_index=base)

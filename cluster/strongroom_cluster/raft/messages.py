@@ -40,7 +40,11 @@ class _RaftMessage(formats.WireMessage, frozen=True, gc=False):
 
 
 class AppendEntries(_RaftMessage, frozen=True, tag=0):
-    """AppendEntries: the entries after `previous_index`, or none for a heartbeat. The response echoes `round`."""
+    """AppendEntries: the entries after `previous_index`, or none for a heartbeat.
+
+    `round` is the sequence number of the leader's heartbeat round. The response echoes it, so that the leader can
+    confirm its leadership for ReadIndex.
+    """
 
     term: Number
     commit: Number
@@ -101,7 +105,7 @@ class TimeoutNow(_RaftMessage, frozen=True, tag=6):
 
 
 class SnapshotPart(_RaftMessage, frozen=True, tag=7):
-    """InstallSnapshot: a chunk of the state at (`state_index`, `state_term`), for a follower behind the log's start."""
+    """InstallSnapshot: a chunk of the state at (`state_index`, `state_term`), sent instead of compacted log entries."""
 
     term: Number
     state_index: Number
@@ -155,14 +159,14 @@ class ReadRequest(_RaftMessage, frozen=True, tag=9):
     """A follower's request for a read index. It also confirms that the sender still follows the leader of `term`."""
 
     term: Number
-    number: Number
+    number: Number  # the follower's sequence number of the request
 
 
 class ReadReply(_RaftMessage, frozen=True, tag=10):
     """The read index, or 0 if the leader cannot provide one. All entries up to it are committed."""
 
     term: Number
-    number: Number
+    number: Number  # the follower's sequence number of the request
     read_index: Number
 
 

@@ -1,4 +1,7 @@
-"""The leader's replication progress and flow control for one follower. No I/O."""
+"""The leader's replication progress and flow control for one follower. No I/O.
+
+A round is one numbered set of AppendEntries messages that the leader sends to its followers.
+"""
 
 from collections import deque
 from dataclasses import dataclass, field
@@ -11,14 +14,14 @@ from strongroom_cluster.snapshots.stream import SNAPSHOT_WINDOW_BYTES
 WINDOW_BYTES: Final = 8 << 20
 WINDOW_MESSAGES: Final = 128
 
-# Limit for one AppendEntries message. Heartbeats must fit between messages of this size.
+# Limit for one AppendEntries message, so that a heartbeat does not wait long behind a large message.
 BATCH_BYTES: Final = 1 << 20
 BATCH_ENTRIES: Final = 1024
 
-SNAPSHOT_PART_BYTES: Final = 256 << 10
+SNAPSHOT_CHUNK_BYTES: Final = 256 << 10
 
 # Rounds without progress after which in-flight chunks are considered lost.
-_SNAPSHOT_ROUNDS_MAX: Final = 6
+_SNAPSHOT_IDLE_ROUNDS_MAX: Final = 6
 
 
 class SnapshotReader(Protocol):
@@ -50,8 +53,9 @@ class OutgoingSnapshot:
     def acknowledge(self, offset: int) -> bool:
         """Record the follower's next expected offset and return whether it advanced.
 
-        If it did not, either data was lost or the response is stale; `count_round` resolves that by timeout. Resending
-        immediately would turn every late response into a window of chunks, and every chunk into another response.
+        If it did not, either data was lost or the response is stale; `count_round` resends after a timeout. Nothing is
+        resent immediately, because each late response would then trigger a full window of duplicate chunks, and each
+        duplicate would trigger another response.
         """
         self.requested_offset = offset
         if not self.acked_bytes < offset <= self.sent_bytes:
@@ -63,7 +67,7 @@ class OutgoingSnapshot:
     def count_round(self) -> None:
         """Count a heartbeat round. After too many without progress, resend from the last requested offset."""
         self.idle_rounds += 1
-        if self.idle_rounds > _SNAPSHOT_ROUNDS_MAX:
+        if self.idle_rounds > _SNAPSHOT_IDLE_ROUNDS_MAX:
             self.idle_rounds = 0
             self.sent_bytes = self.acked_bytes = min(self.requested_offset, self.sent_bytes)
             self.is_all_sent = False

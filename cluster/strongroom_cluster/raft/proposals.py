@@ -36,7 +36,8 @@ class InFlightProposals:
     def add(self, index: int, future: asyncio.Future[int]) -> None:
         """Track a proposal, which times out after `commit_timeout_seconds` unless it is resolved.
 
-        This node's own stalls do not count toward the timeout, because a leader steps down when a proposal times out.
+        Time during which this node itself was stalled does not count toward the timeout. Otherwise a local stall could
+        force the leader to step down, which it does when a proposal times out.
         """
         deadline = now() - self._core.stalls.own_stall_seconds + self._context.timings.commit_timeout_seconds
         self._proposals.append(_Proposal(deadline, index, future))

@@ -31,7 +31,11 @@ class ReadIndexBatcher:
         return future
 
     def close_batch(self) -> None:
-        """Close the current batch: the core may now send its request at any time, so later reads must not share it."""
+        """Close the current batch, so that later reads start a new one.
+
+        The consensus core may now send the batch's read index request at any time. A read that arrives after the
+        request was sent must not use its result, which could be stale.
+        """
         self._readers = None
 
     def cancel_pending(self) -> None:

@@ -24,10 +24,10 @@ class SnapshotStore(Protocol):
 
 
 class InstallableStages(StagedStates, Protocol):
-    """Staged states that can replace the store."""
+    """Restored snapshots that are staged next to the store, until a log entry installs one in place of the store."""
 
     def install(self, stage: bytes, index: int, term: int) -> None:
-        """Replace the store with a staged state, as the effect of the entry at `index`."""
+        """Replace the store with the staged state whose ID is `stage`, to apply the restore entry at `index`."""
         ...
 
 

@@ -27,9 +27,9 @@ class RaftStats:
     undecided: int = 0  # proposals whose outcome was not known in time
     commit_seconds: ObservationRing = field(default_factory=ObservationRing)  # from proposal to acknowledgment
     apply_seconds: ObservationRing = field(default_factory=ObservationRing)  # per batch of entries
-    apply_entries: ObservationRing = field(default_factory=ObservationRing)
+    entries_per_apply: ObservationRing = field(default_factory=ObservationRing)
     sync_seconds: ObservationRing = field(default_factory=ObservationRing)  # per journal write and sync
-    sync_entries: ObservationRing = field(default_factory=ObservationRing)
+    entries_per_sync: ObservationRing = field(default_factory=ObservationRing)
     # Leadership
     heartbeats_missed: int = 0  # election timeouts without contact from a leader
     elections_started: int = 0
@@ -41,7 +41,7 @@ class RaftStats:
     # Time since each voter responded, sampled every second.
     contact_seconds: ObservationRing = field(default_factory=ObservationRing)
     # Reads
-    read_rounds: int = 0
+    read_rounds: int = 0  # rounds of AppendEntries sent to confirm leadership for linearizable reads
     reads_rejected: int = 0
     read_seconds: ObservationRing = field(default_factory=ObservationRing)
     # Snapshots

@@ -71,8 +71,9 @@ Clock = Callable[[], float]
 _REMOVAL_GRACE_SECONDS: Final = 5.0
 
 # The records that a node needs before it can reach a leader: the keys that decrypt its store, and the CAs that issue
-# its certificate. A node whose certificate its peers no longer trust would never learn about the new CA. A primary
-# must also know its secondaries, which it queries before it serves.
+# its certificate. A primary must also know its secondaries, which it queries before it serves. The commit index is
+# saved whenever one of these records changes, so that a restart replays the change. Otherwise, a node could restart
+# with a CA that its peers no longer trust, and could never connect to them to learn the new CA.
 _STARTUP_KEYS: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities", SITE_STATE_KEY)
 
 
@@ -92,7 +93,7 @@ class RaftSettings:
 
 
 class StateComponents(NamedTuple):
-    """The state machine, the snapshots and staged states that can replace its store, and its applied entries."""
+    """The state machine, the snapshots and staged restores that can replace its store, and its log history."""
 
     machine: RaftStateMachine
     snapshots: FileSnapshots
@@ -221,7 +222,7 @@ class RaftStore:
             stats.forward_seconds.observe(time.perf_counter() - started_at)
 
     def set_isolated(self, *, is_isolated: bool) -> None:
-        """Start or stop ignoring the other nodes, for a drill."""
+        """Start or stop ignoring the other nodes, to simulate a network partition in a failover drill."""
         self.peer_connections.set_isolated(is_isolated=is_isolated)
 
     def _on_leader_change(self, leader: str | None) -> None:

@@ -26,7 +26,8 @@ FOLLOWER: Final = 0
 CANDIDATE: Final = 1
 LEADER: Final = 2
 
-# The methods that are overridden or called, then the fields that are read or set. The last field is our own alias.
+# The pysyncobj methods that this module overrides or calls, and the fields that it reads or sets.
+# `applied_index` is our alias for `_SyncObj__raftLastApplied`.
 REQUIRED_METHODS: Final = (
     "_onTick", "_checkCommandsToApply", "_SyncObj__applyLogEntries", "_SyncObj__changeCluster",
     "_SyncObj__connectedToAnyone", "_SyncObj__doApplyCommand", "_SyncObj__doChangeCluster",
@@ -162,7 +163,7 @@ def _alias_attribute(name: str) -> property:
 class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     """pysyncobj with its I/O replaced and its state exposed under typed names."""
 
-    is_leader = False  # whether this node believes it is leader; only a read round confirms that
+    is_leader = False  # whether this node believes it is leader; only a heartbeat round to a quorum confirms that
     leader: str | None  # the leader this node knows of
     term: int
     commit_index: int  # the highest index that this node knows to be committed
@@ -184,7 +185,8 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         self._journal = context.journal
         self._timings = timings = context.timings
         self._nodes: dict[str, Node] = {}
-        self._responded_at: dict[str, float] = {}  # pysyncobj's response times are also updated by stall notices
+        # The times of real responses. pysyncobj's own times differ, because `record_alive` updates them too.
+        self._responded_at: dict[str, float] = {}
         conf = SyncObjConf(
             autoTick=False,
             journalFile=context.journal,
@@ -268,7 +270,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         self._SyncObj__lastResponseTime[self._node(peer)] = self._responded_at[peer] = now()
 
     def record_alive(self, peer: str) -> None:
-        """Count a stalled member toward CheckQuorum, although it does not respond."""
+        """Count a member whose event loop is blocked toward CheckQuorum, although it does not respond."""
         if peer in self._responded_at:
             self._SyncObj__lastResponseTime[self._node(peer)] = now()
 
@@ -387,7 +389,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         self._callbacks.send_round()
 
     def _SyncObj__onBecomeLeader(self) -> None:  # noqa: N802
-        self._callbacks.on_elected_leader()
+        self._callbacks.reset_leader_state()
         self._responded_at = dict.fromkeys(self._responded_at, now())
         super()._SyncObj__onBecomeLeader()
 

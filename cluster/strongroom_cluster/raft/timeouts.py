@@ -6,8 +6,8 @@ from typing import Final
 # Proposal timeout with a full disk. Nothing commits until an operator frees space, so writes should fail quickly.
 DISK_FULL_TIMEOUT_SECONDS: Final = 1.0
 
-# A sync that follows this much idle time runs on a thread. That costs 0.15 ms more CPU time, at most 5% of a core. In
-# return, other requests, mostly reads, do not wait when a sync occasionally takes 40 ms.
+# An fsync that follows this much idle time runs on a thread, so that other requests, mostly reads, do not wait when it
+# occasionally takes 40 ms. The thread adds 0.15 ms of CPU time per fsync, which is at most 5% of a core.
 SYNC_IDLE_SECONDS: Final = 0.003
 
 # Vault's range for `performance_multiplier`, in which 0 selects the default.
@@ -80,5 +80,5 @@ class RaftTimings:
         )
 
 
-# The minimum election timeout. A sync that takes this long delays writes as much as a failover does.
+# The minimum election timeout. An fsync that takes this long delays writes as much as a failover does.
 SLOW_SYNC_SECONDS: Final = RaftTimings().election_seconds_min

@@ -35,7 +35,8 @@ PROTOCOLS: Final = build_alpn_protocols("strongroom-raft")
 GREETING: Final = b"strongroom-raft/1"
 _LENGTH_BYTES: Final = 4
 
-# Messages are dropped above this backlog. The leader's windows are smaller, so the peer must have stopped reading.
+# Messages are dropped above this backlog. The leader's limits on in-flight data are lower, so a backlog of this size
+# means that the peer has stopped reading.
 _UNSENT_BYTES_MAX: Final = 64 << 20
 
 # Redial delay after being rejected as a non-member. If the node is added, a member dials it.
@@ -107,7 +108,8 @@ class MTLSTransport:
     def renew(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and new trusted CAs for future connections.
 
-        Connections to peers whose CA is no longer trusted are redialed by their dialer and closed after a grace period.
+        A connection to a peer whose CA is no longer trusted is closed after a grace period. If this node opened that
+        connection, it dials a replacement in the meantime.
         """
         self._context = create_tls_context(credentials, is_server=False, protocols=tuple(PROTOCOLS))
         for link in self._open_links:
@@ -154,8 +156,9 @@ class MTLSTransport:
             del self.traffic[name]
         leader = None if self._receiver is None else self._receiver.leader
         for name in set(self._links) - set(addresses):
-            # A node without a configuration is about to receive one. A node that is catching up passes through old
-            # configurations, and must stay connected to a leader that may have joined later.
+            # Keep all connections if this node has no configuration, because it is about to receive one. Always keep
+            # the connection to the leader, because a node that is catching up applies old configurations, which may
+            # not include the leader yet.
             if addresses and name != leader:
                 self._links[name].abort()
         if self._context is not None:
@@ -169,7 +172,10 @@ class MTLSTransport:
                 self._dialers[name] = asyncio.get_running_loop().create_task(self._keep_connected(name))
 
     async def _keep_connected(self, peer: str) -> None:
-        """Dial a peer whenever it is disconnected. The lower ID waits longer, because the other's connection wins."""
+        """Dial a peer whenever it is disconnected.
+
+        The node with the lower ID waits longer, because its connection is discarded if both nodes dial.
+        """
         timings = self._timings
         redial_seconds = timings.reconnect_delay_seconds if self.name > peer else 3 * timings.reconnect_delay_seconds
         if self.name < peer:

@@ -2,8 +2,8 @@
 
 A message is: version (1) | receiver's public keys (64) | sender's public keys (64) | HPKE output | signature (64).
 HPKE (RFC 9180) is used in base mode, which does not authenticate the sender, so the sender signs everything before the
-signature with Ed25519 (section 9.1.1). HPKE's `info` is the header and the direction: a third party that replaces the
-signature with its own cannot make the ciphertext decrypt.
+signature with Ed25519 (section 9.1.1). HPKE's `info` contains the direction and the header, so that decryption fails if
+a third party replaces the sender's keys and the signature with its own.
 
 The signature is over the SHA-512 digest, because Ed25519 would hash a large message twice to sign it.
 """

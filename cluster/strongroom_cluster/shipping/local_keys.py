@@ -1,7 +1,7 @@
 """Decide by its key whether a record is shared between sites, or local to one.
 
-A local record that was shipped would overwrite the other site's seal or members. A shared record that was not shipped
-would be lost in a failover.
+Replicating a local record would overwrite the other site's seal configuration or Raft membership. A shared record that
+was not replicated would be lost in a failover.
 """
 
 from collections.abc import Iterable
@@ -13,7 +13,10 @@ from strongroom_storage.entry import RESERVED
 from strongroom_storage.log import Operation
 
 SITE_STATE_KEY: Final = b"core/config/site"
-"""The key of the site's role and links. It is below `core/config/`, whose generation counter every version knows."""
+"""The storage key of the site's replication role and links.
+
+It is below `core/config/` because every release increments a generation counter when a key with that prefix changes.
+"""
 
 SITE_PREFIX: Final = b"core/site/"
 
@@ -30,7 +33,7 @@ LOCAL_PREFIXES: Final = (
     b"core/seal",
     SITE_PREFIX,
 )
-"""The records that describe one site's nodes, seal and key holders. They are all that a secondary writes itself."""
+"""The records that describe one site's nodes, seal and key holders. A secondary itself writes only these records."""
 
 _UNREPLICATED_PREFIXES: Final = (*LOCAL_PREFIXES, RESERVED, REQUEST_TAG_PREFIX)
 

@@ -1,5 +1,7 @@
 """Link sessions: symmetric keys, so that a link's frequent messages need no public-key operations (ADR 0068).
 
+A link is the connection between two sites, which are clusters that take part in replication.
+
 The key agreement is signed ephemeral Diffie-Hellman, as in TLS 1.3: a signed request and its signed response each carry
 a new X25519 key share. HKDF-SHA256 derives one AES-256-GCM key per direction from the shared secret, with both sites'
 link keys and both shares as context.
@@ -21,10 +23,16 @@ from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.errors import FrameInvalid
 
 SESSION_TTL_SECONDS: Final = 600.0
-"""A session's lifetime, which limits the use of a stolen key. One key agreement per 3,000 pulls is negligible."""
+"""A session's lifetime, which limits the use of a stolen key.
+
+A secondary pulls the log 3,000 times in this period, so the cost of one key agreement is negligible.
+"""
 
 SESSIONS_PER_LINK_MAX: Final = 8
-"""The limit of cached sessions per link: one for the other site's active node, and one per node after an unseal."""
+"""The limit of cached sessions per link.
+
+The other site's active node needs one session. Each of that site's other nodes may start one after it is unsealed.
+"""
 
 
 class LinkSession:
@@ -68,10 +76,10 @@ class KeyAgreement:
     message: the signatures are all that authenticates the session.
     """
 
-    def __init__(self, own_keys: bytes, peer_keys: bytes, private: bytes) -> None:
+    def __init__(self, own_keys: bytes, peer_keys: bytes, private_key: bytes) -> None:
         self._own_keys = own_keys
         self._peer_keys = peer_keys
-        self._private_key = X25519PrivateKey.from_private_bytes(private)
+        self._private_key = X25519PrivateKey.from_private_bytes(private_key)
         self.key_share = self._private_key.public_key().public_bytes_raw()
 
     def derive_client_session(self, server_share: bytes, now: float) -> LinkSession:

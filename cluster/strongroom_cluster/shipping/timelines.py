@@ -38,7 +38,10 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
         )
 
     def matches(self, entry: CommittedEntry) -> bool:
-        """Return whether an entry is consistent with this position. Its index must be from `write_index` to `index`."""
+        """Return whether an entry is consistent with this position.
+
+        The caller must pass an entry whose index is between `write_index` and `index`, inclusive.
+        """
         if entry.log_index == self.index and entry.term != self.term:
             return False
         if entry.command is None or not self.write_index:
@@ -95,9 +98,10 @@ def find_surviving_position(
 
 
 def has_write(timelines: Sequence[Timeline], applied: Position, site: str, index: int) -> bool:
-    """Return whether a state contains the write at `index` in the log of `site`.
+    """Return whether a site's data contains the write at `index` in the log of `site`.
 
-    `timelines` is the history of that state, and `applied` is its position in the latest timeline.
+    `timelines` and `applied` describe the site that holds the data. They are its timeline history, and the position
+    that it has applied in the latest timeline.
     """
     end_positions = [*(timeline.fork for timeline in timelines[1:]), applied]
     return any(

@@ -1,4 +1,4 @@
-"""Staged states on disk, held next to the store until a restore entry installs one.
+"""Staged states: restored snapshots that are held on disk next to the store until a Raft log entry installs one.
 
 `staged/<id>/` holds two copies of an LMDB file, because a store and its checkpoint must not share one. `checkpoint/`
 becomes the latest checkpoint and `live/` the live store. Applying the entry therefore takes a few renames, however
@@ -206,8 +206,8 @@ class FileStagedStates:
     def install(self, stage: bytes, index: int, term: int) -> None:
         """Replace the store with a staged state, as the effect of the entry at `index`.
 
-        The cluster's configuration is preserved. Every generation counter is raised above any value seen on this node.
-        Raises StoreFull without changing the store if there is no space for the intent.
+        The Raft membership is preserved. Every generation counter is raised above any value seen on this node.
+        Raises StoreFull without changing the store if there is no space for the intent file.
         """
         self._close_stage(stage)
         source = self.directory / stage.hex()
@@ -332,8 +332,8 @@ def _notify_when_done(future: Future[None], on_stored: StoredCallback) -> None:
 
 
 def write_restore_metadata(directory: Path, current_store: Backend, index: int, term: int) -> None:
-    """Write the applied index, the configuration and new generation counters to a staged store. Idempotent."""
-    # Sync each transaction: after a power failure, the presence of the index implies that the entire tree was written.
+    """Write the applied index, the Raft membership and new generation counters to a staged store. Idempotent."""
+    # Sync each transaction, so that a store that has the applied index after a power failure also has all other writes.
     store = LMDBBackend(directory, is_durable=True)
     try:
         applied = _APPLIED_POSITION.pack(index, term)

@@ -18,7 +18,7 @@ VERSION: Final = 1
 _HEADER: Final = Struct(">8sIQQ")
 _LENGTH: Final = Struct(">I")
 BLOCK_BYTES: Final = 256 << 10
-# A full block plus the largest record and its envelope.
+# Leaves room for a full block plus the largest record, including the overhead of its encoding.
 _BLOCK_BYTES_MAX: Final = 4 << 20
 SNAPSHOT_WINDOW_BYTES: Final = 8 * BLOCK_BYTES
 """How much of a stream may be sent and not yet acknowledged."""

@@ -1,4 +1,7 @@
-"""The shared memory through which a node's event loop sends heartbeats to its stall reporter."""
+"""The shared memory through which a node's event loop sends heartbeats to its stall reporter.
+
+The stall reporter is a separate process that notifies the other nodes while the event loop is blocked.
+"""
 
 import mmap
 import os

@@ -1,4 +1,4 @@
-"""The stall notice, which tells peers that a node's event loop is blocked, and when to send it. Pure.
+"""The stall notice, which tells peers that a node's event loop is blocked, and when to send it. No I/O.
 
 A notice says: "my process is running, my event loop is busy, and in this term I am the leader or follow it". It only
 delays timeouts. It confirms no read and acknowledges no entry, so safety never depends on it.
@@ -17,7 +17,10 @@ STALL_SECONDS_MAX: Final = 5.0
 """The longest stall through which a node keeps its role. Requests wait this long for an active node anyway."""
 
 HEARTBEAT_INTERVAL_SECONDS: Final = 0.05
-"""The interval of the event loop's heartbeat to its reporter, and of repeated notices: Raft's heartbeat interval."""
+"""How often the event loop sends a heartbeat to the stall reporter, and how often the reporter repeats a notice.
+
+The stall reporter is the process that sends the notices. The value equals Raft's heartbeat interval.
+"""
 
 STALL_SECONDS_MIN: Final = 2 * HEARTBEAT_INTERVAL_SECONDS
 """The age of the last heartbeat at which notices start: a third of the shortest election timeout."""

@@ -1,4 +1,8 @@
-"""Receive the stall notices of other nodes on the cluster port."""
+"""Receive the stall notices of other nodes on the cluster port.
+
+While a node's event loop is blocked, a separate process, its stall reporter, sends these notices so that the other
+nodes wait for it.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -11,7 +15,7 @@ from strongroom_cluster.tls.rejections import RejectionLog
 
 
 class NoticeReceiver:
-    """Holds one connection from each peer's reporter, and calls `on_notice` with the peer's ID and term."""
+    """Holds one connection from each peer's stall reporter, and calls `on_notice` with the peer's ID and term."""
 
     def __init__(self, on_notice: Callable[[str, int], None], rejection_log: RejectionLog) -> None:
         self.on_notice = on_notice
@@ -28,7 +32,7 @@ class NoticeReceiver:
         return _NoticeLink(self)
 
     def renew(self, credentials: NodeCredentials) -> None:
-        """Close the connections of peers whose CA is no longer trusted."""
+        """Apply renewed credentials by closing the connections of peers whose CA is no longer trusted."""
         for transport in list(self._transports.values()):
             if not is_trusted(transport.get_extra_info("ssl_object"), credentials.trusted_cas):
                 transport.abort()

@@ -1,11 +1,13 @@
-"""The stall reporter: a process that sends notices to a node's peers while the node's event loop is busy.
+"""The stall reporter: a process that sends notices to a node's peers while the node's event loop is blocked.
+
+A notice tells a peer that the node is still alive, so that the peer waits for it.
 
 It is a process because a thread could not run while a long call into C holds the interpreter lock. Its arguments are
 two inherited file descriptors: the node's `SharedHeartbeat` and `/proc/self/stat`. It reads one line of settings from
 standard input, and exits when that is closed. A node may start a reporter of a newer version after a package upgrade,
 so this interface must stay compatible.
 
-Keep imports to a minimum: every node of a cluster has this process.
+Keep imports to a minimum: their memory cost applies to every node, because each runs this process.
 """
 
 import json
@@ -28,8 +30,8 @@ from strongroom_storage import process_memory
 from strongroom_storage.crypto.secret import SecretBytes
 
 SOCKET_TIMEOUT_SECONDS: Final = 2.0
-RECONNECT_SECONDS: Final = 0.5
-OLDER_PEER_RECONNECT_SECONDS: Final = 5.0
+RECONNECT_DELAY_SECONDS: Final = 0.5
+OLDER_PEER_RECONNECT_DELAY_SECONDS: Final = 5.0
 _UNACKNOWLEDGED_MILLISECONDS_MAX: Final = 5000
 
 # An ALPN protocol that every release accepts. An older node logs a rejection if it knows no offered protocol.
@@ -65,13 +67,13 @@ class StallReporter:
     def report_to(self, address: str) -> None:
         """Stay connected to the peer at `address` (host:port), and send it notices. Never returns."""
         while True:
-            delay = RECONNECT_SECONDS
+            delay = RECONNECT_DELAY_SECONDS
             # The node's own connections to this peer log why it is unreachable.
             with suppress(OSError, ValueError), self._connect(address) as connection:
                 if connection.selected_alpn_protocol() == PROTOCOL:
                     self._send_notices(connection)
                 else:
-                    delay = OLDER_PEER_RECONNECT_SECONDS
+                    delay = OLDER_PEER_RECONNECT_DELAY_SECONDS
             time.sleep(delay)
 
     def _connect(self, address: str) -> ssl.SSLSocket:
@@ -104,7 +106,7 @@ def main(heartbeat_descriptor: int, stat_descriptor: int) -> None:
     for signal_number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(signal_number, signal.SIG_IGN)  # signals often reach all processes of a service at once
     process_memory.disable_core_dumps()
-    with suppress(process_memory.MemoryLockFailed):  # locking fails only where it also fails for the node
+    with suppress(process_memory.MemoryLockFailed):  # if this fails, the node cannot lock its memory either
         process_memory.lock_memory()
     settings = json.loads(sys.stdin.buffer.readline())
     key = SecretBytes(settings["key"].encode())

@@ -1,4 +1,8 @@
-"""The event loop's side of stall reporting: record heartbeats, and keep a reporter running while there are peers."""
+"""Supervises the stall reporter process: keeps it running while the node has peers, and sends it heartbeats.
+
+A stall is a period in which the event loop is blocked. During a stall, the reporter sends notices to the peers, so that
+they wait for this node instead of starting an election.
+"""
 
 import asyncio
 import os
@@ -38,7 +42,7 @@ class StallParticipant(Protocol):
         ...
 
     def on_peer_stalled(self, peer: str, term: int) -> None:
-        """Handle a notice from an authenticated peer."""
+        """Handle an authenticated peer's notice that its event loop is blocked."""
         ...
 
 
@@ -47,7 +51,7 @@ class ReporterSupervisor:
 
     def __init__(self, participant: StallParticipant, credentials: NodeCredentials) -> None:
         self.is_isolated = False
-        """Whether a drill suppresses the notices."""
+        """Whether a failover drill has isolated this node from its peers. If so, no stall notices are sent."""
         self._participant = participant
         self._credentials = credentials
         self._settings: tuple[NodeCredentials, frozenset[str]] | None = None  # of the running reporter
@@ -88,7 +92,10 @@ class ReporterSupervisor:
         except OSError as error:
             self._stop_reporter()
             delay = RESTART_DELAY_SECONDS
-            _log.warning("stall reporter failed; a stall can cause an election until it restarts", reason=str(error))
+            _log.warning(
+                "stall reporter failed; until the reporter restarts, an event loop stall can cause an election",
+                reason=str(error),
+            )
         self._check_handle = asyncio.get_running_loop().call_later(delay, self._check_reporter)
 
     def _update_reporter(self) -> None:
@@ -104,10 +111,11 @@ class ReporterSupervisor:
     def _start_reporter(self, addresses: frozenset[str]) -> None:
         self._heartbeat = SharedHeartbeat.create()
         with ExitStack() as stack:
-            # Opened here, because `hidepid` hides a process without core dumps from its own children too.
+            # The reporter cannot open this file itself, because the `hidepid` option of /proc hides a non-dumpable
+            # process even from its children.
             stat_descriptor = os.open("/proc/self/stat", os.O_RDONLY)
             stack.callback(os.close, stat_descriptor)
-            # Not a pipe, which other processes of this user could open through /proc while the reporter starts.
+            # Use a socket, because this user's other processes could open a pipe via /proc while the reporter starts.
             self._stdin_socket, child_socket = socket.socketpair()
             stack.enter_context(child_socket)
             inherited = (self._heartbeat.descriptor, stat_descriptor)

@@ -23,7 +23,8 @@ from strongroom_storage.crypto.secret import SecretBytes
 
 CA_VALIDITY_DAYS: Final = 3650
 NODE_VALIDITY_DAYS: Final = 30
-# Grace period for a member to reconnect with its current certificate after the CA of its old one is retired.
+# How long a connection stays open after the CA of the peer's certificate is retired, so that the peer can reconnect
+# with its new certificate.
 RETIRED_CA_GRACE_SECONDS: Final = 5.0
 # Tolerated clock skew between nodes. Backdating does not help an attacker: the key did not exist before issuance.
 _CLOCK_SKEW: Final = dt.timedelta(days=1)

@@ -12,7 +12,7 @@ WINDOW_SECONDS: Final = 10.0
 
 
 class RejectionLog:
-    """Counts rejections and logs at most ten in ten seconds, as `event`."""
+    """Counts rejected connections and logs at most ten in ten seconds. `event` is the log message."""
 
     def __init__(self, event: str = "cluster connection rejected") -> None:
         self.count = 0

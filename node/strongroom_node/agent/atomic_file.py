@@ -40,8 +40,8 @@ class FileOptions:
 def replace_file(path: Path, contents: bytes, options: FileOptions) -> bool:
     """Make `path` hold `contents`, and return whether the file had to be replaced.
 
-    The new file has its final owner and mode, and is on disk, before it gets its name. Raises OSError, in which case
-    the old file is intact and no temporary file is left.
+    The new file has its final owner and mode, and is on disk, before it is renamed to `path`. Raises OSError, in which
+    case the old file is intact and no temporary file is left.
     """
     uid, gid = resolve_owner(options.user, options.group)
     existing = _stat_regular_file(path)
@@ -63,7 +63,8 @@ def replace_file(path: Path, contents: bytes, options: FileOptions) -> bool:
 def read_regular_file(path: Path) -> tuple[bytes, os.stat_result]:
     """Return the contents and status of a file that is about to be copied. Raises OSError, also for a symbolic link.
 
-    Otherwise a user who can write to the directory could make the agent copy a file that only the agent can read.
+    Symbolic links are rejected because a user who can write to the directory could use one to make the agent copy a
+    file that only the agent can read.
     """
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -160,7 +161,7 @@ def _has_contents(path: Path, status: os.stat_result, contents: bytes) -> bool:
 
 
 def _set_owner(descriptor: int, existing: os.stat_result | None, uid: int, gid: int) -> None:
-    """Set the configured owner, which must succeed. Keep the existing owner otherwise, as far as it is permitted."""
+    """Set the configured user and group, or raise OSError. An unset one is copied from `existing`, if permitted."""
     if existing is not None:
         for inherited_ids in ((-1, existing.st_gid if gid < 0 else -1), (existing.st_uid if uid < 0 else -1, -1)):
             with suppress(OSError):

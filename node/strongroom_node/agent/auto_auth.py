@@ -41,7 +41,7 @@ class AutoAuth:
             exit_on_error=method.exit_on_err,
             on_error=self._handle_error,
         )
-        self.resume: Callable[[Session], Awaitable[ResponseEnvelope | None]] | None = None
+        self.load_persisted_login: Callable[[Session], Awaitable[ResponseEnvelope | None]] | None = None
         """Returns the login response that an earlier process persisted, if still valid. It replaces the first login."""
         self._next_login = asyncio.Event()
         self._login_failed = asyncio.Event()
@@ -57,8 +57,11 @@ class AutoAuth:
         return self.renewer.token
 
     async def run(self) -> None:
-        """Keep a valid token until cancelled. Raises AgentFailed under `exit_on_err`."""
-        if self.resume is not None and (login := await self.resume(self.session)) is not None:
+        """Keep a valid token until cancelled. Raises AgentFailed if a login fails and `exit_on_err` is set."""
+        if (
+            self.load_persisted_login is not None
+            and (login := await self.load_persisted_login(self.session)) is not None
+        ):
             self.renewer.restore(login)
         files = list_credential_files(self._config.method, self.session.settings)
         async with asyncio.TaskGroup() as tasks:
@@ -90,9 +93,9 @@ class AutoAuth:
             _log.warning("token renewal failed", error=describe_error(error))
 
     async def _watch_credentials(self, files: list[str], versions: dict[str, _FileVersion]) -> None:
-        """Log in when a credential file is replaced: while logins fail, or always if so configured.
+        """Log in when a credential file changes, if logins are failing or `enable_reauth_on_new_credentials` is set.
 
-        Without this, a new secret ID would wait for the backoff, which grows to five minutes.
+        Otherwise a new secret ID would not be tried until the retry backoff elapses, which can take five minutes.
         """
         while True:
             if not self._config.enable_reauth_on_new_credentials:

@@ -21,7 +21,10 @@ from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 
 class CertificateNotReusable(Exception):
-    """No certificate of an earlier run can be used. The message gives the reason, or is empty if there was no run."""
+    """The agent cannot reuse a certificate that it rendered earlier.
+
+    The message gives the reason. It is empty if no destination file exists yet.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +40,7 @@ def build_record_path(destination: str) -> Path:
 
 
 def encode_record(destination: str, result: Result) -> bytes:
-    """Return the record of the certificates that an evaluation used, or empty bytes if none is reusable."""
+    """Return the record of the certificates that a template evaluation used, or empty bytes if none is reusable."""
     outputs = (result.output, *(write.contents for write in result.writes))
     certificates = tuple(
         replace(bundle, private_key="")

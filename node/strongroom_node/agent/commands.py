@@ -78,7 +78,7 @@ class CommandRunner:
 
 
 def build_command_environment(config: CommandEnvironment, environ: Mapping[str, str]) -> dict[str, str]:
-    """Filter the agent's environment by the lists of name patterns, then add the custom variables."""
+    """Filter the agent's environment by the allowlist and the denylist, then add the custom variables."""
     inherited = {
         name: value
         for name, value in environ.items()

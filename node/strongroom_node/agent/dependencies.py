@@ -106,7 +106,7 @@ class DependencyStore:
                     entry.task = entry.task or tasks.create_task(self._keep_fresh(entry))
 
     def _handle_login(self) -> None:
-        """Repeat the writes whose results expire with the old token, and retry what failed with that token."""
+        """Refetch, after a new login, the dependencies that failed or whose values expire with the old token."""
         for entry in self._entries.values():
             if entry.failures or (entry.fetch_result is not None and entry.fetch_result.expires_with_token):
                 entry.outdated.set()
@@ -119,8 +119,8 @@ class DependencyStore:
                     entry.outdated.clear()
                     api_path = await self._fetcher.find_api_path(entry.dependency)
                     await self._watch(entry, api_path)
-                    is_first = entry.fetch_result is None and not entry.failures
-                    fetch_result = await self._fetcher.restore(entry.dependency) if is_first else None
+                    is_first_attempt = entry.fetch_result is None and not entry.failures
+                    fetch_result = await self._fetcher.restore(entry.dependency) if is_first_attempt else None
                     fetch_result = fetch_result or await self._fetcher.fetch(entry.dependency, token, api_path)
                 except (ClientError, LocalError) as error:
                     is_forbidden = isinstance(error, RequestFailed) and error.status == 403

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 _REDACTED_CHARACTERS_MIN: Final = 4
-"""The length of the shortest redacted value. Redacting one such as `1h` would garble a message and protect nothing."""
+"""Shorter values, such as `1h`, are not redacted, because that would garble the message and protect nothing."""
 
 
 class AgentFailed(Exception):

@@ -1,4 +1,4 @@
-"""Obtains the value of one dependency, from the server or from this host."""
+"""Fetch the value of one template dependency, such as a secret or a file, from the server or from this host."""
 
 import asyncio
 import hashlib
@@ -177,7 +177,7 @@ class Fetcher:
 
 
 def _log_pending_request(accessor: str) -> None:
-    _log.warning("waiting for the approval of a request", accessor=accessor)
+    _log.warning("waiting for control group approval", accessor=accessor)
 
 
 def _parse_secret(response: Response) -> Secret:

@@ -14,7 +14,7 @@ _FILE_SETTINGS: Final = (
     "role_id_file_path", "secret_id_file_path", "path", "token_path", "password_file_path", "token_file_path",
 )  # fmt: skip
 _PERIOD_SETTINGS: Final = ("jwt_read_period", "password_read_period", "reload_period")
-_READ_PERIOD_SECONDS: Final = 1.0
+_FILE_POLL_INTERVAL_SECONDS_DEFAULT: Final = 1.0
 
 
 def _build_approle(config: Mapping[str, Any], mount: str) -> auth.LoginMethod:
@@ -93,7 +93,8 @@ def _split_mount_path(path: str) -> tuple[str, str]:
 
 def build_login_settings(method: MethodConfig, vault: VaultConfig, settings: Settings) -> Settings:
     """Return the connection settings for logins. A method may have its own namespace, and `cert` its own TLS files."""
-    if method.namespace and settings.namespace == vault.namespace:  # a flag or variable would take precedence
+    # If `settings` and the `vault` block differ, a flag or environment variable set the namespace and takes precedence.
+    if method.namespace and settings.namespace == vault.namespace:
         settings = settings._replace(namespace=method.namespace)
     if (child := _split_mount_path(method.mount_path)[0]) and method.type != "token_file":
         parent = settings.namespace.strip("/")
@@ -117,4 +118,4 @@ def list_credential_files(method: MethodConfig, settings: Settings) -> list[str]
 def get_read_period(method: MethodConfig) -> float:
     """Return the interval in seconds at which to check the credential files."""
     periods = (method.settings[name] for name in _PERIOD_SETTINGS if method.settings.get(name))
-    return float(next(periods, _READ_PERIOD_SECONDS))
+    return float(next(periods, _FILE_POLL_INTERVAL_SECONDS_DEFAULT))

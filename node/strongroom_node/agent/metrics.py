@@ -1,4 +1,4 @@
-"""The metrics of the agent and the proxy. Vault also has `auth*`, `proxy.*` and `cache.*`, but not the others."""
+"""The metrics of the agent and the proxy. Only `auth*`, `proxy.*` and `cache.*` also exist in Vault."""
 
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -9,7 +9,10 @@ from strongroom_client.settings import Settings, settings_from_environment
 from strongroom_node.agent.config.schema import AgentConfig, Program
 
 _IGNORED_VARIABLES: Final = frozenset({"BAO_AGENT_ADDR", "VAULT_AGENT_ADDR", "BAO_WRAP_TTL", "VAULT_WRAP_TTL"})
-"""Variables for the agent's clients, which often share its environment. With them, the agent would call itself."""
+"""Variables that are meant for the agent's clients, which often share its environment.
+
+If the agent applied them, it would send its requests to itself or receive wrapped responses.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -51,6 +51,7 @@ def write_outputs(config: TemplateConfig, result: Result, *, is_first_write: boo
 def _write_certificate_record(
     config: TemplateConfig, result: Result, *, is_first_write: bool, is_rewrite: bool
 ) -> None:
+    """Write the metadata file that maps `pkiCert` certificates to their requests, for reuse after a restart."""
     from strongroom_node.agent import certificate_record  # noqa: PLC0415  -- loads cryptography
 
     path = certificate_record.build_record_path(config.destination)
@@ -65,7 +66,7 @@ def _write_certificate_record(
     except OSError as error:  # not fatal: the certificate must still be written
         if not is_rewrite:
             _log.warning(
-                "cannot record a certificate, so a restart issues a new one",
+                "cannot write the pkiCert metadata file, so the agent will request a new certificate after a restart",
                 template=config.name,
                 error=describe_error(error),
             )
@@ -97,7 +98,8 @@ def _prepare_write(write: FileWrite, *, is_rewrite: bool) -> tuple[Path, bytes, 
     path, contents = Path(write.path), write.contents
     if write.append and path.is_file():
         existing, _ = read_regular_file(path)
-        # Never append the same text twice. Since an earlier successful write, other programs may have appended more.
+        # Never append the same text twice. A rewrite searches the whole file, because other programs may have
+        # appended more text after the earlier write.
         is_already_appended = contents in existing if is_rewrite else existing.endswith(contents)
         contents = existing if is_already_appended else existing + contents
     return path, contents, FileOptions(mode=write.mode, new_file_mode=write.mode, user=write.user, group=write.group)

@@ -47,7 +47,7 @@ def load_plan(options: AgentOptions) -> AgentPlan:
         errors.append(f'unknown log level "{config.log_level}"; use trace, debug, info, warn or error')
     if (config.log_format.lower() or "standard") not in FORMATS:
         errors.append(f'unknown log format "{config.log_format}"; use standard or json')
-    # A file with an error contributes no blocks, so auto_auth may only appear to be missing.
+    # A missing auto_auth is reported only if all files are valid, because an invalid file may contain that block.
     if config.exit_after_auth and (config.exec is not None or (config.auto_auth is None and not loaded_config.errors)):
         notices.append("exit_after_auth has no effect with exec, or without auto_auth")
     if config.telemetry.statsd_address or config.telemetry.statsite_address or config.telemetry.dogstatsd_addr:
@@ -94,6 +94,6 @@ def _build_log_settings(config: AgentConfig) -> LogSettings:
         format=config.log_format.lower() or "standard",
         file=f"{config.log_file}{config.program}.log" if config.log_file.endswith("/") else config.log_file,
         rotate_bytes=config.log_rotate_bytes,
-        rotate_seconds=config.log_rotate_duration,
+        rotate_interval_seconds=config.log_rotate_duration,
         rotate_files_max=config.log_rotate_max_files,
     )

@@ -1,4 +1,4 @@
-"""What SIGHUP changes in a running agent. No I/O."""
+"""Merge the configuration that SIGHUP reloads into the running agent's configuration. No I/O."""
 
 from dataclasses import fields, replace
 from typing import Any, Final

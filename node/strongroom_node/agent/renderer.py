@@ -20,7 +20,10 @@ from strongroom_node.agent.template import Dependency, Inputs, PluginOutput, Res
 from strongroom_node.agent.template_source import LoadedTemplate, describe_template_error
 
 DISCOVERY_ROUNDS_MAX: Final = 16
-"""The limit on consecutive evaluations that find new dependencies, as a path with a timestamp would do forever."""
+"""The limit on consecutive evaluations that find new dependencies.
+
+Without it, a template that reads a path containing the current time would be evaluated forever.
+"""
 
 _log = structlog.get_logger("agent.template")
 
@@ -37,7 +40,7 @@ class _TemplateJob:
     """The latest evaluation, if it was complete."""
     delivered: Result | None = field(default=None, repr=False)
     burst: Burst | None = None
-    """Set while the write of `result` is debounced."""
+    """The series of changes that is being debounced before `result` is written, or None if there is none."""
     write_at: float = 0.0
     """When to rewrite an unchanged `result`: to retry a failed write, or to restore a file that was modified."""
     write_failures: int = 0
@@ -57,17 +60,17 @@ class Renderer:
         store: DependencyStore,
         commands: CommandRunner,
         environ: Mapping[str, str],
-        on_variables: Callable[[Mapping[str, str]], None] | None = None,
+        on_env_rendered: Callable[[Mapping[str, str]], None] | None = None,
     ) -> None:
-        """`on_variables` receives the outputs of all `env_template` blocks whenever they are complete."""
+        """`on_env_rendered` receives the outputs of all `env_template` blocks whenever they are complete."""
         self._runtime = runtime
         self._store = store
         self._commands = commands
         self._environ = environ
-        self._on_variables = on_variables
+        self._on_env_rendered = on_env_rendered
         self._jobs: list[_TemplateJob] = []
         self._wake = asyncio.Event()
-        self.complete = asyncio.Event()
+        self.all_delivered = asyncio.Event()
         """Set once every template has been delivered."""
         store.subscribe(self._handle_change, self._wake.set)
 
@@ -177,8 +180,8 @@ class Renderer:
             if job.loaded_template.config.command is not None:
                 self._commands.submit(job.loaded_template.config.command, job.name)
         outputs = {job.name: job.delivered.output for job in self._jobs if job.delivered is not None}
-        if jobs and self._on_variables is not None and len(outputs) == len(self._jobs):
-            self._on_variables({name: os.fsdecode(output) for name, output in outputs.items()})
+        if jobs and self._on_env_rendered is not None and len(outputs) == len(self._jobs):
+            self._on_env_rendered({name: os.fsdecode(output) for name, output in outputs.items()})
 
     def _warn_about_output(self, job: _TemplateJob, result: Result) -> None:
         for reason in result.no_value_warnings:
@@ -235,4 +238,4 @@ class Renderer:
             is_stale = bool(job.error) or any(self._store.is_failing(dependency) for dependency in job.dependencies)
             self._runtime.metrics.set_gauge("template.stale", int(is_stale), template=job.name)
         if all(job.delivered is not None for job in self._jobs):
-            self.complete.set()
+            self.all_delivered.set()

@@ -23,7 +23,10 @@ _log: Final = structlog.get_logger("agent")
 
 
 def run(plan: AgentPlan, options: AgentOptions) -> int:
-    """Run an agent whose plan has no errors, and return its exit code. Raises AgentFailed if it cannot start."""
+    """Run the agent and return its exit code. Raises AgentFailed if it cannot start.
+
+    `plan` is the configuration with flags and environment applied, and must have no errors.
+    """
     with ExitStack() as cleanup:
         try:
             log = ServerLog(plan.log)

@@ -14,18 +14,18 @@ DEFAULT_WAIT: Final = Wait(0.1, 0.5)
 """The default debounce: simultaneous changes are written together, and constant changes cannot delay a file forever."""
 DELAY_SECONDS_MIN: Final = 0.25
 """The shortest delay before a refetch, so that a secret with a TTL near zero is not fetched in a tight loop."""
-CERTIFICATE_THRESHOLD: Final = 0.9
+CERTIFICATE_RENEWAL_THRESHOLD: Final = 0.9
 """The fraction of its lifetime after which a certificate is replaced, before jitter."""
-_POLL_THRESHOLD: Final = 0.9
+_POLL_INTERVAL_FRACTION: Final = 0.9
 _JITTER_FRACTION: Final = 0.05
-_FRACTION_MAX: Final = 0.99
+_LIFETIME_FRACTION_MAX: Final = 0.99
 _ROTATION_MARGIN_SECONDS: Final = 1.0
-_LIFETIME_FIELDS: Final = {
+_REQUIRED_FIELDS_BY_TTL_FIELD: Final = {
     "ttl": ("token", "client_id"),  # an identity token
     "token_ttl": ("token", "expires_at_seconds"),  # a GCP access token
     "secret_id_ttl": ("secret_id",),
 }
-"""The fields of `data` that hold a TTL, each with the fields that identify such a response."""
+"""Maps each TTL field of `data` to the fields that must also be present for it to count as a credential's TTL."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,8 @@ def plan_refresh(secret: ResponseEnvelope, settings: TemplateSettings, unix_time
         return Refresh("expire", _compute_jittered_delay(expiration - unix_time, threshold, jitter))
     if ("rotation_period" in data or "rotation_schedule" in data) and _is_number(data.get("ttl")):
         return Refresh("expire", _get_seconds(data, "ttl") + _ROTATION_MARGIN_SECONDS)
-    if not secret.lease_duration and (lifetime := _find_lifetime(data)):  # in KV, these names could mean anything
+    # A KV version 1 secret has a lease duration. Skip it, because its user-defined fields only look like TTL fields.
+    if not secret.lease_duration and (lifetime := _find_lifetime(data)):
         return Refresh("expire", _compute_jittered_delay(lifetime, threshold, jitter))
     # KV version 1 reports a secret's `ttl` field as a lease duration without a lease.
     interval = settings.static_secret_render_interval
@@ -64,7 +65,7 @@ def _find_lifetime(data: Mapping[str, Any]) -> float:
     """Return the TTL of a credential that has no lease, or 0."""
     ttls = (
         _get_seconds(data, ttl_field)
-        for ttl_field, required_fields in _LIFETIME_FIELDS.items()
+        for ttl_field, required_fields in _REQUIRED_FIELDS_BY_TTL_FIELD.items()
         if all(name in data for name in required_fields)
     )
     return next(filter(None, ttls), 0.0)
@@ -72,16 +73,16 @@ def _find_lifetime(data: Mapping[str, Any]) -> float:
 
 def compute_poll_delay(interval: float, jitter: float) -> float:
     """Return 0.85 to 0.95 of the polling interval."""
-    return _compute_jittered_delay(interval, _POLL_THRESHOLD, jitter)
+    return _compute_jittered_delay(interval, _POLL_INTERVAL_FRACTION, jitter)
 
 
 def compute_certificate_renewal(valid_from: float, not_after: float, jitter: float) -> float:
     """Return the Unix time at which to replace a certificate: at 0.85 to 0.95 of its lifetime."""
-    return valid_from + _compute_jittered_delay(not_after - valid_from, CERTIFICATE_THRESHOLD, jitter)
+    return valid_from + _compute_jittered_delay(not_after - valid_from, CERTIFICATE_RENEWAL_THRESHOLD, jitter)
 
 
 def _compute_jittered_delay(lifetime_seconds: float, threshold: float, jitter: float) -> float:
-    fraction = min(threshold + _JITTER_FRACTION * (2 * jitter - 1), _FRACTION_MAX)
+    fraction = min(threshold + _JITTER_FRACTION * (2 * jitter - 1), _LIFETIME_FRACTION_MAX)
     return max(lifetime_seconds * fraction, DELAY_SECONDS_MIN)
 
 
@@ -90,7 +91,7 @@ def _is_number(value: object) -> bool:
 
 
 def _get_seconds(data: Mapping[str, Any], name: str) -> float:
-    """Return a field that holds seconds, or 0. A KV secret may use the same name for anything."""
+    """Return a field's value in seconds, or 0 if it is missing or not a number, as it may be in a KV secret."""
     value = data.get(name)
     return float(min(max(value, 0), 2**53)) if value is not None and _is_number(value) else 0.0
 

@@ -1,4 +1,4 @@
-"""Assembles an agent from its plan, and runs its components until it is stopped, finishes or fails."""
+"""Assemble an agent from its loaded configuration (`AgentPlan`), and run it until it is stopped, finishes or fails."""
 
 import asyncio
 import sys
@@ -63,7 +63,7 @@ class Agent:
         if self.auth is not None and plan.config.program == "agent":
             self._add_templates(plan, self.auth)
         if self.auth is not None and plan.config.exit_after_auth and self.supervisor is None:
-            self._components.append(self._exit_when_written)
+            self._components.append(self._exit_after_auth)
 
     def _add_auto_auth(self, plan: AgentPlan) -> None:
         config = plan.config.auto_auth
@@ -86,11 +86,11 @@ class Agent:
         if config.exec is not None:
             self.supervisor = Supervisor(self.runtime, config.exec, self._options.environ)
             self._components.append(self._exit_with_child)
-        on_variables = None if self.supervisor is None else self.supervisor.update
-        self._renderer = Renderer(self.runtime, store, commands, environ, on_variables)
+        on_env_rendered = None if self.supervisor is None else self.supervisor.update
+        self._renderer = Renderer(self.runtime, store, commands, environ, on_env_rendered)
         self._renderer.set_templates(plan.templates)
         self._components += [store.run, self._renderer.run, commands.run]
-        self._exit_conditions += [self._renderer.complete, commands.idle]
+        self._exit_conditions += [self._renderer.all_delivered, commands.idle]
 
     def _add_proxy(self, plan: AgentPlan) -> None:
         """Add the listeners, with the API proxy and the cache behind them."""
@@ -166,7 +166,7 @@ class Agent:
                 is_success = False
         return is_success
 
-    async def _exit_when_written(self) -> None:
+    async def _exit_after_auth(self) -> None:
         for event in self._exit_conditions:
             await event.wait()
         self._stopped.set()

@@ -13,7 +13,7 @@ from strongroom_client.errors import ClientError, ResponseInvalid
 from strongroom_client.response import WRAP_KEYS, ResponseEnvelope, order_keys
 from strongroom_node.agent.atomic_file import FileOptions, remove_temporary_files, replace_file
 from strongroom_node.agent.auto_auth import AutoAuth, format_wrap_ttl
-from strongroom_node.agent.config.schema import SINK_MODE, SinkConfig
+from strongroom_node.agent.config.schema import SINK_FILE_MODE_DEFAULT, SinkConfig
 from strongroom_node.agent.errors import AgentFailed, describe_error
 from strongroom_node.agent.runtime import Runtime
 
@@ -31,7 +31,10 @@ class Sink:
     """Writes each new token to one file. A failure leaves the old file and is retried."""
 
     def __init__(self, runtime: Runtime, config: SinkConfig, auth: AutoAuth) -> None:
-        """Set up the sink. Raises AgentFailed for a missing directory, before a login uses a single-use credential."""
+        """Set up the sink. Raises AgentFailed if its directory is missing.
+
+        The directory is checked this early so that a login does not waste a single-use credential.
+        """
         self._runtime = runtime
         self._config = config
         self._auth = auth
@@ -77,7 +80,11 @@ class Sink:
             self._contents = token if encryptor is None else encryptor.encrypt(token, self._config.aad.encode())
         file = self._config.file
         options = FileOptions(
-            mode=file.mode, new_file_mode=SINK_MODE, user=str(file.uid), group=str(file.gid), create_directories=False
+            mode=file.mode,
+            new_file_mode=SINK_FILE_MODE_DEFAULT,
+            user=str(file.uid),
+            group=str(file.gid),
+            create_directories=False,
         )
         await asyncio.to_thread(replace_file, self._path, self._contents, options)
 

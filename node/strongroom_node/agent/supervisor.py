@@ -32,7 +32,7 @@ class Supervisor:
         self._config = config
         self._environ = environ
         self._variables: Mapping[str, str] = {}
-        self._burst: Burst | None = None
+        self._burst: Burst | None = None  # the series of variable changes that is being debounced
         self._wake = asyncio.Event()
         self._child: asyncio.subprocess.Process | None = None
         self._runs_in_shell = False

@@ -39,9 +39,9 @@ def load_templates(config: AgentConfig) -> tuple[list[LoadedTemplate], list[str]
 
 
 def _pair_certificates(templates: list[LoadedTemplate]) -> list[LoadedTemplate]:
-    """Give the templates that print only `.Key` and those that print only `.Cert` the same certificates.
+    """Make templates that render only `.Key` or only `.Cert` share `pkiCert` results, so that the two files match.
 
-    A template that prints both gets its own certificate, so that two identities never share a private key.
+    A template that renders both gets its own certificate, so that two identities never share a private key.
     """
     fields = {
         loaded_template.config.destination: loaded_template.template.list_certificate_fields()
@@ -53,7 +53,7 @@ def _pair_certificates(templates: list[LoadedTemplate]) -> list[LoadedTemplate]:
     return [
         replace(
             loaded_template,
-            template=loaded_template.template.share_certificates(shared),
+            template=loaded_template.template.with_shared_certificates(shared),
             certificate_destinations=shared,
         )
         if loaded_template.config.destination in shared
@@ -65,7 +65,7 @@ def _pair_certificates(templates: list[LoadedTemplate]) -> list[LoadedTemplate]:
 def _load_template(config: TemplateConfig) -> LoadedTemplate:
     if config.contents is None:
         with Path(config.source).open("rb") as file:
-            source = file.read(SOURCE_BYTES_MAX + 1)  # the parser rejects the extra byte
+            source = file.read(SOURCE_BYTES_MAX + 1)  # one extra byte lets the parser reject an oversized file
     else:
         source = config.contents.encode(errors="replace")
     options = Options(

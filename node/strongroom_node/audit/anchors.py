@@ -20,8 +20,11 @@ from strongroom_storage.transaction import Transaction
 
 _log = structlog.get_logger("audit")
 
-DAYS_MAX: Final = 400
-"""How many daily anchors a chain retains. An older archived file can be verified only with the files that follow it."""
+DAILY_ANCHORS_MAX: Final = 400
+"""How many daily anchors a chain retains.
+
+An archived audit log that is older than the oldest anchor can be verified only together with the later log files.
+"""
 
 _CHAIN_ID_PATTERN: Final = re.compile(r"[0-9a-f]{16}")
 _HASH_PATTERN: Final = re.compile(r"[0-9a-f]{64}")
@@ -99,7 +102,7 @@ class AnchorStore:
         today = datetime.fromtimestamp(now, UTC).strftime("%Y-%m-%d")
         anchor = Anchor(node, link.device, link.number, link.hash, now)
         tx.put(f"{link.chain}/{today}", msgspec.msgpack.encode(anchor))
-        for day in sorted({*days, today})[:-DAYS_MAX]:
+        for day in sorted({*days, today})[:-DAILY_ANCHORS_MAX]:
             tx.delete(f"{link.chain}/{day}")
 
 

@@ -235,7 +235,7 @@ async def _wait_until_durable(audit_state: _RequestAuditState, future: WriteFutu
 
 
 def _is_exempt_from_audit(error: BaseException) -> bool:
-    """Return whether an error needs no entry here: the active node audits the request, or it was rate-limited."""
+    """Return whether to skip the entry, because the active node audits the request or the request was rate-limited."""
     return isinstance(error, NotActive) or (isinstance(error, TooManyRequests) and not error.is_recorded)
 
 

@@ -2,8 +2,8 @@
 
 A line ends with `"chain":{"id":ID,"number":N,"previous":HASH,"hash":HASH}}`. `hash` is the SHA-256 of the line up to
 `,"hash"`, and `previous` is the hash of the preceding record. A file alone cannot prove that it was not truncated or
-rewritten entirely. The latest link of every chain is therefore written to the replicated log every few seconds
-(`anchors`), and files are verified against those links.
+rewritten entirely. The number and hash of each chain's latest record are therefore written to the replicated log every
+few seconds. Such a stored pair is an *anchor* (see `anchors`), and files are verified against the anchors.
 """
 
 import hashlib

@@ -63,8 +63,8 @@ class DeclaredDevices:
     async def apply(self) -> None:
         """Enable or update the declared devices in one transaction, on the primary's active node.
 
-        Raises BadRequest if a device cannot be enabled. The others are enabled nevertheless, unless a stanza was also
-        removed: then nothing changes until the conflict is resolved.
+        Raises BadRequest if a device cannot be enabled. The other devices are still enabled, unless a stanza was also
+        removed. In that case, nothing changes until every stanza can be applied.
         """
         if not self.by_path and not any(device.is_declared for device in self._table.all().values()):
             return
@@ -77,7 +77,10 @@ class DeclaredDevices:
         self._removed_paths -= removed_paths
 
     async def apply_or_log(self) -> None:
-        """Apply the stanzas, and only log a conflict: the node must keep running, because the fix needs its API."""
+        """Apply the stanzas, and log a BadRequest instead of raising it.
+
+        The node must keep running, because the operator needs its API to correct the error.
+        """
         try:
             await self.apply()
         except BadRequest as error:
@@ -106,7 +109,7 @@ class DeclaredDevices:
         return sorted(self.by_path.keys() - self._table.all().keys())
 
     def report_missing(self) -> None:
-        """Log the declared devices that are not enabled, once for each change."""
+        """Log the declared devices that are not enabled, unless the previous call found the same ones."""
         paths = self.list_missing()
         if paths and paths != self._reported_paths:
             _log.error(
@@ -156,7 +159,7 @@ class DeclaredDevices:
 
     def _log_changes(self, before: Mapping[str, AuditDevice], after: Mapping[str, AuditDevice]) -> None:
         for path in before.keys() - after.keys():
-            _log.warning("audit device was removed with its stanza", device=path)
+            _log.warning("audit device disabled because its stanza was removed", device=path)
         for path, device in after.items():
             if path not in before:
                 _log.info("audit device enabled", device=path, type=device.type)

@@ -22,12 +22,15 @@ DELIVERY_DELAY_SECONDS: Final = 0.2
 """The delay between deliveries under a steady load. Even a small delivery costs more than serving a request."""
 
 BURST_DELIVERIES: Final = 25
-"""The burst size after an idle period, so that an operator sees the record of a command right away."""
+"""The number of deliveries after an idle period that are not rate-limited.
+
+The burst lets an operator who runs a command see its audit record right away.
+"""
 
 _DELAY_SECONDS_MIN: Final = 0.005
 
 RETRY_BACKOFF: Final = Backoff(0.5, 30.0)
-LAGGING_SECONDS: Final = 10.0
+LAG_THRESHOLD_SECONDS: Final = 10.0
 """How long a device may be behind the spool before it is reported as lagging."""
 
 _POSITION_FORMAT: Final = struct.Struct(">QQ")
@@ -89,7 +92,7 @@ class DeviceDelivery:
     @property
     def is_lagging(self) -> bool:
         """Return whether the device has been behind for long enough to need an operator's attention."""
-        return self.lag_seconds > LAGGING_SECONDS
+        return self.lag_seconds > LAG_THRESHOLD_SECONDS
 
     def wake(self) -> None:
         """Signal that the spool has new records."""
@@ -128,7 +131,10 @@ class DeviceDelivery:
             self._executor.submit(sink.close)
 
     def close(self, *, is_disabled: bool) -> None:
-        """Close the sink once the thread is idle; call when stopping `run`. `is_disabled` also deletes the position."""
+        """Close the sink once the delivery thread is idle. Call this when stopping `run`.
+
+        If the device was disabled (`is_disabled`), also delete the file that stores its position.
+        """
         self.reopen()
         self._executor.submit(self._close_position_file, is_disabled)
         self._executor.shutdown(wait=False)

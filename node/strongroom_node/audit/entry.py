@@ -19,8 +19,8 @@ from strongroom_node.sdk.response import Auth, EncodedResponse, Response, WrapIn
 from strongroom_node.sdk.token import TokenEntry, derive_client_id
 from strongroom_node.tokens.vault_tokens import extract_stored_token
 
-COMMON_CACHE_SIZE: Final = 4096
-"""Maximum number of (caller, mount) pairs whose common part is cached, at about 1 KiB each."""
+CALLER_MOUNT_CACHE_SIZE: Final = 4096
+"""Maximum number of (caller, mount) pairs whose encoded fields are cached, at about 1 KiB each."""
 
 DATA_CACHE_SIZE: Final = 4096
 CACHED_DATA_BYTES_MAX: Final = 4096
@@ -41,7 +41,7 @@ class EntryFormat(NamedTuple):
     elide_list_responses: bool = False
 
 
-class _CommonPart(msgspec.Struct, frozen=True, array_like=True):
+class _CallerMountPart(msgspec.Struct, frozen=True, array_like=True):
     """The part of an entry that all requests from one caller to one mount share.
 
     It is valid while the first four fields match the request. The other fields are encoded JSON.
@@ -60,7 +60,7 @@ class _CommonPart(msgspec.Struct, frozen=True, array_like=True):
 
 
 class _CachedData(NamedTuple):
-    """Cached response data, hashed and encoded as JSON. It is valid while the source and the mount are unchanged."""
+    """Cached response data, hashed and encoded as JSON. It is valid for the same `Response.source` and mount."""
 
     source: object
     mount: Mount | None
@@ -68,9 +68,9 @@ class _CachedData(NamedTuple):
 
 
 class SharedPart(msgspec.Struct):
-    """The part that the two entries of one request share. `request` is the complete JSON value of that member."""
+    """The part that a request entry and its response entry share. `request` is their encoded `request` object."""
 
-    common: _CommonPart
+    common: _CallerMountPart
     request: bytes
 
 
@@ -90,7 +90,7 @@ class EntryBuilder:
     def __init__(self, hasher: Hasher, entry_format: EntryFormat) -> None:
         self.hasher = hasher
         self._entry_format = entry_format
-        self._common_parts: dict[tuple[object, ...], _CommonPart] = {}
+        self._caller_mount_parts: dict[tuple[object, ...], _CallerMountPart] = {}
         self._cached_data: dict[str, _CachedData] = {}
 
     def build_shared_part(self, request: Request, headers: dict[str, Any]) -> SharedPart:
@@ -103,7 +103,7 @@ class EntryBuilder:
         # client sent, so that hash is the cache key.
         token_id = caller and (self.hasher.hash_text(request.token) if caller.has_signed_form else caller.key)
         key = (token_id, mount.uuid if mount else request.namespace, request.granting_policies)
-        common = self._common_parts.get(key)
+        common = self._caller_mount_parts.get(key)
         if (
             common is None
             or common.caller is not caller
@@ -112,7 +112,7 @@ class EntryBuilder:
             or common.granting_namespaces != request.granting_namespaces
             or not request.is_allowed
         ):
-            common = self._build_common_part(key, request)
+            common = self._build_caller_mount_part(key, request)
         members = _encode(
             _RequestMembers(request.id, request.operation, request.path, request.remote_address, request.remote_port)
         )
@@ -156,7 +156,7 @@ class EntryBuilder:
 
     # --- the request
 
-    def _build_common_part(self, key: tuple[object, ...], request: Request) -> _CommonPart:
+    def _build_caller_mount_part(self, key: tuple[object, ...], request: Request) -> _CallerMountPart:
         caller, mount, namespace = request.auth, request.mount, request.resolved_namespace
         auth: dict[str, Any] = {"token_type": "default"}
         request_members: dict[str, Any] = {"namespace": {"id": namespace.id, **_omit_empty(path=namespace.path)}}
@@ -184,7 +184,7 @@ class EntryBuilder:
         if request.is_allowed is not None:
             granting_policies = _format_granting_policies(request)
             auth["policy_results"] = {"allowed": request.is_allowed, **_omit_empty(granting_policies=granting_policies)}
-        common = _CommonPart(
+        common = _CallerMountPart(
             caller,
             request.identity_policies,
             request.granting_namespaces,
@@ -194,9 +194,9 @@ class EntryBuilder:
             _encode(response_members)[:-1] + b"," if response_members else b"{",
         )
         if request.is_allowed:
-            if len(self._common_parts) >= COMMON_CACHE_SIZE:
-                del self._common_parts[next(iter(self._common_parts))]
-            self._common_parts[key] = common
+            if len(self._caller_mount_parts) >= CALLER_MOUNT_CACHE_SIZE:
+                del self._caller_mount_parts[next(iter(self._caller_mount_parts))]
+            self._caller_mount_parts[key] = common
         return common
 
     def _format_request(self, request: Request, headers: dict[str, Any]) -> dict[str, Any]:
@@ -345,7 +345,10 @@ def _format_mount(mount: Mount, namespace: Namespace) -> dict[str, Any]:
 
 
 def _complete_json_object(encoded_members: bytes, extra_members: dict[str, Any]) -> bytes:
-    """Complete a JSON object: each of `encoded_members` is followed by a comma; `extra_members` is unencoded."""
+    """Append `extra_members` and the closing brace to an unfinished JSON object.
+
+    In `encoded_members`, the opening brace is included and each member is followed by a comma.
+    """
     return encoded_members + _encode(extra_members)[1:] if extra_members else encoded_members.rstrip(b",") + b"}"
 
 

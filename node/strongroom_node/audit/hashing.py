@@ -31,7 +31,7 @@ _TIMESTAMP_CHARACTERS_MAX: Final = 35
 
 
 VALUES_MAX: Final = 10_000
-"""Maximum number of values per object that are hashed individually, which takes 15 ms.
+"""Maximum number of values per object that are hashed individually. Hashing this many takes 15 ms.
 
 Without this limit, any client could block the event loop with a much larger request.
 """

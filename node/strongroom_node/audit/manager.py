@@ -60,7 +60,7 @@ class DeviceRestrictions:
     declared: tuple[DeviceDeclaration, ...] = ()
 
     def resolve_device(self, device: AuditDevice) -> tuple[AuditDevice, AllowedDirectories]:
-        """Return a device as this node opens it, and the directories that its file may be in.
+        """Return the device with its effective type and options on this node, and the directories allowed for its file.
 
         If this node has a stanza for the device, the stanza sets the destination. Otherwise the stored device is
         restricted like a device enabled through the API, so that a restored snapshot cannot direct writes to any file.
@@ -93,7 +93,7 @@ class AuditManager:
         self.declared = DeclaredDevices(self.table, restrictions.declared)
         self.anchors = AnchorStore(barrier, now)
         self._barrier = barrier
-        self._send_to_active = send_links
+        self._send_links_to_active = send_links
         self._is_temporary = directory is None
         if directory is None:
             self.spool = Spool(Path(tempfile.gettempdir(), f"strongroom-audit-{random_bytes(8).hex()}"), volatile=True)
@@ -216,7 +216,7 @@ class AuditManager:
                         self._anchored_at = monotonic()
                         self.declared.report_missing()
                         await self._send_links()
-                    # Sent on a later iteration, by which time a healthy device has these records.
+                    # A later iteration sends these links. By then, a healthy device has received their records.
                     self._pending_links = self._collect_latest_links()
             except (StorageError, RequestError, OSError) as error:
                 _log.warning("audit maintenance failed", error=type(error).__name__, reason=str(error)[:200])
@@ -276,7 +276,7 @@ class AuditManager:
     async def _send_links(self) -> None:
         links = self._pending_links
         if links and links != self._reported_links:
-            await self._send_to_active(links)
+            await self._send_links_to_active(links)
             self._reported_links = links
 
 

@@ -24,11 +24,11 @@ SCAN_BYTES_MAX: Final = 64 << 20
 BLOCK_BYTES: Final = 256 << 10
 """The size of each read. It is small enough that the thread never holds the GIL for long."""
 
-OUT_OF_ORDER_SECONDS: Final = 300.0
+OUT_OF_ORDER_MARGIN_SECONDS: Final = 300.0
 """How far a search reads back past `start_time`, because nodes that share a file write their records out of order."""
 
 NAMESPACE_DEPTH_MAX: Final = 8
-"""How many leading segments of a path may name namespaces, as in `namespaces/names.py`."""
+"""Maximum nesting depth of namespaces, as in `namespaces/names.py`."""
 
 
 class SearchQuery(msgspec.Struct, frozen=True):
@@ -100,7 +100,7 @@ class _Request(msgspec.Struct):
 
 
 class _Record(msgspec.Struct):
-    """The members of an audit record that a search reads. The decoder skips all others."""
+    """The fields of an audit record that a search reads. The decoder skips all others."""
 
     time: datetime
     type: str
@@ -156,7 +156,7 @@ def _search_file(file: int, prefix: bytes, query: SearchQuery) -> SearchResult:
                     return SearchResult(tuple(accesses), accesses[-1].time, position)
         if oldest := _decode_record(block.partition(b"\n")[0], prefix):
             searched_from = _format_time(oldest.time)
-            if oldest.time.timestamp() < query.start_time - OUT_OF_ORDER_SECONDS:
+            if oldest.time.timestamp() < query.start_time - OUT_OF_ORDER_MARGIN_SECONDS:
                 break
         if offset and end - offset >= SCAN_BYTES_MAX:
             return SearchResult(tuple(accesses), searched_from, (inode, offset))
@@ -214,7 +214,7 @@ def _decode_record(line: bytes, prefix: bytes) -> _Record | None:
 
 
 def _is_match(record: _Record, query: SearchQuery) -> bool:
-    """Match response records only: each repeats its request, and adds the outcome."""
+    """Return whether a record matches. Only response records can, because they hold both request and outcome."""
     time = record.time.timestamp()
     if record.type != "response" or time < query.start_time or 0 < query.end_time < time:
         return False
@@ -248,7 +248,10 @@ def _build_access(record: _Record) -> Access:
 
 
 def _get_login_role(auth: _Auth) -> str:
-    """Return the role that an auth method recorded. Callers of the token store choose their metadata freely."""
+    """Return the role that an auth method recorded in the token's metadata.
+
+    Return "" for a token from the token store, because its creator can set any metadata and could forge a role.
+    """
     is_from_token_store = auth.display_name.partition("-")[0] == "token"
     return "" if is_from_token_store else auth.metadata.get("role_name") or auth.metadata.get("role", "")
 

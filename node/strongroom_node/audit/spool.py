@@ -23,13 +23,19 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.files import free_bytes, sync_directory, write_all
 
 SEGMENT_BYTES: Final = 16 << 20
-"""The size at which a new segment starts: small enough to delete delivered records soon, with few new files."""
+"""The size at which a new segment starts: small enough to delete delivered records soon.
+
+A smaller size would create new files too often.
+"""
 
 SPOOL_BYTES_MAX: Final = 4 << 30
 """Maximum size of the undelivered backlog: a few million requests."""
 
 FREE_BYTES_MIN: Final = 256 << 20
-"""Disk space that the backlog must leave free, so that the Raft log can still record a device's removal."""
+"""Disk space that the backlog must leave free, so that an operator can still disable the audit device.
+
+Disabling a device needs a write to the Raft log.
+"""
 
 PADDING_BYTES: Final = 64 << 10
 """The zeros that follow a small write at the end of a segment, for later writes to overwrite.

@@ -29,7 +29,7 @@ class AuditDevice(msgspec.Struct, frozen=True, kw_only=True):
     local: bool = False
     salt: bytes = b""
     is_declared: bool = False
-    """Whether an `audit` stanza has declared the device."""
+    """Whether an `audit` stanza in the server configuration has declared the device."""
 
     def __repr__(self) -> str:
         """Omit the salt and the options, which may contain a receiver's password."""
@@ -44,7 +44,7 @@ class DeviceTable:
         self._view = barrier.view("core/audit/")
 
     def all(self) -> Mapping[str, AuditDevice]:
-        """Return all devices, as the same object until the table changes. Raises BarrierSealed."""
+        """Return all devices. The same cached object is returned until the table changes. Raises BarrierSealed."""
         return self._view.get_checked(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
 
     async def add(self, device: AuditDevice) -> None:

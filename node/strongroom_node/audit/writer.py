@@ -1,4 +1,7 @@
-"""Group commit for the spool: the records of one event loop iteration share one write and one sync."""
+"""Group commit for the spool, the durable local queue of audit records.
+
+The records of one event loop iteration share one write and one sync.
+"""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -81,7 +84,7 @@ class SpoolWriter:
         future, self._future = self._future, None
         if future is None:
             return
-        # Hash here rather than on the thread: both need the GIL, so the thread would gain nothing.
+        # Encode and hash on the event loop. This work holds the GIL, so moving it to the thread would gain nothing.
         encoded = self._spool.encode_records(records)
         if not self._sync_speed.is_slow:
             try:

@@ -18,7 +18,7 @@ class KeyCounter:
         self._parser = self._stream_module.SnapshotParser()
 
     def count_chunk(self, chunk: bytes) -> None:
-        """Count the records in the next chunk of the state. Raises CorruptArchive."""
+        """Count the records in the next chunk of the snapshot data. Raises CorruptArchive."""
         try:
             records = self._parser.feed(chunk)
         except self._stream_module.SnapshotInvalid as error:

@@ -14,7 +14,7 @@ from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.progress import ProgressLine
 
 LINE_BYTES_MAX: Final = 128 << 20
-"""Maximum length of a log line: four times the largest request, because audit hashes are longer than many strings."""
+"""Maximum length of a log line: four times the largest request, because an HMAC can be longer than its plaintext."""
 
 REQUESTS_MAX: Final = 2_000_000
 """Maximum number of distinct requests. That many take about 1 GB of memory."""
@@ -38,7 +38,7 @@ class _Request(NamedTuple):
 
 def read_audited_requests(context: Context, files: list[str]) -> tuple[list[dict[str, Any]], str]:
     """Return the distinct requests to the client's namespace, and the earliest request time. Raises CommandFailed."""
-    namespace = context.create_client(has_token=False).settings.namespace.strip("/")
+    namespace = context.create_client(use_token=False).settings.namespace.strip("/")
     totals: dict[_Request, tuple[int, datetime]] = {}
     first_time = datetime.max.replace(tzinfo=UTC)
     malformed_count = 0

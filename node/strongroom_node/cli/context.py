@@ -50,11 +50,11 @@ class Context(NamedTuple):
             return self.dr_operation_token
         return get_variable(self.environment, "TOKEN") or self.load_token_helper().get()
 
-    def create_client(self, *, has_token: bool = True) -> SyncClient:
+    def create_client(self, *, use_token: bool = True) -> SyncClient:
         """Create a client with this command's settings. Raises CommandFailed."""
         try:
             settings = build_client_settings(self.flags, self.environment)
-            token = self.resolve_token() if has_token else ""
+            token = self.resolve_token() if use_token else ""
             is_dry_run = self.flags.get_bool("output-curl-string") or self.flags.get_bool("output-policy")
             on_pending = None if self.is_completion else self._handle_pending_request
             return SyncClient(settings, token, is_dry_run=is_dry_run, on_pending=on_pending)

@@ -119,9 +119,9 @@ def parse_flags(
 ) -> ParsedArguments:
     """Split words into flags and arguments. Raises UsageFailed with Go's wording.
 
-    A known flag is recognized anywhere before `--`. An unknown flag is an error before the first argument. After it, it
-    is an argument, as in Vault, so that data such as `-x=1` is not lost. With `forwards_arguments`, each word after the
-    first argument is an argument too.
+    A known flag is recognized anywhere before `--`. An unknown flag before the first argument is an error. A later
+    unknown flag is treated as an argument, as in Vault, so that data such as `-x=1` is not lost. With
+    `forwards_arguments`, each word after the first argument is an argument too.
     """
     flags_by_name = {name: flag for flag in declared_flags for name in (flag.name, *flag.aliases)}
     values = {flag.name: _resolve_default(flag, environment) for flag in declared_flags}

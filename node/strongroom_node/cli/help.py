@@ -7,7 +7,7 @@ from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.tree import COMMANDS, CommandNode
 
-# Help prefixes for the flags that exist only for compatibility with Vault, by `Flag.placeholder`.
+# Help prefixes for the flags that exist only for compatibility with Vault, by `Flag.compatibility`.
 _COMPATIBILITY_PREFIXES = {"": "", "ignored": "Has no effect. ", "unsupported": "Not supported. "}
 
 

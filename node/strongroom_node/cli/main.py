@@ -44,7 +44,7 @@ def main() -> int:
     for stream in (sys.stdout, sys.stderr):
         try:
             stream.flush()
-        except OSError:  # the flush would be retried at exit and change the exit code
+        except OSError:  # discard the output, or Python retries the flush at exit and changes the exit code
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
     return code
 

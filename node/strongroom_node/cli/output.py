@@ -109,17 +109,17 @@ def print_field(context: Context, value: Any) -> int:
     """Print only a field's value. Raises UsageFailed if the field does not exist."""
     if value is None:
         raise UsageFailed(f'Field "{context.flags.get_string("field")}" not present in secret')
-    is_bare = context.format in {"table", "raw"}
-    context.streams.print_raw(format_go_value(value) if is_bare else format_value(value, context.format))
+    is_plain_text = context.format in {"table", "raw"}
+    context.streams.print_raw(format_go_value(value) if is_plain_text else format_value(value, context.format))
     return OK
 
 
-def print_map(context: Context, data: Body, *, names: dict[str, str] | None = None) -> int:
-    """Print a dict as a table sorted by key, or in the requested format. `names` sets the row titles and order."""
+def print_map(context: Context, data: Body, *, titles: dict[str, str] | None = None) -> int:
+    """Print a dict as a table sorted by key, or in the requested format. `titles` names and orders the rows."""
     if context.format != "table":
         return print_value(context, data)
-    if names is not None:
-        rows = [(title, format_go_value(data[key])) for key, title in names.items() if key in data]
+    if titles is not None:
+        rows = [(title, format_go_value(data[key])) for key, title in titles.items() if key in data]
     else:
         rows = [(key, format_go_value(data[key])) for key in sorted(data)]
     context.streams.print_line(format_key_value_table(rows))

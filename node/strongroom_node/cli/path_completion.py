@@ -33,7 +33,10 @@ def complete_path(context: Context, typed_prefix: str, *, is_kv_command: bool) -
 
 
 def complete_file(typed_prefix: str) -> list[str]:
-    """Return the files and directories that start with `typed_prefix`; hidden ones only after a dot is typed."""
+    """Return the files and directories that start with `typed_prefix`.
+
+    Hidden files are included only if the typed name starts with a dot.
+    """
     includes_hidden = typed_prefix.rpartition("/")[2].startswith(".")
     return _complete_prefix(
         typed_prefix, lambda directory: {name for name in _list_files(directory) if includes_hidden or name[0] != "."}
@@ -41,7 +44,10 @@ def complete_file(typed_prefix: str) -> list[str]:
 
 
 def _complete_prefix(typed_prefix: str, list_children: Callable[[str], set[str]]) -> list[str]:
-    """Complete a prefix. Descend into a directory that is the only match, or the shell would append a space."""
+    """Return the completions of a prefix.
+
+    If the only match is a directory, return its children, because the shell appends a space to a single completion.
+    """
     completions = [typed_prefix]
     for _ in range(DESCENT_DEPTH_MAX):
         directory, slash, name_prefix = completions[0].rpartition("/")
@@ -100,7 +106,7 @@ def _list_declared_paths(context: Context, directory: str) -> set[str]:
     """List the names under a prefix according to the engine's help: `sys/` has `mounts` and `policies/`."""
     text = str(context.call("", "GET", directory, query={"help": "1"}, not_found_ok=True).json().get("help") or "")
     segments = directory.rstrip("/").split("/")
-    depth = 2 if segments[0] == "auth" else 1  # assumed mount depth; deeper mounts are completed only from their keys
+    depth = 2 if segments[0] == "auth" else 1  # assumed mount depth; deeper mounts are completed only from LIST results
     return set(
         _find_next_segments([pattern.split("/") for pattern in _HELP_PATH_PATTERN.findall(text)], segments[depth:])
     )

@@ -30,7 +30,8 @@ def handle_pending_request(context: Context, client: SyncClient, path: str, resp
         exit_code = _print_wrapping_token(context, response)
         advice = f'\nOnce it is approved, run it with "{context.program} unwrap{namespace_flag} WRAPPING_TOKEN".'
         raise CommandFailed(f"{advice} To wait instead, use -wait-for-approval.", exit_code)
-    client = client.with_settings(wrap_ttl="", retries_max=0)  # a repeated unwrap would hide the first one's outcome
+    # Disable retries, because a second unwrap would fail and hide the outcome of the first.
+    client = client.with_settings(wrap_ttl="", retries_max=0)
     try:
         _wait_for_decision(client, pending_request)
     except BaseException:  # withdraw the request: only this process has its wrapping token

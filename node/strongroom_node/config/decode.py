@@ -8,7 +8,7 @@ from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ListValue, ObjectValue, Value, blocks
 
 Readers: TypeAlias = Mapping[str, tuple[str, Callable[[str, Value], Any]]]
-"""Maps a setting's name to its field name and its reader from `values`."""
+"""Maps a setting's name to its field name and its reader, a function from `values.py` that parses the HCL value."""
 
 _READER_KEY: Final = "read"
 _ALIASES_KEY: Final = "aliases"
@@ -16,7 +16,7 @@ _SECRET_KEY: Final = "secret"
 
 
 class Parameter(NamedTuple):
-    """A setting of a block that is decoded into a mapping, which holds only the settings that were written.
+    """A setting of a block that is decoded into a mapping instead of a dataclass. The mapping omits unset settings.
 
     The configuration reference shows `description`. If that is None, the setting has no effect and causes a notice.
     """

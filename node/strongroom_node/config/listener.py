@@ -72,13 +72,13 @@ class ListenerConfig:
     """A larger body gets 413. 0 selects the default, and a negative value means no limit."""
     max_request_json_memory: int = setting(values.read_size, 0)
     max_request_json_strings: int = setting(values.read_integer, 0)
-    """The most strings in a JSON body. 0 selects 250,000, and a negative value means no limit."""
+    """The maximum number of strings in a JSON body. 0 selects 250,000, and a negative value means no limit."""
     max_request_duration: float = setting(values.read_duration, 0.0)
     """The time limit of a request; 0 selects the server's `default_max_request_duration`."""
     http_read_timeout: float = setting(values.read_duration, 30.0)
-    """The time in which a request's body must arrive."""
+    """The timeout for reading a request's body."""
     http_read_header_timeout: float = setting(values.read_duration, 10.0)
-    """The time in which a request's headers must arrive."""
+    """The timeout for reading a request's headers."""
     http_write_timeout: float = setting(values.read_duration, 0.0)
     """Close a connection whose client stalls a response for this long; 0 selects 60 seconds."""
     http_idle_timeout: float = setting(values.read_duration, 300.0)

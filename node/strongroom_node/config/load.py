@@ -17,7 +17,7 @@ from strongroom_node.config.listener import ListenerConfig, decode_listener
 from strongroom_node.config.notices import collect_notices
 from strongroom_node.config.registration import decode_registration
 from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector, SourceLocation
-from strongroom_node.config.schema import LEASE_TTL_SECONDS, SCALARS, ServerConfig
+from strongroom_node.config.schema import LEASE_TTL_SECONDS_DEFAULT, SCALARS, ServerConfig
 from strongroom_node.config.seal import SealConfig, decode_seal
 from strongroom_node.config.sources import ConfigSource, read_sources
 from strongroom_node.config.storage import StorageConfig, decode_storage, describe_missing_credentials
@@ -264,8 +264,8 @@ def _resolve_lease_ttls(config: ServerConfig, locations: Mapping[str, SourceLoca
 
     0 selects the built-in value, and an unset default is capped at the maximum.
     """
-    max_ttl = config.max_lease_ttl or LEASE_TTL_SECONDS
-    default_ttl = config.default_lease_ttl or min(LEASE_TTL_SECONDS, max_ttl)
+    max_ttl = config.max_lease_ttl or LEASE_TTL_SECONDS_DEFAULT
+    default_ttl = config.default_lease_ttl or min(LEASE_TTL_SECONDS_DEFAULT, max_ttl)
     if default_ttl > max_ttl:
         if "default_lease_ttl" in locations:
             raise ConfigInvalid(f"{locations['default_lease_ttl']}: default_lease_ttl is longer than max_lease_ttl")

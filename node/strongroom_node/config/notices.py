@@ -67,7 +67,8 @@ def _report_ignored_in_ha_storage(config: ServerConfig) -> Iterator[ConfigNotice
     ha_storage = config.ha_storage
     if ha_storage is None or not _provides_ha_lock(config):
         return
-    # Only `storage` can hold the legacy settings, and only `service_registration` registers a service.
+    # Settings such as `api_addr` take effect in `storage`, but not in `ha_storage`. The Consul service settings have
+    # no effect here either, because only `service_registration` registers a service.
     prefixes = (*LEGACY_SETTINGS, "service", "check_timeout")
     misplaced_names = [name for name, value in ha_storage.settings.items() if value and name.startswith(prefixes)]
     for name in (*list_ignored_storage_settings(ha_storage), *misplaced_names):

@@ -19,7 +19,7 @@ class ServerOptions:
     log_format: str = ""
     log_level: str = ""
     log_rotate_bytes: int = 0
-    log_rotate_seconds: float = 0.0
+    log_rotate_interval_seconds: float = 0.0
     log_rotate_files_max: int = 0
     recovery: bool = False
     dev: bool = False

@@ -16,7 +16,7 @@ from strongroom_node.config.telemetry import TelemetryConfig
 from strongroom_node.hcl import HCLError, Literal, Value
 from strongroom_node.telemetry.log import parse_level
 
-LEASE_TTL_SECONDS: Final = 2_764_800.0
+LEASE_TTL_SECONDS_DEFAULT: Final = 2_764_800.0
 """The built-in value of `default_lease_ttl` and `max_lease_ttl`: 768 hours, as in Vault."""
 
 WORKERS_MAX: Final = 64
@@ -83,16 +83,16 @@ class ServerConfig:
     """Serve the web UI and this manual below `/ui/`."""
     disable_ui_session_storage: bool = setting(values.read_boolean, default=False)
     """Keep the web UI's token out of the browser's `sessionStorage`, so that a reload needs a new login."""
-    default_lease_ttl: float = setting(values.read_duration, LEASE_TTL_SECONDS)
+    default_lease_ttl: float = setting(values.read_duration, LEASE_TTL_SECONDS_DEFAULT)
     """The TTL of tokens and leases, unless their mount or role sets one. At most `max_lease_ttl`."""
-    max_lease_ttl: float = setting(values.read_duration, LEASE_TTL_SECONDS)
+    max_lease_ttl: float = setting(values.read_duration, LEASE_TTL_SECONDS_DEFAULT)
     """The maximum TTL of tokens and leases, including renewals, unless their mount sets another."""
     default_max_request_duration: float = setting(values.read_duration, 90.0)
     """The time limit of a request, unless its listener sets `max_request_duration`."""
     cache_size: int = setting(values.read_integer, 131_072)
     disable_cache: bool = setting(values.read_boolean, default=False)
     disable_mlock: bool = setting(values.read_boolean, default=False)
-    """Do not lock the server's memory, so that keys may be swapped out. If locking fails, the server only warns."""
+    """Do not lock the server's memory; keys may then be swapped to disk. If locking fails, the server only warns."""
     disable_printable_check: bool = setting(values.read_boolean, default=False)
     disable_sealwrap: bool = setting(values.read_boolean, default=False)
     disable_indexing: bool = setting(values.read_boolean, default=False)
@@ -141,7 +141,7 @@ class ServerConfig:
     """A UID that may own plugin files, besides the server's. Setting it or `plugin_file_permissions` enables the
     checks of owner and mode."""
     plugin_file_permissions: int = setting(values.read_file_mode, 0)
-    """The only mode with which plugin files and their directory may be writable by other users."""
+    """A plugin file or directory that is group- or world-writable is rejected unless it has exactly this mode."""
     plugin_auto_download: bool = setting(values.read_boolean, default=False)
     plugin_auto_register: bool = setting(values.read_boolean, default=False)
     plugin_download_behavior: str = setting(values.read_string, "")

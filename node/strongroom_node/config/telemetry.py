@@ -9,7 +9,7 @@ from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import HCLError, Kind, Literal, ObjectValue, Value
 
 
-def _parse_period(name: str, value: Value) -> float:
+def _parse_duration_or_none(name: str, value: Value) -> float:
     """Parse a duration; `none` becomes 0, which disables the feature."""
     if isinstance(value, Literal) and value.kind is Kind.STRING and value.text == "none":
         return 0.0
@@ -20,7 +20,7 @@ def _parse_period(name: str, value: Value) -> float:
 class TelemetryConfig:
     """The `telemetry` stanza. Durations are in seconds."""
 
-    usage_gauge_period: float = setting(_parse_period, 600.0)
+    usage_gauge_period: float = setting(_parse_duration_or_none, 600.0)
     """How often the gauges that count tokens, leases and other records are refreshed; `none` disables them."""
     maximum_gauge_cardinality: int = setting(values.read_integer, 500)
     """The most label combinations that one metric exports."""

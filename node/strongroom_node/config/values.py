@@ -1,7 +1,7 @@
 """Readers that convert HCL values to validated Python values.
 
 Like Vault, they accept `"true"`, `true` and `1` alike, numbers as strings, and lists as comma-separated strings. Error
-messages name the setting and its type but never the value, which may be a key.
+messages name the setting and its type but never the value, which may be a secret.
 """
 
 import re

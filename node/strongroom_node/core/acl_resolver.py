@@ -34,7 +34,7 @@ class ACLResolver:
         self._policies = policies
         self._identity = identity
         self._tokens = tokens
-        self._home = tokens.namespace.token_namespace_id
+        self._token_namespace_id = tokens.namespace.token_namespace_id
         self.lookup_token: Callable[[str], TokenEntry | None] = tokens.lookup
         """Returns the entry of a token that is valid in this namespace, or None."""
 
@@ -56,26 +56,29 @@ class ACLResolver:
         return self._identity
 
     def find_identity_store(self, entity_id: str) -> IdentityStore:  # noqa: ARG002 -- as above
-        """Return the store that holds an entity, for an engine's templates. Never use it to find policies."""
+        """Return an entity's store, to fill in an engine's identity templates. Never use it to find policies."""
         return self._identity
 
     def list_identity_stores(self) -> dict[str, IdentityStore]:
         """Return the identity stores of this namespace and its ancestors, by `Namespace.token_namespace_id`."""
-        return {self._home: self._identity}
+        return {self._token_namespace_id: self._identity}
 
     def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, inline: bool = True) -> ACL:
         """Return the caller's ACL. Unless `inline` is set, raise PolicyNotCompiled if compiling would be slow.
 
         Use `inline` for requests that have passed the policy check, whose policies are already compiled.
         """
-        if entry.namespace != self._home:
+        if entry.namespace != self._token_namespace_id:
             return NO_RULES  # the token's policy names refer to another namespace's policies
         names = entry.policies if not identity_policies else (*entry.policies, *identity_policies)
         context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None
         return self._policies.get_acl(names, context, inline=inline)
 
     def list_policy_sources(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> list[PolicySource]:
-        """Return the policies that `get_acl` compiles for a valid token, per namespace, the token's own first."""
+        """Return the policies that `get_acl` compiles for a valid token, grouped by namespace.
+
+        The namespace that issued the token comes first.
+        """
         context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None
         return [PolicySource(self._tokens.namespace, self._policies, (*entry.policies, *identity_policies), context)]
 

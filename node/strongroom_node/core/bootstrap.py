@@ -1,4 +1,4 @@
-"""Writes the initial records of a new cluster at its first unseal: its identity and its default mounts."""
+"""Writes the initial records of a new cluster at its first unseal: its name, ID and default mounts."""
 
 import msgspec
 

@@ -78,10 +78,12 @@ class Components:
     leases: LeaseStore
     expiration: ExpirationWorker
     connections: ExternalSystems
+    """The external systems, such as databases, that the namespace's engines connect to."""
     wrapping: ResponseWrapper
     approvals: ApprovalStep
     engine_pool: PoolShare
     long_work_pool: PoolShare
+    """The namespace's share of the thread pool for long-running calls, such as key generation."""
     login_pool: PoolShare
     watchers: WatchRegistry
     events: ScopedEventSender
@@ -90,6 +92,7 @@ class Components:
     sync: sync_store.SyncStore
     external_keys: ExternalKeyService
     hold: TakeoverHold
+    """Blocks changes to external systems after `operator takeover`, until an operator activates the cluster."""
     _node: NodeServices | None
 
     @property
@@ -137,8 +140,10 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
     plugins.register(declare_token_type(tokens, support))
-    list_auth = partial(plugins.list_names, "auth")
-    plugins.register(declare_identity_engine(identity, mounts.get_by_accessor, list_auth, tokens.lookup_access_grant))
+    list_auth_methods = partial(plugins.list_names, "auth")
+    plugins.register(
+        declare_identity_engine(identity, mounts.get_by_accessor, list_auth_methods, tokens.lookup_access_grant)
+    )
     return Components(
         namespace=namespace,
         scope=scope,

@@ -12,7 +12,7 @@ from strongroom_node.sdk.request import Request
 
 
 class ConditionChecker:
-    """Checks the requests of one namespace that their policies do not allow unconditionally."""
+    """Checks the control group and MFA conditions that policies place on the requests of one namespace."""
 
     def __init__(self, components: Components, require_active: Callable[[], Awaitable[None]]) -> None:
         self._components = components
@@ -28,9 +28,8 @@ class ConditionChecker:
             raise PolicyDenied
         approvals = self._components.approvals
         if decision.control_groups:
-            approvals.mark_needs_approval(
-                request, decision
-            )  # before forwarding: an older active node would not deny it
+            # Check this before forwarding, because an active node of an older version would not deny the request.
+            approvals.mark_needs_approval(request, decision)
             await self._require_active()  # before the request is audited, or an MFA passcode is used up
         lacks_mfa = not set(decision.mfa_methods) <= set(validated_mfa)
         # `request.written` means that the write has committed and consumed its passcode; only the response is rebuilt.

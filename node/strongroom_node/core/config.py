@@ -37,5 +37,6 @@ class CoreConfig:
     """The node's data directory; None if it stores no files."""
     tracks_usage: bool = True
     undo_window: float = 0.0
+    """How long removed KV v2 secrets and disabled mounts can still be restored."""
     plugin_settings: HostSettings = field(default_factory=HostSettings)
     pkcs11_libraries: dict[str, str] = field(default_factory=dict)

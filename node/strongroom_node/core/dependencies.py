@@ -30,7 +30,7 @@ class DescendantAccess(Protocol):
         """Return this namespace or a descendant by its ID; None for any other, or one that is being deleted."""
 
     def open(self, namespace_id: str) -> "Components":
-        """Return the components like `keep_open`, but valid only until the caller's next await."""
+        """Return the components of this namespace or a descendant. They are valid only until the next await."""
 
     def keep_open(self, namespace_id: str) -> AbstractContextManager["Components"]:
         """Yield the components of this namespace or a descendant. Raises NotFound for any other namespace."""
@@ -48,6 +48,7 @@ class NamespaceDependencies(Protocol):
     namespace: Namespace
     scope: Scope
     child_names: StorageView
+    """A view with one key for the name of each child namespace."""
     schedule_expiration: Callable[[], None] | None
     """Schedules a run of the namespace's lease expiration; None for root, which has a background loop of its own."""
 

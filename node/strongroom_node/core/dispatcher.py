@@ -1,4 +1,4 @@
-"""Passes requests to the gateway, counts them, and lists those in flight."""
+"""Passes requests to the gateway, which selects the node that handles them. Counts them and lists those in flight."""
 
 import time
 from collections.abc import Callable, Coroutine
@@ -24,7 +24,7 @@ class RequestDispatcher:
     """The entry point for requests from clients and from other nodes.
 
     `run` handles a request on this node. `gateway` selects the node that handles a request, and is None for a
-    standalone node. `translate_fenced` returns the error for a write to a record that this site may not write.
+    standalone node. `translate_fencing_error` returns the error for a write that this site may not perform.
     `list_other_process_requests` returns the in-flight requests of this node's other processes.
     """
 
@@ -34,7 +34,7 @@ class RequestDispatcher:
         log: OrderedLog,
         run: RequestRunner,
         gateway: Gateway | None,
-        translate_fenced: Callable[[Request, WriteFenced], Exception],
+        translate_fencing_error: Callable[[Request, WriteFenced], Exception],
         list_other_process_requests: Callable[[], dict[str, Any]],
     ) -> None:
         self._components = components
@@ -42,7 +42,7 @@ class RequestDispatcher:
         self._log = log
         self._run = run
         self.gateway = gateway
-        self._translate_fenced = translate_fenced
+        self._translate_fencing_error = translate_fencing_error
         self._list_other_requests = list_other_process_requests
         self._in_flight: dict[str, tuple[float, Request]] = {}
 
@@ -94,7 +94,7 @@ class RequestDispatcher:
         try:
             response = await runner(request)
         except WriteFenced as error:
-            raise self._translate_fenced(request, error) from None
+            raise self._translate_fencing_error(request, error) from None
         except (RequestError, StorageError) as error:
             if not isinstance(error, NotFound):
                 _log.debug(

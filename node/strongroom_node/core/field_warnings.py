@@ -12,15 +12,16 @@ _UNRECOGNIZED_WARNING: Final = "Endpoint ignored these unrecognized parameters: 
 _REPLACED_WARNING: Final = (
     "Endpoint replaced the value of these parameters with the values captured from the endpoint's path: [{}]"
 )
-_HEADER_NAMES_MAX: Final = 8
-_HEADER_NAME_LENGTH_MAX: Final = 64
+_REPORTED_FIELDS_MAX: Final = 8
+_REPORTED_FIELD_NAME_LENGTH_MAX: Final = 64
 """These bound the size of the warning header, and the time that the spelling suggestions take."""
 
 
 def warn_of_ignored_fields(request: Request, declaration: Path, response: Response | None) -> Response | None:
     """Return the response with a warning for each field of the request that had no effect.
 
-    For a Vault field that we accept but ignore, a 204 becomes a 200: Vault's clients show warnings only from a body.
+    If the request sets a Vault field that we accept but ignore, a 204 becomes a 200, because Vault's clients show only
+    the warnings in a response body.
     """
     captures = declaration.captures
     recognized_names = {*declaration.fields, *captures, *(_LIST_PARAMETERS if request.operation in LISTS else ())}
@@ -44,7 +45,7 @@ def warn_of_ignored_fields(request: Request, declaration: Path, response: Respon
 
 def _warn_in_header(unrecognized_names: list[str], declaration: Path) -> Response | None:
     """Return a 204, as Vault does for unknown fields, with a warning header that our CLI prints."""
-    names = [name for name in unrecognized_names if len(name) <= _HEADER_NAME_LENGTH_MAX][:_HEADER_NAMES_MAX]
+    names = [name for name in unrecognized_names if len(name) <= _REPORTED_FIELD_NAME_LENGTH_MAX][:_REPORTED_FIELDS_MAX]
     if not names:
         return None
     from difflib import get_close_matches  # noqa: PLC0415  -- only needed for unknown fields

@@ -73,7 +73,7 @@ class TakeoverHold:
         return msgspec.json.decode(b"".join(chunks), type=dict[str, Any])
 
     async def start(self, report: dict[str, Any], now: float) -> None:
-        """Store the report, and put the converted state on hold."""
+        """Store the report, and put the cluster on hold."""
         encoded = msgspec.json.encode(report)
         for number, offset in enumerate(range(0, len(encoded), _REPORT_CHUNK_BYTES)):
             with self._view.transaction() as tx:

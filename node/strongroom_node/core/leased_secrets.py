@@ -35,7 +35,11 @@ class LeasedSecrets:
         self._hold = hold
 
     def is_on_hold(self) -> bool:
-        """Return whether the cluster is on hold after a takeover."""
+        """Return whether the cluster is on hold.
+
+        After a takeover (the conversion of a Vault backup), the cluster must not modify external systems until an
+        operator activates it.
+        """
         return self._hold.is_on_hold()
 
     def is_blocked_by_hold(self, lease: Lease) -> bool:
@@ -57,7 +61,7 @@ class LeasedSecrets:
             )
 
     async def revoke_together(self, leases: Sequence[Lease]) -> bool:
-        """Revoke leases of one mount and kind as a batch. Return False if the engine has no batch revocation."""
+        """Revoke leases of one mount and secret type as a batch. Return False if the engine has no batch revocation."""
         handler = self._find_handler(leases[0])
         if handler is None or handler.secret_type.revoke is None:
             return True
@@ -70,7 +74,10 @@ class LeasedSecrets:
         return True
 
     def delete_records(self, tx: Transaction, leases: Sequence[Lease]) -> None:
-        """Delete the leases' secrets if their engine stores them as records. All leases have one mount and kind."""
+        """Delete the records that the engine stores for these leases, if any.
+
+        All leases must have the same mount and secret type.
+        """
         handler = self._find_handler(leases[0])
         if handler is None:
             for lease in leases:

@@ -33,7 +33,7 @@ INLINE_MFA_REQUIRED: Final = (
 
 
 class LoginProcessor:
-    """Completes logins in this order: entity lookup, MFA, identity policies, mount limits, token creation."""
+    """Completes logins in this order: entity lookup, MFA, identity policies, mount TTL limits, token creation."""
 
     def __init__(self, components: Components) -> None:
         self._components = components
@@ -48,7 +48,8 @@ class LoginProcessor:
         login, mount = response.login, route.mount
         if not isinstance(login, Login):
             return
-        if request.inline_entry is not None:  # an external plugin's login path is recognized only by its response
+        # This cannot be checked earlier, because only its response shows that an external plugin's path is a login.
+        if request.inline_entry is not None:
             raise BadRequest("requests with inline authentication cannot generate tokens")
         record_indexes = self._get_record_indexes(mount, login.records)
         entity_id = await self._resolve_entity(login, route)

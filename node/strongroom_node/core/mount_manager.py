@@ -20,7 +20,10 @@ _log = structlog.get_logger("core")
 
 
 def require_removable(components: Components, mount: Mount) -> None:
-    """Raise ClusterOnHold if a removal during the takeover hold could change an external system or orphan a lease."""
+    """Raise ClusterOnHold if the cluster is on hold and a removal could change an external system or orphan a lease.
+
+    A cluster that was converted from a Vault backup is on hold until it is activated, and changes no external system.
+    """
     if not components.hold.is_on_hold():
         return
     lease = components.leases.find_first(mount.path)
@@ -56,26 +59,26 @@ class MountManager:
         await self._components.mounts.replace(before, after)
         self._components.router.refresh()
 
-    async def disable(self, mount: Mount, undo_seconds: float = 0.0) -> None:
+    async def disable(self, mount: Mount, undo_window_seconds: float = 0.0) -> None:
         """Taint a mount, revoke its leases, and delete its data and its entry. Repeat the call after a failure.
 
-        With `undo_seconds`, the data stays in the trash for that long.
+        With `undo_window_seconds`, the data stays in the trash for that long.
         """
         components = self._components
         require_removable(components, mount)
         tainted_mount = await self._taint_mount(mount)
         await components.leases.revoke_prefix(mount.path)
         await self.tear_down(mount)
-        # The sync task deletes the remote secrets once the mount is gone.
+        # Once the mount is gone, secret sync deletes the copies of its secrets from their destinations.
         await components.sync.enqueue_mount(mount.accessor)
         if mount.is_auth:
             await components.identity.delete_mount_aliases(mount.accessor)
             components.lockout.delete_for_mount(mount.accessor)
-        if undo_seconds > 0:
+        if undo_window_seconds > 0:
             await back_up_tasks(components, mount)
             now = components.now()
             untainted_mount = msgspec.structs.replace(mount, tainted=False)
-            entry = TrashedMount(mount=untainted_mount, disabled_at=now, expires_at=now + undo_seconds)
+            entry = TrashedMount(mount=untainted_mount, disabled_at=now, expires_at=now + undo_window_seconds)
             await components.mounts.move_to_trash(tainted_mount, entry)
         else:
             await erase_mount_data(components.scope.view(mount.storage_prefix))
@@ -97,7 +100,7 @@ class MountManager:
             await components.mounts.replace(tainted_mount, msgspec.structs.replace(mount, path=target, tainted=False))
             components.router.refresh()
         except BaseException:
-            with suppress(BadRequest):  # the move may have committed if only the wait was canceled
+            with suppress(BadRequest):  # the move may commit even though this task was canceled
                 await components.mounts.replace(tainted_mount, mount)
             self._record_status(migration_id, {**info, "status": "failure"})
             raise

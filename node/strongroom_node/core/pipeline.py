@@ -135,15 +135,15 @@ class Pipeline:
             return None
         declaration, request.fields = matched
         request.declaration = declaration
-        named_path = route.named_paths.get(id(declaration))
-        if named_path is not None:  # canonicalize the path for audit records, leases and quotas
-            request.fields = named_path.read(request.fields)
-            path = mount.path + named_path.build_path(request.fields)
+        canonicalizable_path = route.canonicalizable_paths.get(id(declaration))
+        if canonicalizable_path is not None:  # canonicalize the path for audit records, leases and quotas
+            request.fields = canonicalizable_path.read(request.fields)
+            path = mount.path + canonicalizable_path.build_path(request.fields)
             request.path = path + "/" if request.operation in LISTS and not path.endswith("/") else path
         return declaration
 
     def _admit(self, request: Request, route: Route | None) -> None:
-        """Reject a request that this namespace serves to no caller. Non-root namespaces override this method."""
+        """Do nothing. Non-root namespaces override this to reject requests for root-only paths, or while locked."""
 
     # --- token ---------------------------------------------------------------------------------------
 
@@ -218,7 +218,7 @@ class Pipeline:
         except PolicyNotCompiled:
             acl = await self._components.acl_resolver.load_acl(entry, request.identity_policies)
             path = request.path
-        if route is not None and declaration is not None and id(declaration) in route.named_paths:
+        if route is not None and declaration is not None and id(declaration) in route.canonicalizable_paths:
             canonicalizer = route.find_canonicalizer(declaration)
             if canonicalizer is not None:
                 acl = await self._components.acl_resolver.load_canonical_acl(acl, canonicalizer)
@@ -264,6 +264,7 @@ class Pipeline:
             )
         if declaration is None:
             raise UnsupportedPath
+        # `written` lists the keys that an earlier attempt stored before its node failed to respond.
         handler = declaration.rebuild_response if request.written else declaration.handlers.get(request.operation)
         if handler is None:
             raise UnsupportedOperation(verbs=declaration.verbs)
@@ -280,7 +281,7 @@ class Pipeline:
         else:
             response.mount_type = route.mount.type
             if request.operation in LISTS and response.data is not None:
-                _require_and_truncate_list(response.data, request.page_limit)
+                _truncate_list_or_raise_not_found(response.data, request.page_limit)
         if not request.data or declaration.arbitrary or request.data.keys() <= declaration.effective_fields:
             return response
         return response if request.uses_all_data else warn_of_ignored_fields(request, declaration, response)
@@ -293,6 +294,7 @@ class Pipeline:
         return await self._call_engine(request, route)
 
     def _check_hold(self, request: Request, route: Route, declaration: Path) -> None:
+        """Enforce the hold: after a migration from Vault, the cluster changes no external system until activated."""
         if self._components.hold.is_on_hold() and is_rejected_on_hold(route.type, declaration, request.operation):
             raise ClusterOnHold
 
@@ -321,10 +323,11 @@ class Pipeline:
         return handler(route.engine, request)
 
     async def _run_guarded_handler(self, handler: Handler, route: Route, request: Request) -> Response | None:
-        """Run a handler that needs the active node, or a login, which is subject to the lockout."""
+        """Run a handler that needs the active node, or a login, which is subject to user lockout."""
         declaration = request.declaration
         if declaration is not None and declaration.where is _ACTIVE:
-            await self._require_active()  # a standby rejects only writes, not other side effects
+            # Check explicitly, because a standby blocks only storage writes and would allow other side effects.
+            await self._require_active()
         if declaration is None or not declaration.unauthenticated or route.type.get_login_alias is None:
             return await handler(route.engine, request)
         alias = route.type.get_login_alias(request)
@@ -359,7 +362,7 @@ class Pipeline:
         return response
 
 
-def _require_and_truncate_list(data: dict[str, Any], limit: int) -> None:
+def _truncate_list_or_raise_not_found(data: dict[str, Any], limit: int) -> None:
     """Truncate a list to the policy's page limit, as not every path accepts `limit`. Raises NotFound if empty."""
     names = data.get("keys")
     if not names:

@@ -52,7 +52,7 @@ class NodeServices:
         `buckets` are the rate limit buckets that the node's processes share. `require_active` raises NotActive unless
         this node is confirmed as the active node. `flush_usage` stores the usage counters of all nodes, and is None in
         a worker process.
-        `get_term` is described at `PluginHost`.
+        `get_term` returns an opaque value that changes when this node becomes active again; see `PluginHost`.
         """
         self.barrier, self.config, self.settings = barrier, config, settings
         self.audit, self.metrics, self.buckets = audit, metrics, buckets
@@ -62,7 +62,9 @@ class NodeServices:
         self.quotas = QuotaStore(barrier, now, buckets)
         self.engine_pool = ThreadPool("engine", ENGINE_THREADS)
         self.long_work_pool = ThreadPool("long", ENGINE_THREADS)
-        self.login_pool = ThreadPool("login", LOGIN_THREADS, lambda: metrics.handled_count, reserves_threads=False)
+        self.login_pool = ThreadPool(
+            "login", LOGIN_THREADS, lambda: metrics.handled_request_count, reserves_threads=False
+        )
         self.policy_pool = ThreadPool("policy", POLICY_THREADS)
         self.installed_plugins = find_installed_plugins()
         self.plugin_host = PluginHost(
@@ -73,10 +75,10 @@ class NodeServices:
         )
         self.path_tables: PathTables = {}
         self.engine_close_tasks = BackgroundTasks()
-        self.move_statuses: OrderedDict[tuple[str, str], dict[str, Any]] = OrderedDict()
+        self.remount_statuses: OrderedDict[tuple[str, str], dict[str, Any]] = OrderedDict()
         self.lease_pacer = Pacer()
         self.lockouts = LockoutTables(config.user_lockout)
-        self.carried_lockouts = CarriedLockouts(barrier)
+        self.carried_lockouts = CarriedLockouts(barrier)  # user lockouts migrated from a Vault or OpenBao backup
         self.policy_budgets = PolicyCacheBudgets()
         self.entity_budget = CacheBudget(ENTITY_CACHE_BYTES_MAX)
         self.watchers = WatchRegistry()
@@ -87,7 +89,8 @@ class NodeServices:
     async def require_primary(self) -> None:
         """Raise NotActive, WriteFenced or ClusterOnHold unless this node may change external systems.
 
-        Only the primary site's active node may change them, and not while the cluster is on hold after a takeover.
+        Only the primary site's active node may change them. After a takeover (an offline migration from Vault or
+        OpenBao), no node may change them until the operator activates the cluster.
         """
         self.barrier.fence.require_unfenced()
         await self.require_active()

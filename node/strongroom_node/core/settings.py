@@ -1,4 +1,4 @@
-"""Small cluster-wide settings: named maps under `core/config/`, cached until their generation changes."""
+"""Small cluster-wide settings: named maps under `core/config/`, cached until any of them is written."""
 
 from typing import Any
 

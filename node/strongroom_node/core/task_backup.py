@@ -1,7 +1,8 @@
-"""Backs up the scheduled tasks of a disabled mount in the trash, while an older node could become active.
+"""Backs up the scheduled tasks of a disabled mount, as long as a node of an older version could become active.
 
-A version without the trash deletes a due task whose mount is not in the mount table, so a restored mount would never
-rotate its credentials again. The backup is below the mount's own prefix, so that erasing the mount erases it too.
+A disabled mount stays in the trash, from which it can be restored. A version without the trash deletes a due task whose
+mount is not in the mount table, so a restored mount would never rotate its credentials again. The backup is below the
+mount's own prefix, so that erasing the mount erases it too.
 """
 
 from typing import Final

@@ -27,13 +27,16 @@ POLICY_THREADS: Final = 3
 """Threads that compile large policies. They need the GIL, so more threads improve fairness, not throughput."""
 
 ENGINE_THREADS: Final = 4
-"""Threads in each of the engines' two pools, for short and for long work. More would only queue on two cores."""
+"""Threads in each of the two engine pools (short and long work). On two cores, more would only wait for a CPU."""
 
 LOGIN_THREADS: Final = len(os.sched_getaffinity(0))
 """Threads that verify passwords and certificates at login: one per CPU. One stays idle under high request load."""
 
 BUSY_REQUESTS_PER_SECOND: Final = 50
-"""The request rate above which one CPU is reserved for the event loop. Niceness alone leaves millisecond delays."""
+"""The request rate above which one CPU is reserved for the event loop.
+
+Even at a lower priority, pool threads on every CPU would delay the event loop by milliseconds.
+"""
 
 _SAMPLE_INTERVAL_SECONDS: Final = 0.25
 
@@ -53,20 +56,21 @@ class ThreadPool:
     A tenant is a top-level namespace with its descendants. One tenant may use half of the threads, and one thread is
     reserved for the root namespace. With `reserves_threads=False`, which suits short work, a tenant may use every
     thread.
-    `count_other_requests` returns the number of requests handled so far. While their rate is high, one thread stays
-    idle.
+
+    `count_handled_requests` returns the number of requests that the node has handled so far. While the request rate
+    is high, one thread stays idle, so that the event loop has a CPU.
     """
 
     def __init__(
-        self, name: str, threads: int, count_other_requests: Callable[[], int] = int, *, reserves_threads: bool = True
+        self, name: str, threads: int, count_handled_requests: Callable[[], int] = int, *, reserves_threads: bool = True
     ) -> None:
         """Create the pool. Threads start on demand."""
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name, initializer=_lower_priority)
         self._threads = self._free_threads = threads
         self._slot_condition = threading.Condition()
-        self._count_requests = count_other_requests
-        self._last_sample = time.monotonic(), count_other_requests()
-        self._reserved_threads = 0
+        self._count_requests = count_handled_requests
+        self._last_sample = time.monotonic(), count_handled_requests()
+        self._threads_kept_idle = 0
         self._threads_per_tenant_max = max(1, threads // 2) if reserves_threads else threads
         self._all_tenants_threads_max = max(1, threads - 1) if reserves_threads else threads
         self._pending_by_tenant: Counter[str] = Counter()  # calls that are queued or running
@@ -147,7 +151,7 @@ class ThreadPool:
     def _run_in_slot(self, work: Callable[..., T], *args: Any) -> T:
         """Run work on the current pool thread as soon as a CPU slot is free."""
         with self._slot_condition:
-            self._slot_condition.wait_for(lambda: self._free_threads > self._count_reserved_threads())
+            self._slot_condition.wait_for(lambda: self._free_threads > self._count_threads_to_keep_idle())
             self._free_threads -= 1
         try:
             return work(*args)
@@ -156,17 +160,17 @@ class ThreadPool:
                 self._free_threads += 1
                 self._slot_condition.notify()
 
-    def _count_reserved_threads(self) -> int:
+    def _count_threads_to_keep_idle(self) -> int:
         """Return how many threads stay idle, based on the recent request rate. Needs `_slot_condition`."""
         sampled_at, previous_count = self._last_sample
         now = time.monotonic()
         request_count = self._count_requests()
         if now - sampled_at >= _SAMPLE_INTERVAL_SECONDS:
-            self._reserved_threads = int(
+            self._threads_kept_idle = int(
                 self._threads > 1 and request_count - previous_count > BUSY_REQUESTS_PER_SECOND * (now - sampled_at)
             )
             self._last_sample = now, request_count
-        return self._reserved_threads
+        return self._threads_kept_idle
 
     def drop_queued_work(self, task: asyncio.Task[Any]) -> None:
         """Drop the queued work of a task whose client has disconnected, unless a thread has already started it."""

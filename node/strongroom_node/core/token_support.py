@@ -48,10 +48,11 @@ class CoreTokenSupport:
         acl = self._acl_resolver.get_acl(request.auth, request.identity_policies)
         return acl.check(Operation.UPDATE, request.path).sudo
 
-    async def require_conditions_inherited(self, request: Request, draft: TokenEntry) -> None:
+    async def require_approval_and_mfa_inherited(self, request: Request, draft: TokenEntry) -> None:
         """Raise BadRequest if a new token would bypass an approval or MFA requirement of the request's token.
 
-        A token with another entity, or with none, inherits no requirement: its creator could approve its requests.
+        A requirement counts as inherited only if the new token has the same entity as its creator. Otherwise the
+        creator could approve the new token's requests.
         """
         parent, resolver = request.auth, self._acl_resolver
         if parent is None or not (acl := resolver.get_acl(parent, request.identity_policies)).has_conditions:
@@ -67,7 +68,7 @@ class CoreTokenSupport:
             is_in_child_namespace=self._mounts.is_in_child_namespace,
         )
         for policy, pattern in acl.list_conditional_patterns():
-            if policy not in inherited_policies and access.may_reach(pattern):
+            if policy not in inherited_policies and access.may_access(pattern):
                 raise BadRequest(
                     f'policy "{policy}" requires approval or MFA on "{pattern}"; a new token that may have access '
                     "there, or that can create tokens, must keep that policy and the caller's entity"

@@ -22,7 +22,7 @@ from strongroom_storage.view import StorageView
 
 PREFIX: Final = "counters/"
 
-ERASE_BATCH_KEYS: Final = 1000
+ERASE_BATCH_KEYS_MAX: Final = 1000
 
 _DATA_PREFIXES: Final = ("requests/", "reads/", "census/")
 _ERASE_TIME_KEY: Final = "erased"
@@ -73,7 +73,10 @@ class NamespaceUsage:
     # --- scans
 
     async def iter_leases(self, delay_factor: float) -> AsyncGenerator[OwnedLease, None]:
-        """Yield every token and leased secret with its owner. Sleep `delay_factor` times each page's scan time."""
+        """Yield every token and leased secret with its owner (the entity, auth mount and role of its token).
+
+        After each page of keys, sleep for the time that the page took, multiplied by `delay_factor`.
+        """
         leases = self._open_view("lease/id/")
         tokens = self._open_view("token/")
         async for lease_ids in iter_key_pages(leases, "", delay_factor):
@@ -114,10 +117,10 @@ class NamespaceUsage:
             tx.put(_ERASE_TIME_KEY, b"%d" % self._now())
         await tx.commit()
         for prefix in _DATA_PREFIXES:
-            deleted_count = ERASE_BATCH_KEYS
-            while deleted_count == ERASE_BATCH_KEYS:
+            deleted_count = ERASE_BATCH_KEYS_MAX
+            while deleted_count == ERASE_BATCH_KEYS_MAX:
                 with self._view.transaction() as tx:
-                    deleted_count = tx.delete_tree(prefix, ERASE_BATCH_KEYS)
+                    deleted_count = tx.delete_tree(prefix, ERASE_BATCH_KEYS_MAX)
                 await tx.commit()
 
     def get_erase_time(self) -> int:

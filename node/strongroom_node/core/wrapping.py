@@ -79,7 +79,8 @@ def decode_record(packed: bytes) -> WrapRecord:
 class ResponseWrapper:
     """Wraps and unwraps responses. `api_address` returns the address for tokens in JWT format, and may return "".
 
-    Where a path declares `takes_wrapping_token`, any caller gets a specific error for an invalid wrapping token.
+    On a path that declares `takes_wrapping_token`, the wrapping token is validated before authentication. Even an
+    unauthenticated caller therefore gets the error for an invalid wrapping token.
     """
 
     def __init__(
@@ -212,8 +213,8 @@ class ResponseWrapper:
     def lookup(self, token: str) -> WrapRecord:
         """Return a wrapping token's creation time, path and TTL, without consuming it. Raises BadRequest.
 
-        Clients check the path to detect a substituted token. Any tenant can mount an engine at the same path, so the
-        path of a token from a descendant or a sibling starts with its namespace.
+        Clients check the path to detect a substituted token. Any tenant can mount an engine at the same path. If the
+        token is from a descendant or sibling namespace, its path is therefore prefixed with that namespace's path.
         """
         if (issuer_wrapper := self._find_issuer_wrapper(token)) is not None:
             issuer_record = issuer_wrapper.lookup(token)

@@ -1,4 +1,4 @@
-"""This node's feed of events: it reads each event once for all subscriptions, and schedules their sending.
+"""This node's feed of events: it reads each event once, and shares it among all subscriptions.
 
 Each subscription sends its events in time slices, which the feed schedules. A subscription's *position* is the ID of
 the last event that it has processed.
@@ -37,7 +37,10 @@ class CachedEvent:
 
 
 class EventFeed:
-    """Serves the core process's subscriptions while `run` runs. Each reads from its log position, without a queue."""
+    """Serves the subscriptions of the core process (the one that owns the store) while `run` runs.
+
+    A subscription has no event queue, because it reads from its own position in the event log.
+    """
 
     def __init__(self, log: EventLog, get_cluster_id: Callable[[], str]) -> None:
         self.log = log

@@ -31,10 +31,10 @@ class _EventReceived:
     plugin_info: Annotated[_EventPluginInfo | None, 4] = None
 
 
-def encode_json(logged: LoggedEvent, cluster_id: str) -> bytes:
+def encode_json(logged_event: LoggedEvent, cluster_id: str) -> bytes:
     """Encode an event as a CloudEvent. As in Vault, empty fields are omitted."""
-    event = logged.event
-    metadata = _build_metadata(logged, cluster_id)
+    event = logged_event.event
+    metadata = _build_metadata(logged_event, cluster_id)
     event_data = {"id": event.id, "metadata": metadata, "entity_ids": event.entity_ids, "note": event.note}
     data = {
         "event": _omit_empty(event_data),
@@ -55,16 +55,18 @@ def encode_json(logged: LoggedEvent, cluster_id: str) -> bytes:
     )
 
 
-def encode_protobuf(logged: LoggedEvent, cluster_id: str) -> bytes:
+def encode_protobuf(logged_event: LoggedEvent, cluster_id: str) -> bytes:
     """Encode an event as `logical.EventReceived`."""
-    event = logged.event
-    data = EventData(event.id, encode_struct(_build_metadata(logged, cluster_id)), list(event.entity_ids), event.note)
+    event = logged_event.event
+    data = EventData(
+        event.id, encode_struct(_build_metadata(logged_event, cluster_id)), list(event.entity_ids), event.note
+    )
     plugin = None if event.plugin is None else _EventPluginInfo(**msgspec.structs.asdict(event.plugin))
     return encode_message(_EventReceived(data, event.namespace, event.type, plugin))
 
 
-def _build_metadata(logged: LoggedEvent, cluster_id: str) -> dict[str, Any]:
-    return {**logged.event.metadata, "vault_index": format_index_header(cluster_id, logged.log_index)}
+def _build_metadata(logged_event: LoggedEvent, cluster_id: str) -> dict[str, Any]:
+    return {**logged_event.event.metadata, "vault_index": format_index_header(cluster_id, logged_event.log_index)}
 
 
 def _omit_empty(fields: dict[str, Any]) -> dict[str, Any]:

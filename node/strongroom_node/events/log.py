@@ -1,6 +1,7 @@
 """The event log: a ring buffer of the latest events in the store, each written by the transaction that it describes.
 
-Below `events/`, `head` holds the latest event's ID, and `ring/<slot>` the events. Without `head`, nothing is recorded.
+The key `events/head` holds the latest event's ID, and the keys `events/ring/<slot>` hold the events. Recording is off
+while `events/head` does not exist.
 A *position* is the ID of the last event that a consumer has processed. It is valid on every node and site.
 """
 
@@ -27,7 +28,7 @@ RING_SLOTS: Final = 1 << 16
 """The capacity of the ring buffer: two minutes of events at 500 writes per second, in about 25 MB."""
 
 _EVENTS_FORMAT: Final = 4
-"""The storage format that events require. An older node that became active would write without recording events."""
+"""The storage format version that events require, because an older active node would write without recording them."""
 
 _HEAD: Final = "head"
 _RING: Final = "ring/"

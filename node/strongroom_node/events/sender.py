@@ -53,7 +53,7 @@ class ScopedEventSender:
             raise BadRequest(f"an event must have a type, and must not exceed {EVENT_BYTES_MAX} bytes")
         mount = self._mount
         if mount is not None:
-            # Not normalized: with `..`, a plugin could otherwise emit events for the paths of another mount.
+            # The paths are not normalized, so that a plugin cannot use `..` to emit events for another mount.
             metadata |= {name: f"{mount.path}{metadata[name]}" for name in _PATH_FIELDS if name in metadata}
         plugin = None if mount is None else _describe_mount(mount)
         self._log.append(tx, self._namespace, event_type, metadata, plugin, entity_ids, note)

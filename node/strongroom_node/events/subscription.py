@@ -1,4 +1,8 @@
-"""One subscription: the stream of WebSocket frames for the events that a caller selects and may see."""
+"""One subscription: the stream of WebSocket frames for the events that a caller selects and may see.
+
+A position is the ID of the last processed event, from which a subscriber can resume. Subscriptions share the event
+loop by running in time slices, which the event feed assigns.
+"""
 
 import time
 from collections.abc import AsyncIterator, Callable
@@ -16,7 +20,7 @@ from strongroom_node.sdk.internal.websocket import encode_close_frame, encode_me
 from strongroom_node.watch.protocol import LOCKED, STATE_UNREADABLE
 from strongroom_storage.errors import StorageError
 
-PING_TICKS: Final = 15
+PING_INTERVAL_TICKS: Final = 15
 """Feed ticks (1 s each) between WebSocket pings, which carry the position. Load balancers time out after about 30 s."""
 
 CLOSE_RETRY_LATER: Final = 1013
@@ -65,7 +69,7 @@ class Subscription:
         self._tenant = tenant
         self._is_json = is_json
         self._previous_slice_seconds = 0.0
-        self._checked_tick = self._pinged_tick = feed.tick_count
+        self._last_authorized_tick = self._last_ping_tick = feed.tick_count
         self._cleanup = ExitStack()
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
@@ -105,9 +109,9 @@ class Subscription:
         started_at = time.perf_counter()
         is_allowed: Callable[[Event], bool] | None = None
         try:
-            if tick != self._checked_tick:
+            if tick != self._last_authorized_tick:
                 is_allowed = self._access.authorize()
-                self._checked_tick = tick
+                self._last_authorized_tick = tick
             while (cached := self._feed.get_next(position)) is not None:
                 event = cached.logged.event
                 if self._selector.matches(event):
@@ -123,8 +127,8 @@ class Subscription:
             if not frames:
                 await self._access.compile_policies(event)
         self._position = position
-        if tick - self._pinged_tick >= PING_TICKS:
-            self._pinged_tick = tick
+        if tick - self._last_ping_tick >= PING_INTERVAL_TICKS:
+            self._last_ping_tick = tick
             frames.append(encode_ping_frame(position.encode()))
         return b"".join(frames)
 

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 BUDGET_SECONDS_MIN: Final = 0.002
 BUDGET_SECONDS_MAX: Final = 0.01
-"""Limits of the budget: the total time of the slices in one event loop iteration, during which other requests wait."""
+"""Limits of the time budget that all slices of one event loop iteration share. Other requests wait during that time."""
 
 ITERATION_SHARE: Final = 1 / 3
 """The budget as a share of the previous iteration's duration. With a fixed budget, events would lag behind writes."""
@@ -20,9 +20,10 @@ class TimeSliceRequest(NamedTuple):
 
     granted: asyncio.Future[float]
     position: str
+    """The subscription's position in the event log."""
     tenant: str
     previous_slice_seconds: float
-    """The measured duration of the previous slice. A caller's slow filter can overrun a slice on a single event."""
+    """The measured duration of the previous slice. With a slow filter, one event can take longer than a whole slice."""
 
 
 class TimeSliceQueue:

@@ -13,7 +13,7 @@ from strongroom_node.lease_index.lease import DECODE_ERRORS
 from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_storage.view import StorageView
 
-STEP_SECONDS_MIN: Final = 30.0
+CLOCK_STEP_SECONDS_MIN: Final = 30.0
 """The smallest clock difference that is corrected. A smaller difference delays scheduled work by that much."""
 
 
@@ -23,7 +23,7 @@ def encode_write_time(now: float) -> bytes:
 
 
 async def iter_entries_from_future(view: StorageView, prefix: str, now: float) -> AsyncIterator[tuple[str, float]]:
-    """Yield the entries of a due index whose write time is in the future, each with the difference in seconds."""
+    """Yield each index entry of scheduled work whose write time is in the future, and how many seconds ahead it is."""
     after = build_due_key(now, "").rstrip("/")
     while entries := view.walk(prefix.rstrip("/"), after, PAGE_SIZE):
         async for entry in pace(entries):
@@ -31,7 +31,7 @@ async def iter_entries_from_future(view: StorageView, prefix: str, now: float) -
                 seconds_ahead = int(view.get(prefix + entry) or 0) - now
             except (ValueError, *DECODE_ERRORS):
                 continue  # a corrupt value must not block the work; the due time is in the key
-            if seconds_ahead > STEP_SECONDS_MIN:
+            if seconds_ahead > CLOCK_STEP_SECONDS_MIN:
                 yield entry, seconds_ahead
         after = entries[-1]
 
@@ -48,7 +48,7 @@ class ClockStepDetector:
         """Return whether the clock has stepped back since `mark_corrected`, or nothing was corrected yet."""
         offset = self._now() - self._monotonic()
         self._largest_offset = max(self._largest_offset, offset)
-        return offset < self._largest_offset - STEP_SECONDS_MIN
+        return offset < self._largest_offset - CLOCK_STEP_SECONDS_MIN
 
     def mark_corrected(self) -> None:
         """Record that the stored due times agree with the current clock."""

@@ -1,8 +1,8 @@
 """Intents in the lease store: a lease is computed and stored before its secret is created, and settled afterwards.
 
-An intent is a lease with `intent` set, stored under the future lease's key. It is therefore in the due index, and is
-revoked like any lease, also when its token is revoked or its mount is disabled. To *settle* an intent is to replace it
-with the final lease. A revocation first *claims* the intent, after which it can no longer be settled.
+An intent is a lease with `intent` set, stored under the future lease's key. It is therefore revoked like any lease:
+when it is due, when its token is revoked, or when its mount is disabled. To *settle* an intent is to replace it with
+the final lease. A revocation first *claims* the intent, after which it can no longer be settled.
 """
 
 from collections.abc import Awaitable, Callable
@@ -58,7 +58,7 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
         expire_time = min(expire_time, expiry_limit)
         ttl = min(ttl, expiry_limit - now)
     path = request.path.rstrip("/")
-    is_guest = owner.namespace != request.resolved_namespace.token_namespace_id
+    is_ancestor_namespace_token = owner.namespace != request.resolved_namespace.token_namespace_id
     lease = Lease(
         id=generate_lease_id(path, now) + request.resolved_namespace.suffix,
         path=path,
@@ -73,7 +73,9 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
         expiry_limit=expiry_limit,
         renewable=secret.renewable,
         due=expire_time,
-        batch_origin=(GUEST_ORIGIN if is_guest else describe_origin(owner)) if owner.type == "batch" else None,
+        batch_origin=(GUEST_ORIGIN if is_ancestor_namespace_token else describe_origin(owner))
+        if owner.type == "batch"
+        else None,
     )
     return lease, granted_ttl.warnings
 
@@ -82,7 +84,8 @@ class IntentStore:
     """Prepares leases before their secrets are created. `now` returns Unix seconds.
 
     `require_active` raises NotActive unless this node is confirmed as the active node. `require_no_hold` raises
-    ClusterOnHold during the hold after a takeover.
+    ClusterOnHold while the cluster is on hold: it has taken over a Vault cluster's data, but may not change external
+    systems until it is activated.
     """
 
     def __init__(
@@ -113,6 +116,7 @@ class IntentStore:
     ) -> "LeaseIntent":
         """Prepare the lease of a requested secret; see `sdk/intents.py`. `limits` are the mount's.
 
+        `system` identifies the external system in which the secret is created.
         `require_live_mount` raises if the mount is being disabled or moved. An unsettled intent is revoked after
         `due_seconds`. Raises PermissionDenied or BadRequest for a token that cannot own a lease.
         """

@@ -1,4 +1,8 @@
-"""The lease store: lookup, renewal and revocation."""
+"""The lease store: lookup, renewal and revocation.
+
+The store also holds intents. An intent is a write-ahead record of a secret that is about to be created in an external
+system.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -91,8 +95,8 @@ class LeaseStore:
         """Renew a secret's lease. Raises BadRequest if it cannot be renewed.
 
         `renew_secret` calls the engine, which returns the new `Secret`. `limits` returns the limits of the mount that
-        serves a path. `extend_expiry` extends the expiry in the external system before the new expiry is stored. After
-        a crash in between, the secret therefore lasts at least as long as its lease, whose expiry revokes it.
+        serves a path. `extend_expiry` extends the expiry in the external system before the new expiry is stored. If the
+        node crashes between these two steps, the secret is still valid until its lease expires, and is then revoked.
         """
         lock = self._renewals.setdefault(lease_id, asyncio.Lock())
         async with lock:  # concurrent renewals could leave different expiries here and in the external system
@@ -158,7 +162,8 @@ class LeaseStore:
         """Revoke a lease now. An unknown lease counts as already revoked.
 
         `force` deletes the lease even if the engine fails. Otherwise the engine's error is raised, and the lease stays.
-        ClusterOnHold is raised even with `force`, or the secret would be abandoned without a revocation attempt.
+        Raises ClusterOnHold if the cluster may not yet change the external system after a takeover from Vault. `force`
+        does not override this, because the lease would be deleted without any attempt to revoke its secret.
         """
         while (revocation := self.revoker.get_running_revocation(lease_id)) is not None:
             # A revocation is already running, and a secret must not be revoked twice concurrently.
@@ -187,9 +192,9 @@ class LeaseStore:
             if lease is not None and lease.is_token:
                 tokens.append(lease.token)
             elif lease is not None:
-                self._index.expire(tx, lease, self.now(), even_irrevocable=True)
+                self._index.expire(tx, lease, self.now(), include_irrevocable=True)
 
-        await self.revoker.apply_paced(lease_ids, expire)
+        await self.revoker.apply_rate_limited(lease_ids, expire)
         self._index.notify_due()
         await self._tokens.revoke(*tokens)
 

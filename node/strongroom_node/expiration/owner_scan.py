@@ -11,7 +11,10 @@ from strongroom_storage.view import StorageView
 def read_owned_lease(
     leases: StorageView, tokens: StorageView, lease_id: str, mount_paths: Container[str]
 ) -> OwnedLease | None:
-    """Return a lease with its owner. Return None for an intent, a revoked token or a corrupt record."""
+    """Return a lease with its owner, which is the entity, auth mount and role of the lease's token.
+
+    Return None for a revoked token, a corrupt record, or an intent (the write-ahead record of a secret being created).
+    """
     try:
         lease = decode_lease(leases.get(lease_id) or b"")
         packed = tokens.get("id/" + lease.token) if lease.token else None

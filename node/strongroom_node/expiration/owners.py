@@ -20,12 +20,13 @@ HOUR_SECONDS: Final = 3600.0
 GUEST_ORIGIN: Final = ("", "", "", "token of an ancestor namespace")
 """The placeholder origin that is reported for a guest's token, which is a token of an ancestor namespace.
 
-A tenant must not learn an ancestor's roles or policies, whose names would also mean something else in its namespace.
+The users of a namespace must not learn an ancestor's roles or policies. Those names would also be misleading, because
+they refer to different roles and policies in each namespace.
 """
 
 _TOKEN_MOUNT_PATH: Final = "auth/token/"
 _ROLE_KEYS: Final = ("role_name", "role", "cert_name")
-"""The token metadata in which auth methods name the role of a login."""
+"""The token metadata keys under which auth methods store the role of a login."""
 
 
 class Owner(NamedTuple):
@@ -49,7 +50,7 @@ class Owner(NamedTuple):
 def describe_origin(entry: TokenEntry) -> tuple[str, str, str, str]:
     """Return the entity ID, creation path, role and label of a token.
 
-    Callers of the token store choose their metadata freely, so a role in the metadata of such a token is not trusted.
+    A role in the metadata of a token created through `auth/token/` is ignored, because the caller chose that metadata.
     """
     if entry.type == "shadow":
         return GUEST_ORIGIN

@@ -11,7 +11,7 @@ PROBE_BACKOFF: Final = Backoff(1.0, 60.0)
 
 @dataclass(slots=True)
 class Reachability:
-    """The reachability shown by the latest calls. `now` is in Unix seconds."""
+    """Tracks whether an external system is reachable, and when to probe it next. Times are in Unix seconds."""
 
     retry_delay_seconds: float = 0.0
     """The current retry delay; 0 while the system is reachable."""

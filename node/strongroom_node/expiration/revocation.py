@@ -21,7 +21,7 @@ from strongroom_storage.transaction import Transaction
 ERROR_CHARACTERS_MAX: Final = 512
 
 SLICE_SIZE: Final = 16
-"""Leases read or changed without yielding, which blocks requests for at most half a millisecond."""
+"""The number of leases processed between yields to the event loop. A slice blocks requests for at most 0.5 ms."""
 
 REVOCATION_TIMEOUT_SECONDS: Final = 60.0
 """The timeout for one engine call. Exceeding it counts as an outage."""
@@ -29,17 +29,23 @@ REVOCATION_TIMEOUT_SECONDS: Final = 60.0
 UNFINISHED_RETRY_SECONDS: Final = REVOCATION_TIMEOUT_SECONDS + 5.0
 """The delay after which a requested but unfinished revocation is repeated.
 
-The secret may be gone by then, and its lease would otherwise remain until it expires.
+The interrupted revocation may already have deleted the secret. Without a retry, the lease would remain until it
+expires.
 """
 
 HELD_RETRY_SECONDS: Final = 3600.0
 """The delay after which a held lease becomes due again, whatever the state of its system.
 
-A node of the first release does not know about held leases, and may be active during an upgrade.
+This is needed because the active node may run Strongroom's first release during an upgrade, and that release does not
+know about held leases.
 """
 
 OUTAGE_ERRORS: Final = (SystemUnreachable, ConnectionError, TimeoutError, ClusterOnHold)
-"""The errors that mean an engine's system is unreachable, unresponsive or on hold. They do not count as attempts."""
+"""The errors that mean that an external system is unreachable or unresponsive, or that the cluster is on hold.
+
+They do not count as failed attempts. A cluster is on hold, and changes no external system, between its takeover of a
+Vault cluster's data and its activation.
+"""
 
 T = TypeVar("T")
 Results = Mapping[str, Exception | None]
@@ -120,7 +126,8 @@ class LeaseRevoker:
             await self.delete_revoked(
                 lease.id for lease, error in zip(claimed_leases, errors, strict=True) if error is None
             )
-            # After an outage the secret may be gone, so the revocation stays due, as it does after a crash.
+            # A call that failed with an outage error may still have deleted the secret. Such a lease keeps its early
+            # retry time, as it does after a crash.
             failed_leases = [
                 lease
                 for lease, error in zip(claimed_leases, errors, strict=True)
@@ -162,7 +169,7 @@ class LeaseRevoker:
                 self._index.put(tx, lease, old_leases[lease.id])
             claimed_leases.append(lease)
 
-        await self.apply_paced(candidates, claim)
+        await self.apply_rate_limited(candidates, claim)
         return claimed_leases
 
     async def _wait_for_creation(self, leases: Sequence[Lease]) -> None:
@@ -181,7 +188,7 @@ class LeaseRevoker:
             if self._index.get_in_transaction(tx, lease.id) == lease:
                 self._index.put(tx, old_leases[lease.id], lease)
 
-        await self.apply_paced(failed_leases, restore)
+        await self.apply_rate_limited(failed_leases, restore)
 
     # --- engines
 
@@ -253,7 +260,7 @@ class LeaseRevoker:
             )
             self._index.put(tx, failed_lease, lease)
 
-        await self.apply_paced(list(errors), record_failure)
+        await self.apply_rate_limited(list(errors), record_failure)
 
     async def mark_held(self, leases: Iterable[Lease]) -> None:
         """Mark leases as held until their system has capacity. This costs one write per lease per hour."""
@@ -265,11 +272,11 @@ class LeaseRevoker:
             if lease is not None and not (lease.is_held and lease.due > now):
                 self._index.put(tx, replace(lease, is_held=True, due=now + HELD_RETRY_SECONDS), lease)
 
-        await self.apply_paced(held_leases, mark_lease)
+        await self.apply_rate_limited(held_leases, mark_lease)
         self._index.evict_cached(held_leases)
 
-    async def apply_paced(self, items: Sequence[T], change: Callable[[Transaction, T], None]) -> None:
-        """Apply `change` to each item, in paced transactions."""
+    async def apply_rate_limited(self, items: Sequence[T], change: Callable[[Transaction, T], None]) -> None:
+        """Apply `change` to each item, in small, rate-limited transactions."""
 
         def apply_to_slice(tx: Transaction, items: Sequence[T]) -> None:
             for item in items:

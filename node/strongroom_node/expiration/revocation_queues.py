@@ -43,7 +43,8 @@ _log = structlog.get_logger("expiration")
 class RevocationQueues:
     """Revokes due leases, with one task per external system. `now` returns Unix seconds.
 
-    No state is lost with this object: each lease stays in the due index until it is deleted.
+    Discarding this object loses no state, because each lease stays in the stored index of due times until the lease is
+    deleted.
     """
 
     def __init__(self, index: LeaseIndex, revoker: LeaseRevoker, now: Callable[[], float]) -> None:
@@ -146,7 +147,7 @@ class RevocationQueues:
                 finally:
                     self._queued_ids.difference_update(lease.id for lease in batch)
                 if not results:
-                    break  # all leases of the batch have just changed; the next scan finds those still due
+                    break  # every lease changed after it was read; the next scan finds those still due
                 await self._record_results(queue, batch, results)
                 self._batch_finished.set()
         except StorageError as error:
@@ -167,9 +168,10 @@ class RevocationQueues:
         )
 
     async def _wait_for_intents(self, intents: list[Lease]) -> None:
-        """Wait for intents outside the queue; they stay due, and the next scan queues them again.
+        """Wait until the secrets of these intents can no longer be created. The next scan queues the intents again.
 
-        Each crash leaves some intents. In the queue, each would block all leases of its system for `wait_seconds`.
+        An intent is the write-ahead record of a secret that is being created, and each crash leaves some behind. The
+        wait runs outside the queue, because there each intent would block all leases of its system for `wait_seconds`.
         """
         try:
             self._revocable_intent_ids.update(lease.id for lease in await self._revoker.claim_intents(intents))
@@ -181,7 +183,7 @@ class RevocationQueues:
             self._index.evict_cached(intents)
 
     async def _refill_queue(self, key: str, queue: SystemQueue) -> None:
-        """Load held leases from the store into the queue. An unreadable lease is handled through the due index."""
+        """Load held leases from the store into the queue. Unreadable leases are left to the scan for due leases."""
         limit = queue.get_batch_size(self._now())
         prefix, view = f"held/{key}", self._index.view
         names = view.walk(prefix, queue.cursor, limit) or view.walk(prefix, "", limit)

@@ -16,13 +16,13 @@ IRREVOCABLE_RETRY_SECONDS: Final = 86400.0
 """The retry interval of an irrevocable lease. The cause of the failure may have been fixed meanwhile."""
 
 BATCH_SIZE_MAX: Final = 64
-"""Maximum concurrent revocations for one system.
+"""Maximum concurrent revocations for one external system.
 
 PostgreSQL dropped 64 users in one statement 2 to 10 times as fast as one by one, and larger batches were no faster.
 """
 
 QUEUED_MAX: Final = 1024
-"""Maximum leases queued in memory for one system (200 KiB). The rest are held in the store."""
+"""Maximum leases queued in memory for one external system (200 KiB). Further due leases wait in the store."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +59,7 @@ class SystemQueue(Reachability):
     outage_logged_at: float = 0.0
     lag_logged_at: float = 0.0
     cursor: str = ""
-    """The last held lease that was loaded from the store.
+    """The last held lease that was loaded. A held lease is due, but waits in the store instead of in this queue.
 
     Each probe of an unreachable system uses the next held lease, in case one particular lease always times out.
     """
@@ -76,7 +76,11 @@ class SystemQueue(Reachability):
         return 1 if self.is_probe_due(now) else 0
 
     def take_batch(self, now: float) -> list[Lease]:
-        """Dequeue the next batch: leases of one kind. Intents are batched apart, because they may need a delay."""
+        """Dequeue the next batch, whose leases are all of one kind.
+
+        Intents (write-ahead records of secrets being created) get separate batches, because their revocation may have
+        to wait until the creation can no longer be in flight.
+        """
         batch: list[Lease] = []
         for lease in self.queued.values():
             if len(batch) == self.get_batch_size(now):

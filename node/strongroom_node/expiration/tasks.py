@@ -1,8 +1,8 @@
 """Scheduled tasks of engines, such as password rotations. Like leases, they survive a failover.
 
 Below `lease/`: `task/<mount accessor>/<kind>/<name>` holds the task, and `when/<milliseconds, 16 hex digits>/<task
-key>` indexes it by time (see `clock_steps.py` for its value). Tasks do not use `due/`, because the first release would
-delete entries there that it does not recognize.
+key>` indexes it by time (see `clock_steps.py` for its value). Tasks do not use the lease expiry index `due/`, because a
+node that runs the first release would delete entries there that it does not recognize.
 """
 
 import math
@@ -28,11 +28,11 @@ from strongroom_storage.transaction import Transaction
 PAGE_SIZE: Final = 256
 
 CONCURRENT_TASKS_MAX: Final = 8
-"""Maximum concurrent tasks for one system. Most systems serialize changes anyway."""
+"""Maximum concurrent tasks for one external system, such as a database. Most systems serialize changes anyway."""
 
 BUSY_RETRY_SECONDS: Final = 10.0
 UNREACHABLE_RETRY_SECONDS: Final = 60.0
-"""How long a task is postponed if its system is busy, or unreachable."""
+"""How long a task is postponed if its external system is at the concurrency limit, or is unreachable."""
 
 FAILOVER_DELAY_SECONDS: Final = 10.0
 """How long a newly active node delays tasks.
@@ -43,7 +43,8 @@ The previous active node may still be finishing a change that it started. See `s
 HOLD_RECHECK_SECONDS: Final = 60.0
 """The interval at which a namespace with paused work is checked while the cluster is on hold.
 
-It bounds the delay of that work if the cluster's activation is interrupted.
+A cluster is on hold from a takeover until its activation, and changes no external system during that time. The
+interval bounds the delay of the paused work if the activation is interrupted.
 """
 
 RunTask = Callable[[str, str, str], Awaitable[float | None]]
@@ -113,7 +114,7 @@ class TaskRunner:
         self._active_since = -math.inf
 
     def on_became_active(self, since: float | None = None) -> None:
-        """Start the failover delay, because this node has become active at the monotonic time `since`, or now."""
+        """Start the failover delay. `since` is the monotonic time at which this node became active; by default now."""
         if since != self._active_since:
             self._active_since = self._monotonic() if since is None else since
             self._clock_steps.reset()
@@ -139,9 +140,10 @@ class TaskRunner:
         if delay_end := self._find_failover_delay_end():
             return delay_end
         with self._tasks.view.transaction() as tx:
-            has_unapplied = bool(tx.unapplied("when"))
+            has_unapplied_writes = bool(tx.unapplied("when"))
         next_due_time = await self._start_committed_due_tasks()
-        return self._now() if has_unapplied else next_due_time  # no notification follows when that commit is applied
+        # The worker is not notified when those writes are applied, so it must check again immediately.
+        return self._now() if has_unapplied_writes else next_due_time
 
     async def _correct_due_times(self) -> None:
         """Reschedule the tasks that were written while the clock was ahead, so that each keeps its intended delay."""

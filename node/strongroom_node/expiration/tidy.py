@@ -13,7 +13,7 @@ from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.transaction import Transaction
 
 PAGE_SIZE: Final = 32
-"""Records read without yielding. The tidy yields to requests after each page, even if it changed nothing."""
+"""Number of records per page. The tidy yields to the event loop after each page, even if it changed nothing."""
 
 _log = structlog.get_logger("expiration")
 

@@ -25,12 +25,15 @@ BATCH_SIZE: Final = 8
 """Index entries per page. The worker yields to requests after each page, usually within half a millisecond."""
 
 SCAN_INTERVAL_SECONDS_MIN: Final = 0.2
-"""Minimum interval between scans, so that nearby expiries share a commit. Expiry is still enforced immediately."""
+"""Minimum interval between scans, so that leases that expire close together are revoked in one commit.
+
+Expiry is still enforced immediately.
+"""
 
 BUSY_SCAN_INTERVAL_SECONDS: Final = 1.0
 """The interval between scans of `run_until_idle` while it waits for external systems."""
 
-CORRUPT_RETRY_SECONDS: Final = 3600.0
+CORRUPT_RECORD_RETRY_DELAY_SECONDS: Final = 3600.0
 
 IDLE_SECONDS_MAX: Final = 30.0
 """The maximum interval between scans, in case a commit took longer than the TTL of the lease that it created."""
@@ -50,7 +53,10 @@ class ExpirationWorker:
         now: Callable[[], float],
         schedule_expiration: Callable[[], None] | None = None,
     ) -> None:
-        """Construct the worker. A namespace without a loop of its own passes `schedule_expiration`."""
+        """Construct the worker.
+
+        A namespace that does not call `run` passes `schedule_expiration`, which asks the scheduler for a scan.
+        """
         self._leases = leases
         self._tokens = tokens
         self._index = index
@@ -124,7 +130,10 @@ class ExpirationWorker:
         )
 
     def on_became_active(self, since: float | None = None) -> None:
-        """Start the failover delay for tasks, because this node became active at the monotonic time `since`, or now."""
+        """Start the delay that tasks wait after a failover.
+
+        `since` is the monotonic time at which this node became active. It defaults to now.
+        """
         self._tasks.on_became_active(since)
 
     async def stop(self) -> None:
@@ -141,7 +150,10 @@ class ExpirationWorker:
         return True
 
     async def scan_due(self, *, with_tasks: bool = True) -> float | None:
-        """Revoke due tokens, and queue due leases for their systems. Return the next due time, or None."""
+        """Revoke due tokens, and queue due leases for revocation. Return the next due time, or None.
+
+        Each external system has its own queue. A lease that cannot be queued yet is *held*: it waits in the store.
+        """
         previous_key, next_due_time = "", None
         while True:
             first_due_key, next_due_time = await self._process_due_entries()
@@ -246,7 +258,9 @@ class ExpirationWorker:
             for due_entry in corrupt_entries:
                 _log.error("lease record is unreadable; revocation postponed", lease_id=due_entry.lease_id)
                 self._index.delete_due_entry(tx, due_entry)
-                self._index.set_due(tx, due_entry.lease_id, 0.0, self._now() + CORRUPT_RETRY_SECONDS, due_entry.token)
+                self._index.set_due(
+                    tx, due_entry.lease_id, 0.0, self._now() + CORRUPT_RECORD_RETRY_DELAY_SECONDS, due_entry.token
+                )
         await tx.commit()
 
     # --- waiting

@@ -31,7 +31,7 @@ INLINE_HASH_BYTES_MAX: Final = 64 << 10
 
 
 class KeyBackend:
-    """The client for one revision of an HSM or KMS configuration. `values` are the stored settings of a key."""
+    """The client for one revision of an HSM or KMS configuration. `raw_settings` are a key's unparsed settings."""
 
     def __init__(
         self,
@@ -49,13 +49,13 @@ class KeyBackend:
         self._get_connection = get_connection
         self._slots = asyncio.Semaphore(provider.concurrent_calls_max)
 
-    async def fetch_public_key(self, values: dict[str, Any]) -> ExternalPublicKey | None:
+    async def fetch_public_key(self, raw_settings: dict[str, Any]) -> ExternalPublicKey | None:
         """Return a key's public key, or None for a symmetric key."""
         async with self._call("public_key"):
-            return await self._client.fetch_public_key(parse_settings(self._provider.key_fields, values))
+            return await self._client.fetch_public_key(parse_settings(self._provider.key_fields, raw_settings))
 
     async def sign(
-        self, values: dict[str, Any], public_key: ExternalPublicKey, data: bytes, scheme: SignatureScheme
+        self, raw_settings: dict[str, Any], public_key: ExternalPublicKey, data: bytes, scheme: SignatureScheme
     ) -> bytes:
         """Sign the data, and verify the signature with `public_key`. Raises ExternalKeyReplaced."""
         if len(data) <= INLINE_HASH_BYTES_MAX:
@@ -64,35 +64,37 @@ class KeyBackend:
             signing_input = await self._system.run_blocking(build_signing_input, public_key, data, scheme)
         try:
             async with self._call("sign"):
-                signature = await self._client.sign(parse_settings(self._provider.key_fields, values), signing_input)
+                signature = await self._client.sign(
+                    parse_settings(self._provider.key_fields, raw_settings), signing_input
+                )
             await self._system.run_blocking(verify_signature, signing_input, signature)
         except InvalidSignature:
-            await self._require_same_key(values, public_key)
+            await self._require_same_key(raw_settings, public_key)
             reason = "the returned signature is invalid; the key may be restricted to another hash or padding"
             raise UpstreamFailed(self._format_error(reason)) from None
         except (BadRequest, UpstreamFailed):  # a key of another type rejects the algorithm
-            await self._require_same_key(values, public_key)
+            await self._require_same_key(raw_settings, public_key)
             raise
         return signature
 
-    async def encrypt(self, values: dict[str, Any], plaintext: bytes, associated_data: bytes) -> bytes:
+    async def encrypt(self, raw_settings: dict[str, Any], plaintext: bytes, associated_data: bytes) -> bytes:
         """Encrypt with a key."""
         async with self._call("encrypt"):
-            key = parse_settings(self._provider.key_fields, values)
+            key = parse_settings(self._provider.key_fields, raw_settings)
             return await self._client.encrypt(key, plaintext, associated_data)
 
-    async def decrypt(self, values: dict[str, Any], ciphertext: bytes, associated_data: bytes) -> bytes:
+    async def decrypt(self, raw_settings: dict[str, Any], ciphertext: bytes, associated_data: bytes) -> bytes:
         """Decrypt with a key."""
         async with self._call("decrypt"):
-            key = parse_settings(self._provider.key_fields, values)
+            key = parse_settings(self._provider.key_fields, raw_settings)
             return await self._client.decrypt(key, ciphertext, associated_data)
 
     async def close(self) -> None:
         """Close the client's connections."""
         await self._client.close()
 
-    async def _require_same_key(self, values: dict[str, Any], public_key: ExternalPublicKey) -> None:
-        current_key = await self.fetch_public_key(values)
+    async def _require_same_key(self, raw_settings: dict[str, Any], public_key: ExternalPublicKey) -> None:
+        current_key = await self.fetch_public_key(raw_settings)
         if type(current_key) is not type(public_key) or current_key != public_key:
             reason = "the key was replaced by a different key with the same name; restore it, or use a new reference"
             raise ExternalKeyReplaced(self._format_error(reason))
@@ -121,9 +123,9 @@ class KeyBackend:
         return f'the HSM or KMS "{self._name}": {reason}'
 
 
-async def create_client(provider: Provider, values: dict[str, Any], context: ProviderContext) -> KeyClient:
-    """Validate the values of a configuration, and create its client. Raises BadRequest."""
-    settings = parse_settings(provider.config_fields, values)
+async def create_client(provider: Provider, raw_settings: dict[str, Any], context: ProviderContext) -> KeyClient:
+    """Validate the settings of a configuration, and create its client. Raises BadRequest."""
+    settings = parse_settings(provider.config_fields, raw_settings)
     return await context.system.run_blocking(provider.create_client, settings, context)
 
 

@@ -14,11 +14,11 @@ from strongroom_node.sdk.system import SystemView
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 
 Settings: TypeAlias = Mapping[str, Any]
-"""The value or the default of every declared field of a configuration or a key."""
+"""The settings of an HSM or KMS, or of one of its keys, by field name. Omitted fields have their defaults."""
 
 
 class KeyClient(Protocol):
-    """The client of one configuration. Its caller enforces the deadline, and verifies signatures.
+    """The client for one configured HSM or KMS. Its caller enforces the deadline, and verifies signatures.
 
     Raise SystemUnreachable only for a failure that affects all keys, because further calls then fail fast. Raise
     BadRequest for an input that the HSM rejects; otherwise one caller could block all others. Raise SystemRejected for
@@ -46,7 +46,7 @@ class KeyClient(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class ProviderContext:
-    """The node's services for a client. `pkcs11_libraries` are the paths in the server's configuration, by name."""
+    """The node's services for a client. `pkcs11_libraries` maps each configured library name to its path."""
 
     system: SystemView
     pkcs11_libraries: Mapping[str, str]
@@ -61,7 +61,10 @@ class Provider:
     create_client: Callable[[Settings, ProviderContext], KeyClient]
     """Creates a client without calling the HSM. It runs in a thread. Raises BadRequest for invalid settings."""
     concurrent_calls_max: int = 32
-    """Concurrent calls per configuration and process. At 20 ms each, 32 already exceed every cloud's default quota."""
+    """The maximum number of concurrent calls from one process to one configured HSM or KMS.
+
+    At 20 ms per call, 32 concurrent calls already exceed every cloud's default request quota.
+    """
 
 
 def parse_settings(fields: Mapping[str, Field], values: dict[str, Any]) -> Settings:

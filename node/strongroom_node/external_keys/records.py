@@ -27,7 +27,10 @@ class KeyMapping(msgspec.Struct, frozen=True, kw_only=True):
 
     values: dict[str, Any]
     grants: dict[str, str] = {}
-    """Each mount's UUID by its path. Without the UUID, a later mount at the same path would inherit a CA's key."""
+    """Maps the path of each mount that may use the key to that mount's UUID.
+
+    Without the UUID, a mount that is later enabled at the same path could use the key, for example a CA's signing key.
+    """
 
 
 CONFIGS: Final = Records("configs/", ProviderConfig)

@@ -24,7 +24,7 @@ _BACKEND_MODULE: Final = "strongroom_node.external_keys.backend"
 
 
 class ExternalKeyService:
-    """The records of a namespace, and a cached client for each configuration that this process has used."""
+    """Reads a namespace's HSM and KMS configurations, and caches a client for each one that this process has used."""
 
     def __init__(
         self,
@@ -70,7 +70,8 @@ class ExternalKeyService:
                     raise SystemRejected(f'the HSM or KMS "{PREFIX}{name}": {error.messages[0]}') from None
             from strongroom_node.external_keys.backend import KeyBackend  # noqa: PLC0415 -- loaded by now
 
-            # Concurrent callers must share one backend and its call limit. A duplicate client has not connected yet.
+            # Check again, because concurrent callers must share one backend and its concurrency limit. If another
+            # caller has created the backend, this client needs no closing, because it has not connected yet.
             if name not in self._backends or self._backends[name][0] != version:
                 self.close_backend(name)
                 get_connection = partial(self._get_connection, PREFIX + name)
@@ -115,7 +116,7 @@ class MountExternalKeys:
     async def sign(
         self, reference: str, public_key: "ExternalPublicKey", data: bytes, scheme: "SignatureScheme"
     ) -> bytes:
-        """Return a signature that `public_key` has verified."""
+        """Sign in the HSM, and verify the signature with `public_key` before returning it."""
         backend, values = await self._open(reference)
         return self._return_if_still_granted(reference, await backend.sign(values, public_key, data, scheme))
 

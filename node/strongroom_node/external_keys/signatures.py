@@ -11,7 +11,7 @@ from strongroom_node.sdk.crypto.keys import check_key_algorithm
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.external_keys import ExternalPublicKey, SignatureScheme
 
-_CLOUD_HASH_BITS: Final = {"sha256": 256, "sha384": 384, "sha512": 512}
+_KMS_DIGEST_BITS: Final = {"sha256": 256, "sha384": 384, "sha512": 512}
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,13 +30,13 @@ class SigningInput:
         """Return whether the key is an RSA key."""
         return isinstance(self.public_key, rsa.RSAPublicKey)
 
-    def require_cloud_hash_bits(self) -> int:
-        """Return the size of the SHA-2 hash. Raises BadRequest for a hash or a salt length that no cloud supports."""
-        if self.hash is None or self.hash.name not in _CLOUD_HASH_BITS:
+    def require_kms_digest_bits(self) -> int:
+        """Return the SHA-2 digest size in bits. Raises BadRequest if no cloud KMS supports the hash or salt length."""
+        if self.hash is None or self.hash.name not in _KMS_DIGEST_BITS:
             raise BadRequest("the KMS signs only with SHA-256, SHA-384 or SHA-512")
         if self.pss_salt_bytes not in {None, self.hash.digest_size}:
             raise BadRequest("the KMS supports RSASSA-PSS only with a salt as long as the hash")
-        return _CLOUD_HASH_BITS[self.hash.name]
+        return _KMS_DIGEST_BITS[self.hash.name]
 
 
 def build_signing_input(public_key: ExternalPublicKey, data: bytes, scheme: SignatureScheme) -> SigningInput:

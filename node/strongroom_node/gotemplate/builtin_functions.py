@@ -1,4 +1,8 @@
-"""The 19 functions that every Go template has."""
+"""The 19 functions that every Go template has.
+
+`@shallow` marks a function that neither traverses nor creates collections. The size of its collection arguments
+therefore does not count towards the template's execution limit.
+"""
 
 import re
 from typing import Any, Final

@@ -16,7 +16,7 @@ class TemplateError(ValueError):
         self.line = source.count("\n", 0, offset) + 1
         self.column = len(source[line_start:offset].encode(errors="replace"))
         self.used: tuple[Hashable, ...] = ()
-        """The dependencies that were used before the failure, if the caller's functions track any."""
+        """The secrets and other dependencies that the template read before it failed. The caller sets them."""
         super().__init__(f"template: {name}:{self.line}:{self.column}: {message}")
 
 

@@ -45,7 +45,7 @@ class MissingKey(Enum):
     """Go's option `missingkey`: the result of `.name` if a map has no such key."""
 
     ZERO = auto()
-    """The zero value of the map's elements. Nil prints as `<no value>`, and a field of it is an error."""
+    """The zero value of the map's elements. Nil prints as `<no value>`, and accessing a field of nil is an error."""
     ERROR = auto()
 
 
@@ -57,7 +57,7 @@ class MissingValue(NamedTuple):
 
 
 class _Interface(NamedTuple):
-    """An element of a collection of `interface {}`. Go names that type in errors, and a nil one has no fields."""
+    """An element of a collection of `interface {}`. Go's errors name that type, and field access fails if it is nil."""
 
     value: Any
 

@@ -1,4 +1,4 @@
-"""Go's package `fmt`: how values print, and `printf` with its verbs, flags and inline error notes."""
+"""Go's package `fmt`: how values print, and `printf` with its verbs, flags and errors such as `%!d(MISSING)`."""
 
 import math
 import re
@@ -69,7 +69,7 @@ def format_value(value: object) -> str:
 
 
 def format_printable(value: object) -> str:
-    """Format a value as an action prints it."""
+    """Format a value as a template action such as `{{ .Name }}` prints it."""
     if value is None:
         return "<no value>"
     if isinstance(value, Struct):
@@ -92,7 +92,10 @@ def sprintf(format_string: str, *values: object) -> str:
 
 
 def _join(parts: Iterable[str], separator: str = "") -> str:
-    """Join parts, but stop as soon as they are too large: a width applies to each element of a collection."""
+    """Join parts, and raise an error as soon as their total size exceeds the limit.
+
+    A width pads each element of a collection, so a short format string can produce a huge result.
+    """
     chunks, size = [], 0
     for part in parts:
         size += len(part)
@@ -156,7 +159,7 @@ class _Printer:
             self._has_bad_index = True
 
     def _read_number(self, index: str | None, text: str | None) -> int | None:
-        """Return a width or precision, which `*` takes from the arguments. None means that it is invalid."""
+        """Return a width or precision, or None if it is invalid. For `*`, read the number from the arguments."""
         self._seek(index)
         if text != "*":
             self._has_bad_index |= bool(index and text)

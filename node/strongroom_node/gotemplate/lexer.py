@@ -14,7 +14,8 @@ class Syntax:
     """The delimiters of actions, and whether to accept more than Go does.
 
     `is_lenient` is for templates that earlier releases stored: operands need no space between them (so there are no
-    field chains), comments may have spaces around them, strings may use JSON's escapes, and any Unicode space counts.
+    field chains), comments may have spaces around them, strings may use JSON's escapes, and any Unicode whitespace
+    character is treated as a space.
     """
 
     left_delimiter: str = "{{"

@@ -25,7 +25,10 @@ BYTES_PER_STEP: Final = 64
 """Bytes that functions may read or create for the cost of one step, so one evaluation allocates at most 64 MB."""
 
 COPIED_BYTES_PER_STEP: Final = 4096
-"""Bytes per step for the string arguments of a `shallow` function, such as `len`, which at most copies them."""
+"""Bytes of string arguments that cost one step in a function marked `shallow`, such as `len`.
+
+The cost is lower than usual, because such a function does no more than copy its arguments.
+"""
 
 _ITEM_BYTES: Final = 16
 """The size of a list item or a map entry, without its text."""

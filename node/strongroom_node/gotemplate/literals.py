@@ -10,7 +10,7 @@ from strongroom_node.gotemplate.values import INT_MIN, UINT_MAX, from_bytes, is_
 _CHARACTERS_BY_LETTER: Final = dict(zip("abfnrtv\\", "\a\b\f\n\r\t\v\\", strict=True))
 _ESCAPES_BY_CHARACTER: Final = {character: f"\\{letter}" for letter, character in _CHARACTERS_BY_LETTER.items()}
 _ESCAPE: Final = re.compile(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-3][0-7]{2}|.?)", re.DOTALL)
-_SPECIAL: Final = re.compile(r"[^ !#-&(-\[\]-~]")
+_MAY_NEED_ESCAPING: Final = re.compile(r"[^ !#-&(-\[\]-~]")
 
 
 def unquote(literal: str) -> str:
@@ -50,7 +50,7 @@ def quote(text: str, quote_character: str = '"', *, ascii_only: bool = False) ->
             return character
         return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
-    return quote_character + replace_matches(_SPECIAL, escape, text) + quote_character
+    return quote_character + replace_matches(_MAY_NEED_ESCAPING, escape, text) + quote_character
 
 
 def parse_character(literal: str) -> int:
@@ -91,7 +91,7 @@ def parse_number(literal: str) -> int | float | complex:
 
 
 def split_digits(number: float) -> tuple[str, int]:
-    """Return the shortest digits that identify a finite float, and the decimal exponent of the first one."""
+    """Return the fewest significant digits that round-trip a finite float, and its exponent in scientific notation."""
     mantissa, _, exponent = repr(abs(number)).partition("e")
     integer_part, _, fraction = mantissa.partition(".")
     digits = (integer_part + fraction).lstrip("0")
@@ -101,7 +101,10 @@ def split_digits(number: float) -> tuple[str, int]:
 
 
 def format_float(number: float, fixed_point_exponents: range = range(-4, 6)) -> str:
-    """Format a finite float with its shortest digits, in scientific notation unless its exponent is in the range."""
+    """Format a finite float with the fewest digits that round-trip.
+
+    Use scientific notation unless the decimal exponent is in `fixed_point_exponents`.
+    """
     digits, exponent = split_digits(number)
     sign = "-" if math.copysign(1, number) < 0 else ""
     if exponent not in fixed_point_exponents:

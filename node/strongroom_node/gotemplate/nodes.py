@@ -82,7 +82,7 @@ class Text(NamedTuple):
     text: str
 
     def __str__(self) -> str:
-        """Describe the text without quoting it: it may be long, or hold a secret of the operator."""
+        """Describe the text without quoting it: it may be long, or contain a secret."""
         return "text"
 
 

@@ -53,7 +53,10 @@ class Signature(NamedTuple):
 
 
 def shallow(function: _F) -> _F:
-    """Mark a function that neither traverses nor creates collections, so that a call is not charged for their size."""
+    """Mark a function that neither traverses nor creates collections.
+
+    The size of the collections that it receives or returns does not count against the template's evaluation budget.
+    """
     function.__dict__["is_shallow"] = True
     return function
 

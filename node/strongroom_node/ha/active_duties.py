@@ -31,7 +31,7 @@ class ActiveDuties:
         self._on_stop = on_stop
         self._state = LeadershipState.STANDBY
         self._changed = asyncio.Event()
-        self._is_stale = False
+        self._needs_restart = False
         self._tracking_task: asyncio.Task[None] | None = None
         self._first_attempt: asyncio.Future[None] | None = None
         log.watch(self._on_state_change)
@@ -69,7 +69,7 @@ class ActiveDuties:
 
     def restart(self) -> None:
         """Stop the duties because their underlying state was replaced, and restart them if this node is active."""
-        self._is_stale = True
+        self._needs_restart = True
         self._changed.set()
 
     def _on_state_change(self, state: LeadershipState) -> None:
@@ -82,8 +82,8 @@ class ActiveDuties:
         while True:
             self._changed.clear()
             retry_delay: float | None = None
-            if self._is_stale:
-                self._is_stale = False
+            if self._needs_restart:
+                self._needs_restart = False
                 await self._stop_duties()
             if self._state is not LeadershipState.ACTIVE:
                 await self._stop_duties()

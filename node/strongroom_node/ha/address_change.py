@@ -9,7 +9,7 @@ from strongroom_node.ha.gateway import KIND
 from strongroom_node.ha.roster import NodeRecord
 
 ADDRESS_QUERY: Final = {KIND: "address"}
-"""An empty request for the cluster address that a node advertises."""
+"""The header of a request that queries the cluster address that a node advertises. The request has no payload."""
 
 ADDRESS_TIMEOUT_SECONDS: Final = 2.0
 
@@ -17,7 +17,8 @@ ADDRESS_TIMEOUT_SECONDS: Final = 2.0
 async def has_left_address(connections: PeerConnections, node_id: str, address: str, record: NodeRecord) -> bool:
     """Return whether a node is unreachable at its old address, or responds there and confirms the new one.
 
-    Without this check, anyone with a certificate for the node's ID could redirect the log and the next root key.
+    Without this check, an attacker with a certificate for the node's ID could report a new address, and would then
+    receive the log entries and the next root key that are meant for the node.
     """
     try:
         response = await connections.forward(node_id, address, ADDRESS_QUERY, b"", ADDRESS_TIMEOUT_SECONDS)

@@ -30,7 +30,7 @@ _log = structlog.get_logger("core.autopilot")
 
 UPDATE_INTERVAL_SECONDS: Final = 2.0
 _PREFIX: Final = "core/raft/"
-_PATH: Final = "autopilot"
+_CONFIG_KEY: Final = "autopilot"
 
 
 class Autopilot:
@@ -57,17 +57,17 @@ class Autopilot:
 
     def config(self) -> AutopilotConfig:
         """Return the autopilot configuration."""
-        return self._view.get_checked(_PATH, _decode_config) or AutopilotConfig()
+        return self._view.get_checked(_CONFIG_KEY, _decode_config) or AutopilotConfig()
 
     async def configure(self, changes: dict[str, Any]) -> None:
         """Update the given settings. Raises BadRequest if the resulting configuration is invalid."""
         with self._view.transaction() as tx:
-            stored = tx.get_checked(_PATH, _decode_config) or AutopilotConfig()
+            stored = tx.get_checked(_CONFIG_KEY, _decode_config) or AutopilotConfig()
             fields = {name: getattr(stored, name) for name in AutopilotConfig.__slots__}
             config = AutopilotConfig(**{**fields, **changes})
             if validation_error := config.find_error():
                 raise BadRequest(validation_error)
-            tx.put(_PATH, msgpack.encode(config))
+            tx.put(_CONFIG_KEY, msgpack.encode(config))
         await tx.commit()
 
     async def run(self) -> None:
@@ -114,7 +114,7 @@ class Autopilot:
             decision = choose_membership_change(peers, self._health, self.config(), self._monotonic())
             if isinstance(decision, PromoteLearner):
                 await self._membership.change(lambda members: members.with_voter(decision.node_id))
-                _log.info("node promoted", node_id=decision.node_id)
+                _log.info("node promoted to voter", node_id=decision.node_id)
             elif isinstance(decision, RemoveDeadNode):
                 _log.warning("removing a dead node", node_id=decision.node_id)
                 await self._membership.remove(decision.node_id)
@@ -146,7 +146,7 @@ class Autopilot:
 
 def put_autopilot_config(tx: Transaction, barrier: Barrier, config: AutopilotConfig) -> None:
     """Store a valid configuration in the caller's transaction, for a cluster that does not run yet."""
-    tx.at(barrier.view(_PREFIX)).put(_PATH, msgpack.encode(config))
+    tx.at(barrier.view(_PREFIX)).put(_CONFIG_KEY, msgpack.encode(config))
 
 
 def _decode_config(packed: bytes) -> AutopilotConfig:

@@ -8,7 +8,10 @@ from strongroom_node.ha.cluster_ca import ClusterCAStore
 
 
 class NodeCertificate:
-    """A certificate issued by the cluster's CA and passed to `connect`. `now` returns Unix seconds."""
+    """This node's certificate, issued by the cluster's CA.
+
+    `connect` is called with each new certificate, so that peer connections use it. `now` returns Unix seconds.
+    """
 
     def __init__(
         self,
@@ -31,7 +34,7 @@ class NodeCertificate:
         return self._credentials is not None
 
     def invalidate(self) -> None:
-        """Force the next `renew` to issue a certificate, because the same index may now refer to different CAs."""
+        """Force the next `renew` to issue a certificate, because the CA record may differ at the same log index."""
         self._ca_index = -1
 
     def renew(self) -> bool:

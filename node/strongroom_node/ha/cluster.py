@@ -29,7 +29,10 @@ from strongroom_storage.errors import StorageError
 _log = structlog.get_logger("core.ha")
 
 ECHO_INTERVAL_SECONDS: Final = 2.0
-"""Interval at which a standby sends an echo (its record) to the active node, and every node checks its certificate."""
+"""Interval at which a standby sends an echo, and every node checks whether its certificate needs renewal.
+
+An echo is a heartbeat to the active node that carries the standby's `NodeRecord` and status.
+"""
 
 REMOVED_MESSAGE: Final = "this node was removed from its cluster; to rejoin, it needs an empty storage directory"
 REMOVAL_GRACE_SECONDS: Final = 0.5
@@ -54,11 +57,11 @@ class ClusterEvents(Protocol):
         ...
 
     def on_keys_unavailable(self) -> None:
-        """Handle a store whose keys this node cannot obtain. The barrier has already been sealed."""
+        """Handle a store that is encrypted with keys that this node cannot obtain. The barrier is already sealed."""
         ...
 
     def on_state_replaced(self) -> None:
-        """Handle the replacement of the entire state."""
+        """Handle the replacement of this node's state by a restore or by a leader's snapshot."""
         ...
 
 
@@ -145,7 +148,7 @@ class RaftCluster(ClusterComponents):
         super().close()
 
     async def on_became_active(self) -> None:
-        """Run the active node's first tasks: ensure that a CA and a certificate exist, and store its own record."""
+        """Ensure that the cluster CA and this node's certificate exist, and store this node's `NodeRecord`."""
         await self.ca_store.maintain(self._list_node_records())
         self._renew_certificate()
         self.roster.reset_echo_times()
@@ -235,7 +238,8 @@ class RaftCluster(ClusterComponents):
     def _seal_if_removed(self) -> None:
         """Seal this node if it is still missing from the configuration and no longer hears from a leader.
 
-        A node that is catching up passes through configurations from before it joined, but its leader stays in contact.
+        A node that is catching up also applies configurations from before it joined, which do not list it. Such a node
+        is not sealed, because it still hears from its leader.
         """
         self._removal_timer = None
         if not self.log.core.configuration.is_removed:
@@ -256,7 +260,7 @@ class RaftCluster(ClusterComponents):
         """Seal the barrier. Auto-unseal or the operators can unseal the new store."""
         self._barrier.seal()
         self._is_unable_to_serve = True
-        _log.warning("node sealed: the new store is encrypted with different keys", reason=reason)
+        _log.warning("node sealed because its store was replaced by one encrypted with different keys", reason=reason)
         self._events.on_keys_unavailable()
 
     def _seal_node(self, reason: str) -> None:

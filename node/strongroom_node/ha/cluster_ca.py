@@ -23,7 +23,10 @@ _log = structlog.get_logger("core.ha")
 
 ROTATION_INTERVAL_SECONDS: Final = 365 * 86_400.0
 TRUST_DELAY_SECONDS: Final = 86_400.0
-"""The delay after which members of the first release, which do not report trust, are assumed to trust a new CA."""
+"""The delay after which a member that runs Strongroom's first release is assumed to trust a new CA.
+
+That release does not report which CAs it trusts.
+"""
 
 _PREFIX: Final = "core/raft/"
 _PATH: Final = "authorities"
@@ -60,8 +63,8 @@ def is_rotation_due(cas: Sequence[StoredCA], now: float) -> bool:
 def append_ca(cas: Sequence[StoredCA], added: StoredCA, now: float) -> tuple[StoredCA, ...]:
     """Return the CAs with `added` appended, dropping those from which no member can have a certificate.
 
-    A member may present a certificate from the oldest CA or the signing CA. A member of the first release may present
-    one from the latest CA that is older than `TRUST_DELAY_SECONDS`.
+    A member may present a certificate from the oldest CA or the signing CA. A member that runs the first release may
+    present one from the latest CA that is older than `TRUST_DELAY_SECONDS`.
     """
     if not cas:
         return (replace(added, is_signing=True),)

@@ -1,4 +1,7 @@
-"""The components that a node has with every clustered storage: gateway, roster, certificates and snapshots."""
+"""The components that a node has with every clustered storage backend.
+
+They handle request forwarding (the gateway), the stored records of all nodes (the roster), certificates and snapshots.
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
@@ -42,9 +45,9 @@ class CoreHooks:
 
     gateway: GatewayHooks
     seal_info: ClusterSealInfo
-    origin: Callable[[], SnapshotSource]
+    get_snapshot_source: Callable[[], SnapshotSource]
     """Returns the metadata that identifies the source of a snapshot."""
-    observer: Callable[[], SnapshotObserver]
+    get_snapshot_observer: Callable[[], SnapshotObserver]
     now: Callable[[], float]
 
 
@@ -89,18 +92,18 @@ class ClusterComponents(ABC):
         store.log.watch_leader(self.leader_history.record)
         self.root_key_distributor = RootKeyDistributor(store, self._seal_for_unavailable_keys)
         self.gateway = Gateway(store.log, hooks.gateway, forward, self.get_active_address, store.traces)
-        self.snapshots = SnapshotStreamer(store, hooks.origin, now)
+        self.snapshots = SnapshotStreamer(store, hooks.get_snapshot_source, now)
         self.verifier = SnapshotVerifier(store.directory, "upload", hooks.seal_info)
         auto_verifier = SnapshotVerifier(store.directory, "auto", hooks.seal_info)
         directories = AllowedDirectories(store.directory, node_info.snapshot_dirs)
         self.auto_snapshots = AutoSnapshots(
-            store.barrier, self.snapshots, auto_verifier, directories, hooks.observer, now
+            store.barrier, self.snapshots, auto_verifier, directories, hooks.get_snapshot_observer, now
         )
         self._certificate = NodeCertificate(self.ca_store, node_info.node_id, store.connect, now)
         self._own_record = build_own_record(node_info.api_address, node_info.cluster_address, node_info.version)
 
     def close(self) -> None:
-        """Stop the threads after the node has left for the last time."""
+        """Stop the snapshot and restore threads when the node shuts down."""
         self.snapshots.close()
         self.auto_snapshots.close()
         self.restorer.close()

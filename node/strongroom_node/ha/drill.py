@@ -31,7 +31,7 @@ from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.drill")
 
-OUTCOME: Final = {KIND: "drill"}
+OUTCOME_HEADER: Final = {KIND: "drill"}
 """Header of the message in which the drilled node reports the outcome to the active node."""
 
 PROBE_INTERVAL_SECONDS: Final = 0.25
@@ -39,7 +39,7 @@ PROBE_TIMEOUT_SECONDS: Final = 2.0
 """Timeout of one probe, after which a hung standby is noticed. A dead or sealed one fails the probe at once."""
 
 RETRY_INTERVAL_SECONDS: Final = 0.1
-EXPIRY_POLL_SECONDS: Final = 1.0
+EXPIRY_POLL_INTERVAL_SECONDS: Final = 1.0
 _KEY: Final = "drill"
 _RESTORING_MESSAGE: Final = "a snapshot is being restored"
 
@@ -164,7 +164,7 @@ class Drills:
                 if not is_pending:
                     await self._end_drill("the drilled node never reported the outcome")
             if is_pending:
-                await asyncio.sleep(EXPIRY_POLL_SECONDS)
+                await asyncio.sleep(EXPIRY_POLL_INTERVAL_SECONDS)
             else:
                 await self._started.wait()
 
@@ -229,7 +229,7 @@ class Drills:
         await self._report_outcome(record, abort_reason)
 
     def _recheck_preconditions(self, record: DrillRecord) -> str:
-        """Return what has happened during the warm-up that forbids the fault, or an empty string."""
+        """Check the preconditions again after the warm-up. Return the reason to abort the drill, or an empty string."""
         if not self._cluster.store.log.is_active or self._cluster.store.barrier.is_sealed:
             return f"node {self.node_id} lost leadership before the fault"
         if self._cluster.restorer.is_busy:
@@ -274,13 +274,13 @@ class Drills:
         return sorted(node_id for node_id, task in probes.items() if not task.result())
 
     async def _report_outcome(self, record: DrillRecord, abort_reason: str) -> None:
-        """Have the active node store the outcome. Its arrival also proves that this node has rejoined."""
+        """Have the active node store the outcome. Delivering it also proves that this node has rejoined."""
         while not record.is_expired(self._now()):
             with suppress(RequestError, StorageError):
                 if self._cluster.store.log.is_active:
                     await self._store_outcome(record.id, abort_reason)
                     return
-                response = await self._cluster.gateway.send(OUTCOME, msgpack.encode((record.id, abort_reason)))
+                response = await self._cluster.gateway.send(OUTCOME_HEADER, msgpack.encode((record.id, abort_reason)))
                 if response.status < 500:
                     return
             await asyncio.sleep(RETRY_INTERVAL_SECONDS)

@@ -11,7 +11,7 @@ MOUNT_PATH: Final = "strongroom-drill/"
 """Path of the temporary KV mount. It is fixed, so that a policy can name it."""
 
 WARMUP_SECONDS: Final = 2.0
-"""Delay between the request and the fault: the response must reach the caller, who then starts its load."""
+"""Delay between the request and the fault, so that the caller can receive the response and start its test load."""
 
 COOLDOWN_SECONDS: Final = 60.0
 """Minimum time between the planned end of a drill and the next one. The temporary mount is then removed."""
@@ -19,7 +19,10 @@ COOLDOWN_SECONDS: Final = 60.0
 SILENCE_SECONDS_MIN: Final = 1
 SILENCE_SECONDS_MAX: Final = 30
 SILENCE_SECONDS_DEFAULT: Final = 5
-"""Default length of a silence. It exceeds a database storage's leader lease (3 s), so every storage fails over."""
+"""Default duration of a `silence` drill, in which a node stops responding to the others to simulate a partition.
+
+It exceeds the leader lease of a database storage backend (3 s), so the cluster fails over with every backend.
+"""
 
 DrillKind = Literal["step-down", "silence"]
 DrillState = Literal["running", "completed", "aborted"]
@@ -46,7 +49,10 @@ class DrillRecord(Struct, frozen=True, kw_only=True):
         return self.start_time + WARMUP_SECONDS + self.seconds + COOLDOWN_SECONDS
 
     def is_expired(self, now: float) -> bool:
-        """Check whether the cooldown is over. A clock that was set back must not block drills for long."""
+        """Return whether the cooldown is over.
+
+        A drill that starts far in the future also counts as expired, so that a clock set back does not block drills.
+        """
         return not self.start_time - COOLDOWN_SECONDS <= now < self.expire_time
 
 

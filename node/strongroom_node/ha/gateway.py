@@ -34,7 +34,7 @@ from strongroom_storage.errors import CommitUnknown, LogBusy, NotActive, Storage
 READ_OPERATIONS: Final = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN, Operation.HELP})
 
 LEADER_TIMEOUT_SECONDS: Final = 5.0
-"""How long a request waits for an active node: several elections. After that, an error is more useful to the client."""
+"""How long a request waits for an active node. This is enough for several elections; after that, the request fails."""
 
 FORWARD_TIMEOUT_SECONDS: Final = 90.0
 """Timeout for the active node's response. The listener's own timeout usually expires first."""
@@ -44,27 +44,34 @@ INDEX_TIMEOUT_SECONDS: Final = 2.0
 
 _NEEDS_ACTIVE_NODE: Final = frozenset({Where.DEFAULT, Where.ACTIVE})
 _LOCAL: Final = Where.LOCAL
-_RETRY_SECONDS: Final = 0.05
+_RETRY_INTERVAL_SECONDS: Final = 0.05
 _NO_QUORUM_MESSAGE: Final = "this node cannot reach a majority of the cluster and cannot serve requests"
 _TRUE_HEADER_VALUES: Final = frozenset({"1", "t", "T", "true", "True", "TRUE"})
-_NO_FORWARDING: Final = "X-Vault-No-Request-Forwarding"
-_FORWARD: Final = "X-Vault-Forward"
+_NO_FORWARDING_HEADER: Final = "X-Vault-No-Request-Forwarding"
+_FORWARD_HEADER: Final = "X-Vault-Forward"
 
 KIND: Final = "kind"
 """The header field that holds the kind of a forwarded message."""
 
 REQUEST: Final = {KIND: "request"}
+"""The header of a message that forwards a client's request."""
 
 TERM_FIELD: Final = "lead"
-"""Header field with the Raft term in which a request may write. Set if the sender can find the write in the log."""
+"""Header field with the Raft term in which a forwarded request may write.
+
+The forwarding node sets it only if it can find the request's writes in the log, in case the response is lost.
+"""
 
 REDIRECT_FIELD: Final = "redirect"
-"""The only header field of a response that redirects the client. Only the receiving process knows the URL's path."""
+"""Header field with the address to which the client is redirected. Such a response has no other header field.
+
+The process that received the client's request builds the URL, because only that process knows the URL's path.
+"""
 
 ForwardFunction = Callable[[Mapping[str, str], bytes, float], Awaitable[ForwardedResponse]]
 RequestRunner = Callable[[Request], Awaitable[Response | None]]
 ForeignIndexWaiter = Callable[[ForeignIndex, Callable[[], Awaitable[int]]], Awaitable[None]]
-"""Waits until this node has applied another site's write. The second argument obtains a read index."""
+"""Waits until this node has applied a write from another site. The second argument obtains a read index."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -154,7 +161,7 @@ class Gateway:
                     pass  # the request had no effect, so it can be retried on the next active node
             if time.monotonic() >= deadline:
                 raise self._build_redirect()
-            await self._log.wait_for_change(_RETRY_SECONDS)
+            await self._log.wait_for_change(_RETRY_INTERVAL_SECONDS)
             active_term = self._log.active_term
 
     async def handle_forwarded(self, request: Request) -> Response | None:
@@ -179,7 +186,7 @@ class Gateway:
             except ForwardRejected as error:
                 if time.monotonic() >= deadline:
                     raise Unavailable("no active Vault instance found") from error
-            await self._log.wait_for_change(_RETRY_SECONDS)
+            await self._log.wait_for_change(_RETRY_INTERVAL_SECONDS)
 
     async def obtain_read_index(self) -> int:
         """Return a locally applied index that covers every write acknowledged so far. Raises Unavailable."""
@@ -187,7 +194,7 @@ class Gateway:
 
     def may_forward(self, request: Request) -> bool:
         """Return whether the client allows request forwarding."""
-        return request.headers.get(_NO_FORWARDING) not in _TRUE_HEADER_VALUES
+        return request.headers.get(_NO_FORWARDING_HEADER) not in _TRUE_HEADER_VALUES
 
     # Local handling
 
@@ -209,7 +216,7 @@ class Gateway:
             active_term = 0
         if required_index.index and required_index.index > self._log.applied_index:
             await self._wait_for_index(required_index.index)
-        request_writes = self._create_tagging_tracker(request) if request.lead else RequestWrites(self._log.era)
+        request_writes = self._create_tagged_request_writes(request) if request.lead else RequestWrites(self._log.era)
         context_token = CURRENT_WRITES.set(request_writes)
         try:
             response = await self._run(request)
@@ -218,7 +225,7 @@ class Gateway:
                 raise CommitUnknown("this node lost leadership during the request") from error
             raise
         except LogBusy:
-            raise  # reveals nothing about the state, and a full disk may prevent confirming leadership
+            raise  # skip the leadership check: this error reveals no stored data, and a full disk may block the check
         except (RequestError, StorageError):
             await self._confirm_response(request, request_writes, active_term, confirmation, deadline)
             raise
@@ -233,8 +240,8 @@ class Gateway:
         request.index = request_writes.index
         return response
 
-    def _create_tagging_tracker(self, request: Request) -> RequestWrites:
-        """Create a tracker that tags a request's writes, because the forwarding node may look for them."""
+    def _create_tagged_request_writes(self, request: Request) -> RequestWrites:
+        """Create a write tracker that tags writes with the request ID, so that the forwarding node can find them."""
         active_term = request.lead
         return RequestWrites(
             self._log.era, request=request.id, has_lost_leadership=lambda: self._log.active_term != active_term
@@ -270,7 +277,7 @@ class Gateway:
                 raise Unavailable("another node became active during this request; retry it")
             if time.monotonic() >= deadline:
                 raise Unavailable(_NO_QUORUM_MESSAGE)
-            await self._log.wait_for_change(_RETRY_SECONDS)
+            await self._log.wait_for_change(_RETRY_INTERVAL_SECONDS)
             confirmation = self._log.confirm_leadership(active_term)
 
     async def _wait_for_index(self, index: int) -> None:
@@ -284,18 +291,18 @@ class Gateway:
             except ProposalRejected as error:
                 if time.monotonic() >= deadline:
                     raise NoActiveNode(_NO_QUORUM_MESSAGE) from error
-            await self._log.wait_for_change(_RETRY_SECONDS)
+            await self._log.wait_for_change(_RETRY_INTERVAL_SECONDS)
 
     # Forwarding
 
     def _should_forward(self, request: Request, required_index: RequiredIndex) -> bool:
         """Return whether to forward a request without trying it locally.
 
-        Reads of paths that only the active node serves are detected by the pipeline, which has to resolve the path
-        anyway.
+        This method does not detect reads of paths that only the active node serves. The request pipeline detects them,
+        because it has to resolve the path anyway.
         """
         if request.operation in READ_OPERATIONS:
-            if request.wrap_ttl > 0 or request.headers.get(_FORWARD) == "active-node":
+            if request.wrap_ttl > 0 or request.headers.get(_FORWARD_HEADER) == "active-node":
                 return True
             if self._log.is_blocked_by_full_disk and self._select_node(request) is not Where.LOCAL:
                 return True
@@ -344,7 +351,7 @@ class Gateway:
             response = await self._handle_locally(
                 request, RequiredIndex(), 0, time.monotonic() + LEADER_TIMEOUT_SECONDS
             )
-        except (RequestError, StorageError) as error:  # a rejection would be false: the write has or may have committed
+        except (RequestError, StorageError) as error:  # do not report a failure, because the write may have committed
             raise self._record_unknown_outcome() from error
         request.index = writes[-1].log_index
         return response

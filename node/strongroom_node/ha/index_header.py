@@ -1,7 +1,7 @@
 """`X-Vault-Index`: the index of a write, which a later read on any node can require. No I/O.
 
 The value has Vault's format, base64 of `v1:<cluster id>:<index>:0:<checksum>`, because Vault's clients parse it.
-The checksum is only a CRC-32: a forged index merely makes that read wait and fail.
+The checksum is only a CRC-32: a forged index merely makes the forger's own read wait and fail.
 """
 
 import base64
@@ -18,8 +18,8 @@ from strongroom_node.sdk.errors import BadRequest, PreconditionFailed
 INDEX_HEADER: Final = "X-Vault-Index"
 _INDEX_KEY: Final = istr(INDEX_HEADER)  # an `istr` is not lowercased again for each lookup
 INCONSISTENT_HEADER: Final = "X-Vault-Inconsistent"
-_CHARACTERS_MAX: Final = 512
-_DIGITS_MAX: Final = 19
+_HEADER_CHARACTERS_MAX: Final = 512
+_INDEX_DIGITS_MAX: Final = 19
 _FIELD_COUNT: Final = 5
 
 
@@ -49,7 +49,7 @@ def format_index_header(cluster_id: str, index: int) -> str:
     return base64.b64encode(f"{state}:{crc32(state.encode()):08x}".encode()).decode()
 
 
-def parse_required_index(headers: Mapping[str, str], cluster_id: Callable[[], str]) -> RequiredIndex:
+def parse_required_index(headers: Mapping[str, str], get_cluster_id: Callable[[], str]) -> RequiredIndex:
     """Parse the consistency headers of a request.
 
     Raises BadRequest for a value that Strongroom did not issue, and ForeignIndex for one from another cluster.
@@ -58,7 +58,7 @@ def parse_required_index(headers: Mapping[str, str], cluster_id: Callable[[], st
     if value is None:
         return _NO_REQUIRED_INDEX
     try:
-        text = base64.b64decode(value[:_CHARACTERS_MAX], validate=True).decode("ascii")
+        text = base64.b64decode(value[:_HEADER_CHARACTERS_MAX], validate=True).decode("ascii")
         state, _, checksum = text.rpartition(":")
         version, cluster, index, _, *_more = (*state.split(":"), "")
         is_well_formed = (
@@ -66,8 +66,8 @@ def parse_required_index(headers: Mapping[str, str], cluster_id: Callable[[], st
         )
     except ValueError as error:
         raise BadRequest(f"{INDEX_HEADER} is malformed or was not issued by this server") from error
-    if not (is_well_formed and index.isdigit() and len(index) <= _DIGITS_MAX):
+    if not (is_well_formed and index.isdigit() and len(index) <= _INDEX_DIGITS_MAX):
         raise BadRequest(f"{INDEX_HEADER} is malformed or was not issued by this server")
-    if cluster != cluster_id():
+    if cluster != get_cluster_id():
         raise ForeignIndex(cluster, int(index))
     return RequiredIndex(int(index), headers.get(INCONSISTENT_HEADER) == "forward-active-node")

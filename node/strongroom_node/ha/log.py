@@ -1,4 +1,4 @@
-"""The replicated log, as the gateway sees it."""
+"""The interface of the replicated log that the gateway (`gateway.py`) uses to serve or forward requests."""
 
 import asyncio
 from typing import Protocol
@@ -16,7 +16,11 @@ class GatewayLog(OrderedLog, Protocol):
 
     @property
     def traceable_term(self) -> int:
-        """Return the known leader's term if that leader tags its writes for other nodes (`traces.py`), else 0."""
+        """Return the current leader's term, or 0 if no leader is known or the leader does not write traces.
+
+        A trace is a marker in the log by which a standby recognizes the writes of a request that it forwarded
+        (`traces.py`).
+        """
         ...
 
     @property

@@ -28,6 +28,7 @@ class Membership:
         self._roster = roster
         self._change_lock = asyncio.Lock()
         self.is_frozen = False
+        """Whether a snapshot restore is in progress, during which nodes must not join or change roles."""
 
     def configuration(self) -> dict[str, Any]:
         """Return the members for `sys/storage/raft/configuration`.

@@ -1,7 +1,8 @@
 """Disk status and replication lag of each node, for `sys/ha-status` and the autopilot state.
 
-Standbys add their status to each echo, and older nodes ignore the extra fields. Only the active node holds the result,
-in memory: storing it would cost a log entry per node every two seconds.
+A standby adds its status to each echo (its periodic report to the active node). Older nodes ignore the extra fields.
+The active node keeps the statuses only in memory, because storing them would cost a log entry per node every two
+seconds.
 """
 
 import shutil
@@ -15,17 +16,21 @@ from typing import Any, Final, NamedTuple
 from msgspec import DecodeError, Struct, msgpack, to_builtins
 
 DISK_STATUSES: Final = ("ok", "low", "full")
-"""The name of each `DiskStatus` value. With `low`, less than the reserve is free; with `full`, a write has failed."""
+"""The name of each `DiskStatus` value.
+
+`low` means that the free space is below the threshold at which a leader rejects writes. `full` means that a disk write
+has failed.
+"""
 
 STALE_SECONDS: Final = 10.0
 """The age above which a status is no longer reported: five echo intervals."""
 
 SAMPLES_MAX: Final = 1800
-"""Samples of the log index. With one per echo interval, lag is measured for at least an hour."""
+"""Maximum number of samples of the applied index. At one per echo interval, they cover at least an hour of lag."""
 
 
 class NodeStatus(Struct, frozen=True, kw_only=True):
-    """The volatile part of an echo. Every field is None in the echo of an older node."""
+    """The part of an echo that is not persisted. Every field is None in the echo of an older node."""
 
     applied_index: int | None = None
     disk_status: str | None = None
@@ -35,8 +40,8 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
 class _Report(NamedTuple):
     status: NodeStatus
     time: float
-    active_index: int
-    """The active node's index when the echo arrived."""
+    active_node_index: int
+    """The active node's applied index when the echo arrived."""
 
 
 def measure_free_bytes(directory: Path) -> int | None:
@@ -80,8 +85,9 @@ class StatusTracker:
     def describe(self, node_id: str, replicated_index: int = 0) -> dict[str, Any]:
         """Return a node's disk status and lag, with None for what is unknown.
 
-        `replicated_index` is the last index that the node acknowledged to the Raft leader. Without it, the lag is the
-        one at the node's last echo, or grows from there if the echoes have stopped.
+        `replicated_index` is the last index that the node acknowledged to the Raft leader. Without it, the lag is
+        measured at the time of the node's last echo. If that echo is stale, its index is compared with this node's
+        current index, so that the lag keeps growing.
         """
         own_status, now = self.read_status(), self._monotonic()
         own_report = _Report(own_status, now, own_status.applied_index or 0)
@@ -90,7 +96,7 @@ class StatusTracker:
         status = report.status if is_fresh else NodeStatus()
         index = replicated_index or report.status.applied_index
         reference = report if is_fresh and not replicated_index else own_report
-        lag_entries = None if index is None else max(reference.active_index - index, 0)
+        lag_entries = None if index is None else max(reference.active_node_index - index, 0)
         return {
             "disk_status": status.disk_status if status.disk_status in DISK_STATUSES else None,
             "disk_free_bytes": status.disk_free_bytes,
@@ -99,6 +105,6 @@ class StatusTracker:
         }
 
     def _compute_lag_seconds(self, index: int, now: float) -> float:
-        """Return for how long this node has had an entry after `index`; too low by at most one echo interval."""
+        """Return the seconds since this node applied the entry after `index`, up to one echo interval too low."""
         position = bisect_right(self._samples, index, key=itemgetter(0))
         return 0.0 if position == len(self._samples) else round(max(now - self._samples[position][1], 0.0), 1)

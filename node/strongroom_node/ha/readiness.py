@@ -21,8 +21,9 @@ PROBE_TIMEOUT_SECONDS: Final = 1.0
 PROBE_INTERVAL_SECONDS: Final = 0.5
 """Interval between probes. A probe costs two small messages and runs without any client request."""
 
-_RETRY_SECONDS: Final = 0.05
-_TIMEOUT_STEPS: Final = 4  # the timeout elapses in steps, and a stall of this node's event loop counts as only one
+_RETRY_DELAY_SECONDS: Final = 0.05
+_TIMEOUT_STEPS: Final = 4
+"""The probe timeout is divided into this many steps. While the event loop is blocked, at most one step elapses."""
 
 
 class ProbedLog(Protocol):
@@ -100,6 +101,6 @@ class ReadinessProbe:
             try:
                 await self._log.read_index()
             except ProposalRejected:
-                await self._log.wait_for_change(_RETRY_SECONDS)
+                await self._log.wait_for_change(_RETRY_DELAY_SECONDS)
             else:
                 return

@@ -1,9 +1,9 @@
 """Distribute a new root key to the other members before it takes effect, and later to members that missed it.
 
-The key is sent over the cluster port, encrypted under key terms that the receiver has, and is never stored. An attacker
-who once had a member's keys therefore cannot find it in a later copy of the store. It is sent only to a member's
-address in the configuration, never back over the caller's connection, so a stolen certificate is not enough to obtain
-it.
+The root key is sent over the cluster port, encrypted with keyring keys that the receiver already has. This ciphertext
+is never stored, so an attacker who once had a member's keys cannot recover the new root key from a later copy of the
+store. The root key is sent only to a member's address in the Raft configuration, never back over the caller's
+connection, so a stolen certificate is not enough to obtain it.
 """
 
 import asyncio
@@ -45,7 +45,7 @@ PEER_TIMEOUT_SECONDS: Final = 2.0
 FETCH_TIMEOUT_SECONDS: Final = 30.0
 """Timeout for obtaining a missed root key. The node then seals itself, so auto-unseal or operators can unseal it."""
 
-_RETRY_SECONDS: Final = 0.25
+_RETRY_INTERVAL_SECONDS: Final = 0.25
 
 
 class RootKeyDistributor:
@@ -61,7 +61,8 @@ class RootKeyDistributor:
     async def distribute(self, root_key: bytes) -> None:
         """Send the next root key to the other members. Raises Unavailable unless a majority of voters then has it.
 
-        The next leader needs the key and gets it from one of them. If no node had it, the store would be lost.
+        The next leader needs the key and gets it from one of those voters. If no node had the key, the store could
+        no longer be decrypted.
         """
         own_id, members = self._store.settings.node_id, self._store.log.members
         encrypted_key = self._barrier.keys.export_root_key(root_key)
@@ -79,7 +80,7 @@ class RootKeyDistributor:
             )
 
     def on_root_key_missing(self) -> None:
-        """Signal that the keyring is under a root key that this node lacks, so that `run` requests it from peers."""
+        """Make `run` request the root key from peers, because this node cannot decrypt the current keyring."""
         self._key_missing.set()
 
     def refresh(self) -> None:
@@ -92,8 +93,8 @@ class RootKeyDistributor:
     def on_store_replaced(self) -> None:
         """Load the keys after the state was replaced by a restore or by another node's snapshot.
 
-        Another node's snapshot may be under a root key that this node missed. After a restore, all nodes have the
-        snapshot's keys; if those differ, no peer can supply them.
+        Another node's snapshot may be encrypted with a root key that this node missed, and a peer can supply that key.
+        A restore replaces the keyring on all nodes, so no peer can help if the restored snapshot uses different keys.
         """
         try:
             self._barrier.on_store_replaced()
@@ -138,7 +139,7 @@ class RootKeyDistributor:
             for node_id in sorted(log.members.addresses, key=lambda member: member != log.leader):
                 if node_id != own_id and await self._send_key_message(node_id, ROOT_KEY_REQUEST, b""):
                     break  # the received key may be for a keyring that has not been replicated yet
-            await asyncio.sleep(_RETRY_SECONDS)
+            await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
         _log.info("root key received from another member")
 
     async def _send_key_message(self, node_id: str, header: dict[str, str], payload: bytes) -> bool:
@@ -151,4 +152,5 @@ class RootKeyDistributor:
         except (ForwardRejected, ForwardOutcomeUnknown) as error:
             _log.debug("member is unreachable", node_id=node_id, reason=str(error))
             return False
-        return "status" not in response.header  # a first-release node responds with an HTTP status, as to a client
+        # A node of the first release mistakes the message for a client request, and responds with an HTTP status.
+        return "status" not in response.header

@@ -49,14 +49,18 @@ class _WireRequest(Call, array_like=True):
 
 _decode: Final = msgspec.msgpack.Decoder(_WireRequest).decode
 _FIRST_RELEASE_ARRAY_HEADER: Final = b"\x9f"
-"""The msgpack header of a 15-element array, the field count of the first release. Longer arrays have a greater one."""
+"""The msgpack header of a 15-element array. In the first release, a forwarded request had 15 fields.
+
+A longer array starts with a greater byte, so a request that starts with a smaller byte is malformed.
+"""
 
 
 def encode_request(request: Request) -> bytes:
     """Encode a request as it was received. Raises WireInvalid if it is too large.
 
-    CREATE is sent as UPDATE, because the node that writes decides between them. If a write's body is a JSON object, its
-    fields are not sent separately, and the receiver decodes the body. The same applies to a body without fields.
+    CREATE is sent as UPDATE, because the receiver runs the existence check. `request.data` is not sent for a write
+    whose body is a JSON object, because the receiver decodes it from the body. It is also not sent if it is empty and
+    the body has not been decoded yet.
     """
     wire_request = _WireRequest(*[getattr(request, name) for name in _WireRequest.__struct_fields__])
     if request.operation is Operation.CREATE:
@@ -76,8 +80,8 @@ def encode_request(request: Request) -> bytes:
 def decode_request(data: bytes, defer_body: Callable[[bytes, str], DeferredBody] | None = None) -> Request:
     """Decode the output of `encode_request` into a request for the pipeline. Raises WireInvalid.
 
-    A body that holds the fields is passed undecoded to `defer_body`, because its sender is not authenticated yet.
-    Without `defer_body`, it is decoded here.
+    If `request.data` was not sent, the body is passed undecoded to `defer_body`, because the client is not
+    authenticated yet. Without `defer_body`, the body is decoded here.
     """
     if len(data) > PAYLOAD_BYTES_MAX:
         raise WireInvalid("a forwarded request is too large")
@@ -100,7 +104,7 @@ def decode_request(data: bytes, defer_body: Callable[[bytes, str], DeferredBody]
 
 
 def pack_response(response: EncodedResponse, index: int = 0) -> ForwardedResponse:
-    """Encode a response for another node or process. `index` is that of the request's last write, or 0 for none."""
+    """Encode a response for another node or process. `index` is the log index of the request's last write, or 0."""
     header = {"status": str(response.status), "type": response.content_type, **(response.headers or {})}
     if index:
         header["index"] = str(index)
@@ -119,8 +123,8 @@ def unpack_response(reply: ForwardedResponse) -> tuple[EncodedResponse, int]:
 def convert_to_legacy_ceremony(data: bytes) -> bytes | None:
     """Convert a ceremony step (rekey or generate-root) to the first release's format. Return None for other requests.
 
-    An active node of that release does not treat ceremony steps as requests. It expects a method, a path and the
-    fields, in a message of the ceremony kind. Raises WireInvalid if the fields cannot be decoded.
+    An active node of that release does not accept these steps as ordinary forwarded requests. It expects a separate
+    message type that holds the HTTP method, the path and the fields. Raises WireInvalid if the fields are malformed.
     """
     if _decode(data).path not in _CEREMONY_PATHS:
         return None  # without decoding the body, which may be large or malformed

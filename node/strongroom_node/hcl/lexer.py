@@ -35,7 +35,7 @@ _PLAIN_STRING_GROUP = 2
 _WORD_GROUP = 3
 
 _BLANK = re.compile(r"(?:[ \t\r\n]++|(?:#|//)[^\n]*+){0,1000}+")
-"""Whitespace and line comments, at most 1,000 runs per match, because a match holds the GIL."""
+"""Whitespace and line comments. The pattern repeats at most 1,000 times, because matching holds the GIL."""
 _JSON_BLANK = re.compile(r"[ \t\r\n]*+")
 _NUMBER = re.compile(r"-?(?:0[xX][0-9a-fA-F]+|[0-9]+(\.[0-9]*)?([eE][+-]?[0-9]+)?|\.[0-9]+([eE][+-]?[0-9]+)?)")
 _PLAIN_STRING_CHARACTERS = re.compile(r'[^"\\${}\n]+')
@@ -72,7 +72,7 @@ class Lexer:
         self._is_json = is_json
         normalized_text = text.removeprefix("\ufeff").replace("\r\n", "\n")
         if "\r" in normalized_text and "\n" not in normalized_text:
-            # CR line endings: a comment would run to the end of the input.
+            # Convert CR line endings, because a line comment would otherwise extend to the end of the input.
             normalized_text = normalized_text.replace("\r", "\n")
         self.source = Source(normalized_text)
         self._text = self.source.text

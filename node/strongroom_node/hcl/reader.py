@@ -81,8 +81,8 @@ class _HCLParser(_BaseParser):
             keys.append(Key(str(lexer.value), lexer.offset, lexer.end, self._source))
             kind = lexer.next()
         if kind == "ASSIGN" and len(keys) == 1:
-            assigned_at = lexer.offset
-            return Item(tuple(keys), self._parse_value(), assigned_at)
+            equals_offset = lexer.offset
+            return Item(tuple(keys), self._parse_value(), equals_offset)
         if kind == "LBRACE" and keys:
             return Item(tuple(keys), self._parse_object(), -1)
         raise lexer.build_unexpected_token_error(_describe_item_error(kind, keys))

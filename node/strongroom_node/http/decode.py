@@ -9,7 +9,7 @@ from multidict import CIMultiDictProxy
 
 from strongroom_node.http.deferred_body import DeferredBody
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.fields import decode_small_body, is_form, is_other_media_type
+from strongroom_node.http.fields import decode_unauthenticated_body, is_form, is_other_media_type
 from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.wire.head import RequestHead, RequestOptions
@@ -145,7 +145,7 @@ def build_request(
         if is_object(body) or is_form(body, content_type) or (body and is_other_media_type(content_type)):
             deferred_body = DeferredBody(body, content_type, settings.json_limits)
         elif body:  # `null` or invalid JSON, which can be rejected without a token
-            data = decode_small_body(body, content_type)
+            data = decode_unauthenticated_body(body, content_type)
     else:
         operation = Operation.READ if method == "GET" and not fields else _resolve_operation(method, fields)
         data = fields
@@ -173,7 +173,10 @@ def build_request(
 
 
 def _resolve_operation(method: str, fields: dict[str, Any]) -> Operation:
-    """Return the operation for a method without a body. A true `list`, `scan` or `help` is removed from `fields`."""
+    """Return the operation for a method without a body.
+
+    If the query parameter `list`, `scan` or `help` selects the operation, remove that parameter from `fields`.
+    """
     if method in _BODILESS_OPERATIONS:
         return _BODILESS_OPERATIONS[method]
     if method != "GET":

@@ -8,7 +8,7 @@ from strongroom_node.http.fields import (
     check_body_limits,
     decode_checked_body,
     decode_short_object,
-    decode_small_body,
+    decode_unauthenticated_body,
     is_form,
     is_other_media_type,
 )
@@ -23,7 +23,10 @@ FORWARDED_BODY_LIMITS: Final = JSONLimits(depth=1000, strings=0, entries=0)
 
 
 class DeferredBody:
-    """Decodes a body once its token has been checked."""
+    """Decodes a request's body once the request's token has been checked.
+
+    In all methods, `is_known` means that the caller is authenticated.
+    """
 
     __slots__ = ("_body", "_content_type", "_limits")
 
@@ -50,7 +53,7 @@ class DeferredBody:
             return decoded
         try:
             if not is_known:
-                return decode_small_body(self._body, self._content_type)
+                return decode_unauthenticated_body(self._body, self._content_type)
             await self._check_limits()
             return decode_checked_body(self._body, self._content_type)
         except WireError as error:
@@ -70,7 +73,7 @@ class DeferredBody:
                 return {}
             if is_form(self._body, self._content_type):
                 return decode_checked_body(self._body, self._content_type)
-            return decode_small_body(self._body, self._content_type)
+            return decode_unauthenticated_body(self._body, self._content_type)
         except WireError as error:
             raise _to_request_error(error) from None
 

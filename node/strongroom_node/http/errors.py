@@ -52,7 +52,10 @@ _REJECTIONS: Final = (
     storage.LogFailed,
     storage.WriteFenced,
 )
-"""Errors that guarantee that the failed step had no effect. After any other, an external system may have changed."""
+"""Errors that guarantee that the operation which raised them had no effect.
+
+After any other error, the operation may already have changed an external system.
+"""
 
 INTERNAL_ERROR: Final = "internal error"
 TIMEOUT_MESSAGE: Final = "request took too long and was cancelled; the result of a write is unknown"

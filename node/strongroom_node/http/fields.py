@@ -27,8 +27,11 @@ from strongroom_node.sdk.request import is_object
 FORM_BYTES_MAX: Final = 1 << 20
 
 _FORM_MEDIA_TYPE: Final = "application/x-www-form-urlencoded"
-_SHORT_BODY_BYTES_MAX: Final = 256 << 10
-"""Size limit of the fast path, which nearly all bodies take. A body of this size cannot exceed `LONG_NUMBERS_MAX`."""
+_FAST_PATH_BYTES_MAX: Final = 256 << 10
+"""Size limit of the fast path, which nearly all bodies take.
+
+A body of this size is too short to hold more than `LONG_NUMBERS_MAX` numbers with hundreds of digits.
+"""
 _NON_OBJECT_BYTES_MAX: Final = 4096
 """Size up to which a body that is not a JSON object is parsed. A longer one is rejected without being parsed."""
 _JSON_ERROR_PREFIX: Final = "failed to decode JSON input: "
@@ -48,7 +51,7 @@ _decode_unauthenticated: Final = msgspec.json.Decoder(float_hook=str).decode
 """Decoder for unauthenticated bodies. Floats stay strings, because no unauthenticated path has a float field."""
 
 
-def decode_small_body(body: bytes, content_type: str) -> dict[str, Any]:
+def decode_unauthenticated_body(body: bytes, content_type: str) -> dict[str, Any]:
     """Decode a body under the limits for unauthenticated requests. Raises WireError 400 or 413."""
     if is_form(body, content_type):
         return _read_form(body, UNAUTHENTICATED_FORM_BYTES_MAX)
@@ -88,7 +91,7 @@ def decode_checked_body(body: bytes, content_type: str) -> dict[str, Any]:
 def decode_short_object(body: bytes, limits: JSONLimits) -> dict[str, Any] | None:
     """Decode an object that is too short to exceed the limits. Return None if the full checks are needed."""
     size = len(body)
-    is_within_limits = size <= min(_SHORT_BODY_BYTES_MAX, limits.strings or size, limits.entries or size)
+    is_within_limits = size <= min(_FAST_PATH_BYTES_MAX, limits.strings or size, limits.entries or size)
     if not is_within_limits or body[:1] != b"{" or _may_exceed_depth(body, limits.depth):
         return None
     try:

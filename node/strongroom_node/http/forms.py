@@ -7,10 +7,13 @@ from urllib.parse import unquote_to_bytes
 
 FIELDS_MAX: Final = 256
 UNAUTHENTICATED_BYTES_MAX: Final = 128 << 10
-"""Size limit for an unauthenticated form. Its escapes take four times as long to decode as JSON's."""
+"""Size limit for an unauthenticated form. Percent escapes take four times as long to decode as JSON escapes."""
 
-_INVALID_ESCAPES_MAX: Final = 4096
-"""Limit on `%` signs in a form with an invalid escape, as in a hand-typed URL. The invalid escape is kept verbatim."""
+_LENIENT_PERCENT_SIGNS_MAX: Final = 4096
+"""A form with at most this many `%` signs may contain invalid escapes, as a hand-typed URL does.
+
+Invalid escapes are kept verbatim. The limit exists because they need a slower decoder.
+"""
 
 _TO_QUOTED_PRINTABLE: Final = bytes.maketrans(b"+%", b" =")
 _SOFT_LINE_BREAK: Final = re.compile(rb"%[\r\n]")
@@ -21,7 +24,7 @@ def parse_form_pairs(text: bytes) -> list[tuple[str, str]]:
     if text.count(b"&") >= FIELDS_MAX:
         raise ValueError(f"more than {FIELDS_MAX} fields")
     pairs = [field.partition(b"=") for field in text.split(b"&") if field]
-    allows_invalid_escapes = text.count(b"%") <= _INVALID_ESCAPES_MAX
+    allows_invalid_escapes = text.count(b"%") <= _LENIENT_PERCENT_SIGNS_MAX
     return [
         (_percent_decode(name, allows_invalid_escapes), _percent_decode(value, allows_invalid_escapes))
         for name, _, value in pairs

@@ -23,11 +23,11 @@ UNAUTHENTICATED_DELIMITERS_MAX: Final = 25_000
 Together with the size limit, it ensures that the body blocks the event loop for a few milliseconds at most. The largest
 known bodies, signed login requests, have about 50.
 """
-UNAUTHENTICATED_DENSE_DELIMITERS: Final = 12_000
-UNAUTHENTICATED_DENSE_BYTES_MAX: Final = 256 << 10
-"""Size limit for an unauthenticated body with more than `UNAUTHENTICATED_DENSE_DELIMITERS` strings and commas.
+UNAUTHENTICATED_LARGE_BODY_DELIMITERS_MAX: Final = 12_000
+UNAUTHENTICATED_LARGE_BODY_THRESHOLD_BYTES: Final = 256 << 10
+"""Size above which an unauthenticated body has the lower limit on strings and commas.
 
-A larger body could consist of numbers with over 19 digits, which take 0.3 us each to parse, ten times the usual.
+Such a body could consist of numbers with over 19 digits. Each takes 0.3 us to parse, ten times as long as a short one.
 """
 UNAUTHENTICATED_CONTAINERS_MAX: Final = 300
 LONG_NUMBERS_MAX: Final = 1000
@@ -123,9 +123,12 @@ def check_unauthenticated_limits(body: bytes) -> None:
     delimiters = count(body, b",", count_max) + count(body, b'"', 2 * count_max) // 2
     if delimiters >= count_max:
         raise JSONLimitExceeded(f"more than {UNAUTHENTICATED_DELIMITERS_MAX} entries in an unauthenticated request")
-    if delimiters > UNAUTHENTICATED_DENSE_DELIMITERS and len(body) > UNAUTHENTICATED_DENSE_BYTES_MAX:
+    if (
+        delimiters > UNAUTHENTICATED_LARGE_BODY_DELIMITERS_MAX
+        and len(body) > UNAUTHENTICATED_LARGE_BODY_THRESHOLD_BYTES
+    ):
         raise JSONLimitExceeded(
-            f"more than {UNAUTHENTICATED_DENSE_DELIMITERS} entries in a large unauthenticated request"
+            f"more than {UNAUTHENTICATED_LARGE_BODY_DELIMITERS_MAX} entries in a large unauthenticated request"
         )
     if _count_long_numbers(body):
         raise JSONLimitExceeded("a number with hundreds of digits in an unauthenticated request")

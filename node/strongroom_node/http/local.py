@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.http.decode import parse_query
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.fields import decode_small_body
+from strongroom_node.http.fields import decode_unauthenticated_body
 from strongroom_node.http.forwarded_for import is_in_networks
 from strongroom_node.http.response import build_json_response
 from strongroom_node.http.wire.head import RequestHead
@@ -115,7 +115,7 @@ async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedRe
         raise WireError(400, "raft storage is not in use")
     was_member = core.seal_manager.is_initialized
     response = build_json_response(
-        await joiner.handle_join_request(decode_small_body(body, head.headers.get("Content-Type", "")))
+        await joiner.handle_join_request(decode_unauthenticated_body(body, head.headers.get("Content-Type", "")))
     )
     return response.with_headers({WARNING_HEADER: ALREADY_MEMBER_WARNING}) if was_member else response
 
@@ -125,7 +125,7 @@ async def handle_ceremony(
 ) -> EncodedResponse:
     """Handle the ceremony endpoints, which work while sealed: initialization, unsealing and joining a cluster.
 
-    Replication messages from other sites also arrive here. They carry their own authentication, and are not audited.
+    Replication messages from other clusters also arrive here. They carry their own authentication, and are not audited.
 
     Audit devices are available only after unsealing, so only the request with the final unseal key is audited.
     """
@@ -136,7 +136,7 @@ async def handle_ceremony(
             raise WireError(405, verbs=["POST"])
         return await core.replication.handle_link_message(body)
     method = "GET" if head.method == "HEAD" else head.method
-    fields = decode_small_body(body, head.headers.get("Content-Type", "")) if body else None
+    fields = decode_unauthenticated_body(body, head.headers.get("Content-Type", "")) if body else None
     was_sealed = core.seal_manager.is_sealed
     result = await endpoints.handle_ceremony_request(core.seal_manager, method, path, fields)
     if was_sealed and not core.seal_manager.is_sealed and core.components.audit.is_enabled:

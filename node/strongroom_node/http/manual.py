@@ -12,7 +12,10 @@ ROOT: Final = "/ui/manual/"
 _PACKAGE: Final = Path(__file__).resolve().parents[1]
 _IS_CHECKOUT: Final = _PACKAGE.parent.name == "node" and (_PACKAGE.parents[1] / "build_version.py").is_file()
 DIRECTORY: Final = _PACKAGE.parents[1] / "build" / "site" if _IS_CHECKOUT else _PACKAGE / "site"
-"""The manual's directory. In an installation it is inside the package, because other users may write outside it."""
+"""The manual's directory.
+
+In an installation it is inside the package, because directories outside the package may be writable by other users.
+"""
 
 _CONTENT_TYPES: Final = {
     ".css": "text/css; charset=utf-8",

@@ -108,7 +108,7 @@ class PeerRequestHandler:
         try:
             return encode_response(request.id, await self._core.dispatcher.handle_forwarded(request))
         except CommitUnknown as error:
-            if request.lead:
+            if request.lead:  # the sender supplied a Raft term, so it can look up the outcome in the log
                 raise ForwardOutcomeUnknown(str(error)) from error
             raise
         except RedirectToActive:
@@ -126,7 +126,7 @@ class PeerRequestHandler:
                 await self._core.audit_manager.anchors.handle_peer_links(forwarded.peer, forwarded.payload)
             case usage_service.COUNTERS_KIND:
                 await self._core.usage.handle_peer_counters(forwarded.payload)
-            case event_recording.START_KIND:
+            case event_recording.START_MESSAGE_KIND:
                 await self._core.components.node.event_log.start_recording()
             case sites.LINK_KIND:
                 return await self._core.replication.handle_forwarded_link_message(forwarded.payload)

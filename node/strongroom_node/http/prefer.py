@@ -1,6 +1,6 @@
 """The request header `Prefer: not-found=200` (RFC 7240), which turns the status 404 into 200.
 
-In Vault's API an empty list is a 404. Browsers log each one as an error, and load balancers count it as one.
+In Vault's API an empty list is a 404. Browsers log every 404 as an error, and load balancers count it as an error.
 """
 
 from collections.abc import Awaitable

@@ -48,14 +48,14 @@ def build_error_response(
 
 
 @lru_cache(maxsize=512)
-def _format_head_prefix(status: int, content_type: str, lines: str, should_close: bool) -> bytes:
+def _format_head_prefix(status: int, content_type: str, static_header_lines: str, should_close: bool) -> bytes:
     try:
         phrase = HTTPStatus(status).phrase
     except ValueError:
         phrase = "Status"
     connection_line = "Connection: close\r\n" if should_close else ""
     content_type_line = f"Content-Type: {content_type}\r\n" if content_type.isprintable() and content_type else ""
-    return f"HTTP/1.1 {status} {phrase}\r\n{lines}{content_type_line}{connection_line}".encode()
+    return f"HTTP/1.1 {status} {phrase}\r\n{static_header_lines}{content_type_line}{connection_line}".encode()
 
 
 class DateLine:
@@ -80,7 +80,7 @@ class DateLine:
 def serialize_head(
     response: EncodedResponse, static_headers: StaticHeaders, date: bytes, *, should_close: bool
 ) -> bytes:
-    """Serialize the status line and headers, up to but excluding the header that frames the body."""
+    """Serialize the status line and headers, up to but excluding `Content-Length` or `Transfer-Encoding`."""
     head_bytes = _format_head_prefix(response.status, response.content_type, static_headers.lines, should_close) + date
     if response.headers:
         for name, value in response.headers.items():

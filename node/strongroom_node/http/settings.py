@@ -1,4 +1,4 @@
-"""A listener's frozen settings, built from the configuration: addresses, limits, timeouts and trust."""
+"""A listener's frozen settings, built from the configuration: addresses, limits, timeouts and trusted proxies."""
 
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network, IPv6Network
@@ -9,7 +9,7 @@ Network = IPv4Network | IPv6Network
 REQUEST_BYTES_MAX = 32 << 20
 """Vault's default `max_request_size`."""
 
-REQUEST_SECONDS_MAX = 90.0
+REQUEST_TIMEOUT_SECONDS = 90.0
 """Vault's default `max_request_duration`."""
 HEAD_BYTES_MAX = 80 << 10
 """Limit on the request line and headers together. Go allows 1 MiB.
@@ -38,8 +38,8 @@ class JSONLimits:
 class Timeouts:
     """Timeouts in seconds; 0 means no timeout.
 
-    `head` starts when the connection opens, and for later requests at their first byte. `body` starts at the end of the
-    head.
+    `head` is the timeout for the request line and headers. It starts when the connection opens, and for later requests
+    at their first byte. `body` starts at the end of the headers.
     """
 
     head: float = 10.0
@@ -101,7 +101,7 @@ class ListenerSettings:
     json_limits: JSONLimits = field(default_factory=JSONLimits)
     request_bytes_max: int = REQUEST_BYTES_MAX
     """0 or less means no limit."""
-    request_seconds_max: float = REQUEST_SECONDS_MAX
+    request_timeout_seconds: float = REQUEST_TIMEOUT_SECONDS
     head_bytes_max: int = HEAD_BYTES_MAX
     connections_max: int = CONNECTIONS_MAX
     requires_request_header: bool = False
@@ -116,7 +116,8 @@ class ListenerSettings:
     metrics_disallowed: bool = False
     metrics_only: bool = False
     metrics_path: str = ""
-    in_flight_unauthenticated: bool = False
+    allows_unauthenticated_in_flight_access: bool = False
+    """Whether `sys/in-flight-req` can be read without a token."""
     rekey_disabled: bool = False
     generate_root_disabled: bool = False
     replication_status_disabled: bool = False

@@ -36,7 +36,7 @@ class CarriedLockouts:
         self._loaded_lockouts: list[CarriedLockout] = []
 
     def put(self, tx: Transaction, lockout: CarriedLockout) -> None:
-        """Store a lockout, unless another spelling of its alias is locked out for longer."""
+        """Store a lockout, unless a longer one is stored for the same user under another spelling of the alias."""
         key = _build_key(lockout.namespace_id, build_user_key(lockout.accessor, lockout.alias))
         stored = tx.at(self._view).get(key)
         if stored is None or _decode_lockout(stored).locked_until < lockout.locked_until:
@@ -44,7 +44,8 @@ class CarriedLockouts:
 
     async def load(self, tables: LockoutTables, now: float) -> None:
         """Copy the lockouts into the tables of a node that became active, and delete those that have expired."""
-        while self._loaded_lockouts:  # another node may have unlocked these users since
+        # Remove the previously loaded lockouts first, because another node may have unlocked those users since then.
+        while self._loaded_lockouts:
             lockout = self._loaded_lockouts.pop()
             user = build_user_key(lockout.accessor, lockout.alias)
             if tables.locked.get_users(lockout.namespace_id).get(user) == lockout.locked_until:

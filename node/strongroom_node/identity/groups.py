@@ -17,9 +17,9 @@ T = TypeVar("T")
 GROUPS_MAX: Final = 4096
 """Maximum number of groups that operators may add one entity to, and of ancestors of one group.
 
-The limit exists because an entity's groups are read again after each identity change. Stored memberships always apply,
-even above the limit, and so do the groups that an auth method reports: skipping some would drop arbitrary grants or
-denials.
+The limit exists because an entity's groups are read again after each identity change. Existing memberships, and the
+groups that an auth method reports, apply even above the limit, because ignoring some of them would unpredictably drop
+policies that grant or deny access.
 """
 
 _MEMBER_COUNT_FORMAT: Final = 4
@@ -226,7 +226,8 @@ def has_entity(sources: Iterable[RecordReader], entity_id: str) -> bool:
 def _has_reached_group_limit(tx: Transaction, entity_id: str) -> bool:
     """Return whether an entity has reached the group limit.
 
-    Most entities have never been in a group. For them, reading the membership marker avoids a listing.
+    Most entities have never been in a group. They lack the marker key that every membership change writes, so their
+    groups need not be listed.
     """
     if tx.get(keys.ENTITY_MEMBERSHIP_MARKER + entity_id) is None:
         return False
@@ -253,7 +254,9 @@ def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> No
 def compute_external_changes(
     source: RecordReader, accessor: str, entity_id: str, names: Iterable[str]
 ) -> tuple[list[str], list[str]]:
-    """Return the IDs of the groups to join and to leave, so that an entity is in the external groups a mount reports.
+    """Return the IDs of the external groups that an entity must join, and of those that it must leave.
+
+    `names` are the group alias names that the auth mount with this `accessor` reports for the entity.
 
     The entity also leaves external groups that have no alias: no mount reports them any more, and operators cannot
     remove their members.

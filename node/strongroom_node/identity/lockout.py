@@ -1,8 +1,8 @@
 """User lockout: after too many failed logins, a user is temporarily denied even with the correct password.
 
 The state is in memory on the active node, which handles all logins. It is bounded: a flood of invented names evicts the
-oldest counters, not the active lockouts, which have their own limit. Evicting a counter gains an attacker nothing:
-hashing passwords for 50,000 names takes longer than the counter reset interval.
+oldest counters, not the active lockouts, which have their own limit. An attacker gains nothing by evicting a counter.
+That takes 50,000 logins, and hashing their passwords takes longer than the counter reset interval.
 """
 
 from collections import OrderedDict
@@ -22,7 +22,10 @@ COUNTERS_MAX: Final = 50_000
 LOCKOUTS_MAX: Final = 50_000
 
 UserKey = tuple[str, str]
-"""Mount accessor and alias, case-folded and without accents: some auth methods accept all such variants of a name."""
+"""A mount accessor and an alias name.
+
+The name is case-folded and stripped of accents, because some auth methods ignore case and accents.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,7 +41,7 @@ class ResolvedEntity:
     context: IdentityContext | None = None
     merged_ids: tuple[str, ...] = ()
     tokens_valid_from: int = 0
-    """Unix seconds. An older token with the entity's own ID belongs to a deleted entity that had this ID."""
+    """Unix seconds. A token issued earlier for this entity ID belongs to a deleted entity that had the same ID."""
 
     def estimate_bytes(self) -> int:
         """Estimate the size of this entity's cache entry."""
@@ -67,7 +67,8 @@ class _CacheEntry:
 class IdentityStore:
     """Entities, aliases and groups under `identity/`.
 
-    Each `ResolvedEntity` is cached. While the store's epoch is unchanged, the cache needs no validation. Otherwise,
+    Each `ResolvedEntity` is cached. The storage backend's epoch is a counter that changes with every write.
+    While the epoch is unchanged, the cache needs no validation. Otherwise, the change counter
     `generation("identity")` shows whether any identity record has changed, and only then are the entity's own records
     checked. A change to a group (`generation("groups")`) invalidates the whole cache. `now` returns Unix seconds.
     """
@@ -146,12 +147,12 @@ class IdentityStore:
     ) -> str:
         """Return the ID of the entity that has this alias on the mount, creating the entity if needed.
 
-        An alias under one of `former_names` is renamed if its last login had the same metadata, which identifies the
-        user. `custom_metadata` is merged into the alias's custom metadata.
+        An alias under one of `former_names` is renamed to `alias_name` if its last login had the same metadata, because
+        equal metadata shows that it is the same user. `custom_metadata` is merged into the alias's custom metadata.
 
         Writes only if the alias is new, or its metadata or external groups have changed. A name that the user typed
-        (`is_user_input`) may be in any case. For any other name, raises PermissionDenied if the auth method previously
-        reported it in a different case.
+        (`is_user_input`) is matched case-insensitively. For any other name, raises PermissionDenied if the auth method
+        previously reported it in a different letter case.
         """
         new_metadata, spelling = dict(metadata or {}) or None, "" if is_user_input else alias_name
         existing = self.get_entity_by_alias(mount.accessor, alias_name)
@@ -230,7 +231,7 @@ class IdentityStore:
             alias = msgspec.structs.replace(alias, local=mount.local)
         elif spelling and (alias.spelling or alias.name) != spelling:
             # Names are case-insensitive, as in Vault. If an auth method distinguishes callers by case, one of them
-            # would get the other's permissions. Before its first login, an alias has the case that the operator used.
+            # would get the other's permissions. Until the first login, the operator's spelling is the expected one.
             _log.warning(
                 "login rejected: the name differs from an existing alias only in case", mount=mount.path, alias=alias.id
             )

@@ -1,11 +1,11 @@
-"""The lease indexes: by due time, and by owning token.
+"""The lease indexes: by due time (when revocation is next attempted), and by owning token.
 
 Below `lease/`:
 
 - `id/<lease id>` holds the lease.
 - `due/<milliseconds, 16 hex digits>/<lease id>` holds the salted ID of the expiring token; it is empty for a secret.
-- `token/<salted token id>/<short name>` holds the lease ID.
-- `irrevocable/<lease id>` and `held/<system>/<short name>` exist for leases with `is_irrevocable` and `is_held`.
+- `token/<salted token id>/<short lease id>` holds the lease ID.
+- `irrevocable/<lease id>` and `held/<system>/<short lease id>` exist for leases with `is_irrevocable` and `is_held`.
   A held lease is due, but waits for an external system that is unreachable or overloaded.
 """
 
@@ -88,7 +88,7 @@ def build_system_key(mount_accessor: str, system: str) -> str:
 
 
 class LeaseIndex:
-    """Reads and writes the indexes. Write methods join the caller's transaction, whatever its view."""
+    """Reads and writes the indexes. Write methods use the caller's transaction, which may belong to any view."""
 
     def __init__(self, scope: Scope, pacer: Pacer | None = None) -> None:
         """Create the index without reading anything. A shared `pacer` throttles all namespaces together."""
@@ -142,18 +142,18 @@ class LeaseIndex:
     async def retry_irrevocable_leases(self, is_selected: Callable[[Lease], bool], now: float) -> None:
         """Make the selected irrevocable leases due immediately, because the cause may have been fixed."""
         after = ""
-        while names := self.view.walk("irrevocable", after, PAGE_SIZE):
+        while lease_ids := self.view.walk("irrevocable", after, PAGE_SIZE):
             with self.view.transaction() as tx:
-                for name in names:
+                for lease_id in lease_ids:
                     lease = None
                     with suppress(*DECODE_ERRORS):  # skip a corrupt record, so that it does not block the others
-                        packed = tx.get("id/" + name)
+                        packed = tx.get("id/" + lease_id)
                         lease = None if packed is None else decode_lease(packed)
                     if lease is not None and is_selected(lease):
-                        self.expire(tx, lease, now, even_irrevocable=True)
+                        self.expire(tx, lease, now, include_irrevocable=True)
             await tx.commit()
             await asyncio.sleep(0)
-            after = names[-1]
+            after = lease_ids[-1]
 
     # --- due times
 
@@ -210,9 +210,9 @@ class LeaseIndex:
                 self.expire(tx, decode_lease(packed), now)
         return len(keys)
 
-    def expire(self, tx: Transaction, lease: Lease, now: float, *, even_irrevocable: bool = False) -> None:
-        """Make a secret's lease due immediately. An irrevocable lease is skipped unless `even_irrevocable`."""
-        if lease.is_irrevocable and not even_irrevocable:
+    def expire(self, tx: Transaction, lease: Lease, now: float, *, include_irrevocable: bool = False) -> None:
+        """Make a secret's lease due immediately. An irrevocable lease is skipped unless `include_irrevocable`."""
+        if lease.is_irrevocable and not include_irrevocable:
             return
         expired_lease = msgspec.structs.replace(
             lease, expire_time=min(lease.expire_time, now), due=DUE_IMMEDIATELY, attempts=0, is_irrevocable=False

@@ -11,8 +11,8 @@ from strongroom_storage.errors import FrameInvalid
 DECODE_ERRORS: Final = (FrameInvalid, msgspec.DecodeError)
 """The errors raised for a record that was corrupted on disk or through `sys/raw`."""
 
-_TIME_CHARACTERS: Final = 11
-_RANDOM_CHARACTERS: Final = 17
+_TIMESTAMP_LENGTH: Final = 11
+_RANDOM_PART_LENGTH: Final = 17
 """Length of a lease ID's random part. Its 101 bits make the ID unguessable."""
 
 
@@ -22,18 +22,18 @@ def generate_lease_id(path: str, now: float) -> str:
     Leases that expire together are then adjacent in the store, so deleting them changes a few pages instead of one page
     per lease.
     """
-    return f"{path}/{int(now * 1000):0{_TIME_CHARACTERS}x}{random_base62(_RANDOM_CHARACTERS)}"
+    return f"{path}/{int(now * 1000):0{_TIMESTAMP_LENGTH}x}{random_base62(_RANDOM_PART_LENGTH)}"
 
 
 def shorten_lease_id(lease_id: str) -> str:
     """Return the short form of a lease ID for use in other keys, for which the full ID may be too long.
 
-    The short form is the ID's last segment, or a hash for an ID of an earlier version, which ends in 24 random
-    characters. When a node of such a version revokes a newer lease, it leaves the token's index entry behind. That
-    entry is deleted with the token.
+    The short form is the ID's last segment. Earlier releases generated IDs that end in 24 random characters, and the
+    short form of such an ID is a hash. When a node that runs an earlier release revokes a lease with a new-style ID, it
+    does not remove the lease from the index of its token's leases. That index entry is deleted with the token.
     """
     name = lease_id.rpartition("/")[2].partition(".")[0]  # without the suffix of a namespace
-    if len(name) == _TIME_CHARACTERS + _RANDOM_CHARACTERS:
+    if len(name) == _TIMESTAMP_LENGTH + _RANDOM_PART_LENGTH:
         return name
     return hashlib.sha256(lease_id.encode()).hexdigest()[:40]
 
@@ -42,7 +42,7 @@ class PendingCreation(msgspec.Struct, frozen=True, omit_defaults=True):
     """The state of an intent: the write-ahead record of a secret that is being created. See `sdk/intents.py`."""
 
     wait_seconds: float = 0.0
-    """How long creation may continue after the intent was claimed for revocation."""
+    """How long revocation waits after setting `is_claimed`, so that a creation in flight can finish."""
     second_revocation_seconds: float = msgspec.field(name="again_seconds", default=0.0)
     """The delay before revocation runs a second time; 0 if once is enough."""
     is_claimed: bool = False
@@ -73,7 +73,7 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The expiry of the batch token that created the lease, which caps renewals. 0 if there is no such cap."""
     renewable: bool = False
     due: float = 0.0
-    """The lease's time in the due index; 0 if it is not indexed."""
+    """The time of the next revocation attempt, under which the lease is indexed; 0 if it is not indexed."""
     attempts: int = 0
     error: str = ""
     is_irrevocable: bool = False
@@ -85,7 +85,7 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     system: str = ""
     """The mount's name for the external system that holds the secret; empty if the mount has only one."""
     is_held: bool = False
-    """Whether the lease is due but waiting for its system, which is unreachable or overloaded."""
+    """Whether revocation is due but postponed, because the external system is unreachable or overloaded."""
     batch_origin: tuple[str, str, str, str] | None = None
     """The entity ID, creation path, role and label of the batch token that created the lease; otherwise None.
 

@@ -1,4 +1,4 @@
-"""Pacing of background work in small slices, so that a request waits for at most one slice."""
+"""Pacing of background work in short time slices, so that a request waits for at most one slice."""
 
 import asyncio
 import time
@@ -10,10 +10,10 @@ SLICE_INTERVAL_SECONDS: Final = 0.002
 """The interval between slices. A slice takes up to half a millisecond, and so does applying its writes."""
 
 IN_FLIGHT_COMMITS_MAX: Final = 16
-"""Maximum transactions in flight. The log accepts 256 at once, and has other writers too."""
+"""Maximum transactions in flight. The replicated log accepts 256 at once, and has other writers too."""
 
 LATENCY_PER_COMMIT_SECONDS: Final = 0.005
-"""Each multiple of this commit latency allows one more transaction in flight.
+"""One more transaction may be in flight for each multiple of this value in the measured commit latency.
 
 Concurrent transactions are applied in one batch, which blocks requests, so a fast disk should have only one in flight.
 """
@@ -38,7 +38,9 @@ class Pacer:
 
 
 class CommitPipeline:
-    """Pipelined transactions whose commits are awaited later. Each sees the earlier ones' writes and fails with them.
+    """Pipelined transactions whose commits are awaited later.
+
+    Each transaction sees the writes of the earlier ones, and fails if one of them fails.
 
     The first transaction does not wait for the pacer. It is often the only one that a request needs, and concurrent
     requests would otherwise wait for each other.
@@ -55,11 +57,11 @@ class CommitPipeline:
         self._pacer = pacer
         self._in_flight: list[Transaction] = []
         self._in_flight_max = 1
-        self._has_written = False
+        self._previous_tx_has_written = False
 
     def add(self, tx: Transaction) -> None:
         """Add a transaction whose `with` block has exited."""
-        self._has_written = tx.has_written
+        self._previous_tx_has_written = tx.has_written
         if tx.has_written:
             self._in_flight.append(tx)
 
@@ -71,7 +73,7 @@ class CommitPipeline:
             self._in_flight_max = min(
                 IN_FLIGHT_COMMITS_MAX, 1 + int((time.perf_counter() - started_at) / LATENCY_PER_COMMIT_SECONDS)
             )
-        if self._has_written:
+        if self._previous_tx_has_written:
             await self._pacer.wait_for_slot()
         else:
             self._pacer.record_slice()

@@ -1,7 +1,4 @@
-"""The ACL of a guest: a caller whose token was issued by an ancestor of the request's namespace. No I/O.
-
-The namespace that issued the token is the caller's home.
-"""
+"""The ACL of a guest: a caller whose token was issued by an ancestor of the request's namespace. No I/O."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -43,13 +40,16 @@ class NestedACL(ACL):
     The control groups and MFA methods of all layers apply.
     """
 
-    __slots__ = ("_cached_decisions", "_caller_paths", "_has_conditions", "layers")
+    __slots__ = ("_cached_decisions", "_caller_info_paths", "_has_conditions", "layers")
 
-    def __init__(self, layers: tuple[ACLLayer, ...], caller_paths: frozenset[str]) -> None:
-        """Combine the layers, starting with the caller's home. `caller_paths` are the paths with `describes_caller`."""
+    def __init__(self, layers: tuple[ACLLayer, ...], caller_info_paths: frozenset[str]) -> None:
+        """Combine the layers. The first is that of the token's namespace.
+
+        `caller_info_paths` are the paths that return information only about the caller (`Path.describes_caller`).
+        """
         super().__init__(_NO_RULES)
         self.layers = layers
-        self._caller_paths = caller_paths
+        self._caller_info_paths = caller_info_paths
         self._has_conditions = any(layer.acl.has_conditions for layer in layers)
         self._cached_decisions: dict[tuple[int, ...], tuple[Decision, list[Decision]]] = {}
 
@@ -70,11 +70,11 @@ class NestedACL(ACL):
                 layer._replace(acl=layer.acl.with_canonical_names(layer.qualify_canonicalizer(canonicalizer)))
                 for layer in self.layers
             ),
-            self._caller_paths,
+            self._caller_info_paths,
         )
 
     def list_slow_compilations(self, canonicalizer: PathCanonicalizer) -> list[tuple[ACL, PathCanonicalizer]]:
-        """Return what `with_canonical_names` would compile, if that is too slow for the event loop."""
+        """Return the ACLs and canonicalizers whose compilation in `with_canonical_names` would block the event loop."""
         return [
             compilation
             for layer in self.layers
@@ -87,12 +87,12 @@ class NestedACL(ACL):
         path: str,
         data: dict[str, Any] | None = None,
         wrap_ttl: float = 0.0,
-        has_wrap: bool = False,
+        is_wrapping_requested: bool = False,
         fields: Mapping[str, Field] = _NO_FIELDS,
     ) -> Decision:
         """Authorize one request, like `ACL.check`."""
         decisions = [
-            layer.acl.check(operation, self.qualify(layer, path), data, wrap_ttl, has_wrap, fields)
+            layer.acl.check(operation, self.qualify(layer, path), data, wrap_ttl, is_wrapping_requested, fields)
             for layer in self.layers
         ]
         key = tuple(map(id, decisions))
@@ -100,7 +100,8 @@ class NestedACL(ACL):
         if cached is None:
             if len(self._cached_decisions) >= CACHED_DECISIONS_MAX:
                 self._cached_decisions.clear()
-            cached = self._cached_decisions[key] = self._combine(decisions), decisions  # prevents reuse of their `id`
+            # The entry keeps `decisions` alive, so that other objects cannot reuse the IDs in the key.
+            cached = self._cached_decisions[key] = self._combine(decisions), decisions
         if self._has_conditions and cached[0].allowed:
             return self._add_conditions(cached[0], operation, path)
         return cached[0]
@@ -172,14 +173,14 @@ class NestedACL(ACL):
     def qualify(self, layer: ACLLayer, path: str) -> str:
         """Return a request's path relative to a layer's namespace, for matching against that layer's policies.
 
-        A `describes_caller` path gets no prefix in the caller's home if the policies there permit it and do not deny
-        the prefixed path.
+        In the layer of the token's namespace, a `describes_caller` path gets no prefix if that layer's policies permit
+        the unprefixed path and do not deny the prefixed one.
         """
         full_path = layer.prefix + path.lstrip("/")
-        if path in self._caller_paths and layer is self.layers[0]:
+        if path in self._caller_info_paths and layer is self.layers[0]:
             is_denied = layer.acl.check(Operation.READ, full_path).capability_bits & capability.DENY
-            is_home_allowed = layer.acl.capabilities(path) != ["deny"]
-            return path if is_home_allowed and not is_denied else full_path
+            is_unprefixed_path_allowed = layer.acl.capabilities(path) != ["deny"]
+            return path if is_unprefixed_path_allowed and not is_denied else full_path
         return full_path
 
     def _find_permissions(self, operation: Operation, path: str) -> list[Permission]:
@@ -233,7 +234,8 @@ class NestedACL(ACL):
 def find_granting_depth(acl: ACL, request: Request, *, needs_sudo: bool) -> int | None:
     """Return the depth of the highest namespace whose policies allow a request; 0 for root, None if none does.
 
-    The token's home alone does not determine this depth: a tenant's group may have members from the root namespace.
+    The token's namespace alone does not determine this depth, because a group in a child namespace may have members
+    from the root namespace.
     """
     if isinstance(acl, NestedACL):
         layers = acl.layers

@@ -1,7 +1,7 @@
-"""Select the namespace that handles a request: the addressed one, or the one that issued a token or lease it names.
+"""Select the namespace that handles a request.
 
+This is the namespace that the request addresses, or the one that issued the token or lease that the request refers to.
 Nothing here grants access. The chosen namespace's pipeline authenticates and authorizes the request from the start.
-A token's home is the namespace that issued it.
 """
 
 from collections.abc import Awaitable
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from strongroom_node.core.mounts.router import Route
 from strongroom_node.core.pipeline import read_body
 from strongroom_node.namespaces.ledger import CURRENT_REQUEST
-from strongroom_node.namespaces.names import parse_suffix
+from strongroom_node.namespaces.names import parse_namespace_suffix
 from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage
 from strongroom_node.sdk.errors import NotFound, RequestError, Sealed
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID, Namespace
@@ -48,7 +48,8 @@ class Boundary:
     def handle(self, request: Request) -> Awaitable[Response | None]:
         """Select the namespace of a request, and run its pipeline. Raises RequestError or StorageError.
 
-        Most requests address an ordinary mount of root. They go directly to root's pipeline, with no extra coroutine.
+        Most requests address a mount in the root namespace that is not built in. They go directly to that namespace's
+        pipeline, with no extra coroutine.
         """
         if not request.namespace:
             root = self._tree.root
@@ -59,7 +60,7 @@ class Boundary:
         return self._handle_in_namespace(request)
 
     def _may_need_other_namespace(self, request: Request, route: Route | None) -> bool:
-        """Return whether another namespace may have to handle a request that no ordinary mount of root serves."""
+        """Return whether a non-root namespace may have to handle a request that matches a built-in mount, or none."""
         if not self._store.is_in_use:
             return False
         if route is None:
@@ -72,8 +73,8 @@ class Boundary:
 
     def is_foreign_token(self, token: str, namespace: Namespace) -> bool:
         """Return whether a token's suffix names an existing namespace other than this one and its ancestors."""
-        home = self._store.find_by_suffix(token)
-        return home is not None and not namespace.path.startswith(home.namespace.path)
+        token_lineage = self._store.find_by_suffix(token)
+        return token_lineage is not None and not namespace.path.startswith(token_lineage.namespace.path)
 
     async def _handle_in_namespace(self, request: Request) -> Response | None:
         """Handle a request that may belong to any namespace. Raises NotFound for an unknown one.
@@ -85,8 +86,8 @@ class Boundary:
         declaration = self._tree.root.components.router.find_built_in(path, request.operation)
         if declaration is not None and declaration.namespace_from is NamespaceFrom.MOUNT_PATH:
             endpoint = "sys/" + declaration.pattern.partition("{")[0]
-            if (home := self._find_preflight_home(request, endpoint, lineage)) is not None:
-                return await self._handle_preflight(request, endpoint, lineage, home)
+            if (token_lineage := self._find_preflight_namespace(request, endpoint, lineage)) is not None:
+                return await self._handle_preflight(request, endpoint, lineage, token_lineage)
         elif declaration is not None and declaration.namespace_from is not None and not lineage.locked_path:
             lineage = await self._select_namespace(request, declaration.namespace_from)
             request.namespace = lineage.header
@@ -108,24 +109,28 @@ class Boundary:
             CURRENT_NAMESPACE_ID.reset(namespace_context_token)
             runtime.release()
 
-    def _find_preflight_home(self, request: Request, endpoint: str, addressed: Lineage) -> Lineage | None:
+    def _find_preflight_namespace(self, request: Request, endpoint: str, addressed: Lineage) -> Lineage | None:
         """Return the namespace for a preflight request, in which a client looks up the mount of a path; or None.
 
-        It is the home of the caller's token, if that is a descendant of `addressed` and contains the path.
+        The result is the namespace that issued the caller's token, if it is below `addressed` and contains the path.
         """
-        home = self._store.find_by_suffix(request.token)
-        if home is None or addressed.namespace not in home.chain[:-1] or request.wrap_ttl:
+        token_lineage = self._store.find_by_suffix(request.token)
+        if token_lineage is None or addressed.namespace not in token_lineage.chain[:-1] or request.wrap_ttl:
             return None
-        home_prefix = endpoint + addressed.namespace.build_relative_path(home.namespace)
-        return home if request.path.startswith(home_prefix) and request.path != home_prefix else None
+        token_namespace_prefix = endpoint + addressed.namespace.build_relative_path(token_lineage.namespace)
+        return (
+            token_lineage
+            if request.path.startswith(token_namespace_prefix) and request.path != token_namespace_prefix
+            else None
+        )
 
     async def _handle_preflight(
-        self, request: Request, endpoint: str, addressed: Lineage, home: Lineage
+        self, request: Request, endpoint: str, addressed: Lineage, token_lineage: Lineage
     ) -> Response | None:
-        """Look up a mount in the caller's home, and return its path relative to the namespace that was addressed."""
+        """Look up a mount in the token's namespace, and return the mount's path relative to the addressed namespace."""
         path = request.path
-        prefix = addressed.namespace.build_relative_path(home.namespace)
-        request.namespace, request.path = home.header, endpoint + path.removeprefix(endpoint + prefix)
+        prefix = addressed.namespace.build_relative_path(token_lineage.namespace)
+        request.namespace, request.path = token_lineage.header, endpoint + path.removeprefix(endpoint + prefix)
         try:
             response = await self._handle_in_namespace(request)
         except NotActive:
@@ -144,16 +149,27 @@ class Boundary:
         addressed = self._store.resolve(request.namespace, "")[0]
         if not request.token:
             return addressed
-        home = (
+        token_lineage = (
             self._store.find_by_suffix(self._tree.root.components.wrapping.extract_token(request.token)) or ROOT_LINEAGE
         )
-        name = request.path if field is None else request.data.get(field)
-        if source is NamespaceFrom.CALLER or (source is NamespaceFrom.TOKEN_OR_CALLER and not name):
-            return home if home.namespace in addressed.chain or _is_within_chroot(request, home) else addressed
-        if not isinstance(name, str) or not name:
+        token_or_lease_id = request.path if field is None else request.data.get(field)
+        if source is NamespaceFrom.CALLER or (source is NamespaceFrom.TOKEN_OR_CALLER and not token_or_lease_id):
+            return (
+                token_lineage
+                if token_lineage.namespace in addressed.chain or _is_within_chroot(request, token_lineage)
+                else addressed
+            )
+        if not isinstance(token_or_lease_id, str) or not token_or_lease_id:
             return addressed
-        # A token or lease ID without a suffix is root's or unknown. A tenant gets the same response in both cases.
-        target = self._store.find_by_suffix(name) if parse_suffix(name) else home if home is ROOT_LINEAGE else None
+        # A token or lease ID without a namespace suffix either belongs to the root namespace or does not exist.
+        # A caller from another namespace gets the same response in both cases.
+        target = (
+            self._store.find_by_suffix(token_or_lease_id)
+            if parse_namespace_suffix(token_or_lease_id)
+            else token_lineage
+            if token_lineage is ROOT_LINEAGE
+            else None
+        )
         return target if target is not None and _is_within_chroot(request, target) else addressed
 
     # --- queries for request forwarding, answered from this node's local state

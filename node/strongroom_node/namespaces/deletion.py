@@ -19,14 +19,17 @@ from strongroom_storage.transaction import Transaction
 if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 
-BATCH_KEYS: Final = 256
-"""Keys that one transaction deletes, which takes about 3 ms."""
+DELETE_BATCH_SIZE: Final = 256
+"""The number of keys that one transaction deletes. A batch takes about 3 ms."""
 
 _log = structlog.get_logger("core")
 
 
 def require_deletable(components: Components) -> None:
-    """Raise ClusterOnHold if the cluster is on hold after a takeover and deletion could change an external system."""
+    """Raise ClusterOnHold if the cluster is on hold and deleting the namespace could change an external system.
+
+    A cluster is on hold from a takeover (a migration from Vault) until its activation.
+    """
     for mount in components.mounts.all().values():
         require_removable(components, mount)
 
@@ -76,9 +79,9 @@ async def _purge(tree: "NamespaceTree", components: Components, record: Namespac
         with components.scope.view("").transaction() as tx:
             # Delete leases first, so that a half-deleted mount cannot revoke a remaining lease after a failover.
             if not (
-                tx.delete_tree("lease", BATCH_KEYS)
+                tx.delete_tree("lease", DELETE_BATCH_SIZE)
                 or _delete_tokens(tree, components, tx)
-                or tx.delete_tree("", BATCH_KEYS)
+                or tx.delete_tree("", DELETE_BATCH_SIZE)
             ):
                 tree.ledger.delete_entry(tx, record)
                 tree.store.delete(tx, record)
@@ -90,14 +93,15 @@ async def _purge(tree: "NamespaceTree", components: Components, record: Namespac
 def _delete_tokens(tree: "NamespaceTree", components: Components, tx: Transaction) -> int:
     """Delete a batch of token records and return their number.
 
-    A shadow token stands for a token of an ancestor namespace. The link to it in that namespace is deleted too.
+    A shadow token stands for a token of an ancestor namespace. The ancestor namespace stores a link from its token to
+    the shadow token, and that link is deleted too.
     """
-    keys = tx.walk("token/id", limit=BATCH_KEYS)
+    keys = tx.walk("token/id", limit=DELETE_BATCH_SIZE)
     for key in keys:
-        with suppress(*DECODE_ERRORS):  # a link that remains is deleted with its token
+        with suppress(*DECODE_ERRORS):  # a leftover link is deleted later, with the ancestor's token
             entry = decode_entry(tx.get("token/id/" + key) or b"")
             if entry.type == SHADOW:
-                home = tree.store.create_scope(entry.namespace or ROOT_ID).view("token/")
-                tx.at(home).delete(build_link_key(key, components.namespace))
+                ancestor_token_view = tree.store.create_scope(entry.namespace or ROOT_ID).view("token/")
+                tx.at(ancestor_token_view).delete(build_link_key(key, components.namespace))
         tx.delete("token/id/" + key)
     return len(keys)

@@ -25,7 +25,10 @@ if TYPE_CHECKING:
 
 
 class TreeDependencies:
-    """One namespace's scope, ancestors and descendants. A sibling is reachable only for a wrapping token."""
+    """Gives one namespace access to its part of the store (its scope), its ancestors and its descendants.
+
+    Any other namespace is accessible only as the issuer of a wrapping token.
+    """
 
     def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
         self._tree = tree
@@ -47,9 +50,9 @@ class TreeDependencies:
         """Return the view of a prefix in each ancestor, starting with root."""
         return tuple(self._tree.store.create_scope(ancestor.id).view(prefix) for ancestor in self.ancestors.values())
 
-    def list_caller_paths(self) -> frozenset[str]:
+    def list_caller_info_paths(self) -> frozenset[str]:
         """Return the `sys/` paths that only describe the caller (`Path.describes_caller`)."""
-        return self._tree.root.components.router.list_caller_paths()
+        return self._tree.root.components.router.list_caller_info_paths()
 
     def create_token_store(self, index: LeaseIndex) -> TokenStore:
         """Create the namespace's token store."""
@@ -73,7 +76,8 @@ class TreeDependencies:
         if home.namespace.id == self.namespace.id or not token:
             return None
         components = self._tree.open(home.namespace.id).components
-        if home.locked_path and components.tokens.lookup(token) is not None:  # the error names the namespace
+        # The error reveals the namespace's path, so it is raised only for a valid token.
+        if home.locked_path and components.tokens.lookup(token) is not None:
             raise build_locked_error(home)
         return components
 
@@ -84,7 +88,8 @@ class TreeDependencies:
     def _open_token_tree(self, namespace_id: str) -> TokenTree | None:
         """Return a descendant's token tree without opening the namespace.
 
-        When the token tree marks leases as expired, the ledger schedules their revocation.
+        Leases that the token tree marks as expired are still scheduled for revocation, because every write updates the
+        ledger, which records each namespace's next due times.
         """
         tree = self._tree
         lineage = self._tree.store.find_by_id(namespace_id)

@@ -1,4 +1,7 @@
-"""The operations of one namespace on its descendants: create, read, limit, lock and delete them."""
+"""The operations of one namespace on its descendants: create, read, lock and delete them, and set their limits.
+
+To "open" a namespace is to build its components, such as its mount table and token store, in memory.
+"""
 
 import asyncio
 import hashlib
@@ -15,7 +18,7 @@ from strongroom_node.lease_index.index import DUE_IMMEDIATELY
 from strongroom_node.namespaces.deletion import require_deletable
 from strongroom_node.namespaces.ledger import WorkKind
 from strongroom_node.namespaces.limits import NO_USAGE, Usage
-from strongroom_node.namespaces.names import DEPTH_MAX, ID_CHARACTERS, parse_suffix, validate_name
+from strongroom_node.namespaces.names import DEPTH_MAX, ID_CHARACTERS, parse_namespace_suffix, validate_name
 from strongroom_node.namespaces.store import (
     Lineage,
     NamespaceLock,
@@ -47,7 +50,7 @@ PAGE_SIZE: Final = 64
 UNLOCK_KEY_CHARACTERS: Final = 24
 
 DELETION_WAIT_SECONDS: Final = 2.0
-"""How long a deletion's response waits for completion. Terraform deletes the parent right afterwards."""
+"""How long a delete request waits for the deletion to complete, because Terraform deletes the parent next."""
 
 _DELETION_POLL_SECONDS: Final = 0.01
 
@@ -55,7 +58,7 @@ _log = structlog.get_logger("core")
 
 
 class Descendants:
-    """The namespaces below one namespace. Names and paths are relative to it, and reach no ancestor or sibling."""
+    """The namespaces below one namespace. Names and paths are relative, and cannot refer outside its subtree."""
 
     def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
         self._tree, self._store = tree, tree.store
@@ -74,7 +77,10 @@ class Descendants:
         return None if self._namespace.is_root else self._store.get(self._namespace.id)
 
     def require_unlocked(self) -> None:
-        """Raise NamespaceLocked if this namespace or an ancestor is locked, for work outside its own pipeline."""
+        """Raise NamespaceLocked if this namespace or an ancestor is locked.
+
+        Use this for work that does not pass through this namespace's request pipeline.
+        """
         lineage = self._store.find_by_id(self._namespace.id)
         if lineage is not None and lineage.locked_path:
             raise build_locked_error(lineage)
@@ -113,7 +119,7 @@ class Descendants:
                 yield descendant
 
     def locate(self, path: str) -> tuple[str, str]:
-        """Return the ID of the namespace that a path leads into, possibly this one, and the rest of the path."""
+        """Return the ID of the namespace that contains a path, possibly this one, and the rest of the path."""
         try:
             lineage, relative_path = self._store.resolve(self._header, path)
         except NotFound:
@@ -147,8 +153,10 @@ class Descendants:
 
     def lookup_token(self, token: str) -> TokenEntry | None:
         """Return the entry of a token that this namespace or a descendant issued, or None."""
-        home = self.find_within(parse_suffix(token) or self._namespace.id)
-        return None if home is None else self._tree.open(home.id).components.tokens.lookup(token)
+        issuing_namespace = self.find_within(parse_namespace_suffix(token) or self._namespace.id)
+        return (
+            None if issuing_namespace is None else self._tree.open(issuing_namespace.id).components.tokens.lookup(token)
+        )
 
     # --- creating and changing
 

@@ -1,6 +1,6 @@
 """Guests: callers whose token belongs to an ancestor of the request's namespace.
 
-A token's home is the namespace that issued it.
+A token's home namespace is the namespace that issued it.
 """
 
 from functools import partial
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from strongroom_node.core.acl_resolver import ACLResolver, PolicySource
 from strongroom_node.identity.store import IdentityStore, ResolvedEntity
 from strongroom_node.namespaces.acl import ACLLayer, NestedACL
-from strongroom_node.namespaces.names import parse_suffix
+from strongroom_node.namespaces.names import parse_namespace_suffix
 from strongroom_node.policy.acl import ACL, NO_RULES
 from strongroom_node.policy.store import PolicyNotCompiled, PolicyStore
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class TenantACLResolver(ACLResolver):
-    """Builds callers' ACLs in a namespace other than root. A guest's token and entity are read in its home."""
+    """Builds callers' ACLs in a namespace other than root. A guest's token and entity come from its home."""
 
     def __init__(
         self,
@@ -39,8 +39,8 @@ class TenantACLResolver(ACLResolver):
         self.lookup_token = partial(_lookup_token, deps, tokens, deps.namespace.suffix)
 
     def get_identity_policies(self, entry: TokenEntry) -> tuple[str, ...] | None:
-        """Return the policies of a token's entity in its home, or None if the entity is disabled or deleted."""
-        if entry.namespace == self._home:
+        """Return the entity's policies in the token's home namespace, or None if the entity is disabled or deleted."""
+        if entry.namespace == self._token_namespace_id:
             return super().get_identity_policies(entry)
         home = self._deps.ancestors.get(entry.namespace)
         return None if home is None else self._deps.open_ancestor(home).acl_resolver.get_identity_policies(entry)
@@ -51,7 +51,7 @@ class TenantACLResolver(ACLResolver):
         return self._tokens if home is None else self._deps.open_ancestor(home).tokens
 
     def get_identity_store(self, entry: TokenEntry) -> IdentityStore:
-        """Return the identity store of a caller's home."""
+        """Return the identity store of the namespace that issued a caller's token."""
         home = self._deps.ancestors.get(entry.namespace)
         return self._identity if home is None else self._deps.open_ancestor(home).identity
 
@@ -68,11 +68,11 @@ class TenantACLResolver(ACLResolver):
         """Return the identity stores from the root namespace down to this one, keyed by `TokenEntry.namespace`."""
         deps = self._deps
         stores = {home: deps.open_ancestor(ancestor).identity for home, ancestor in deps.ancestors.items()}
-        return {**stores, self._home: self._identity}
+        return {**stores, self._token_namespace_id: self._identity}
 
     def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, inline: bool = True) -> ACL:
-        """Return the caller's ACL. Unless `inline` is set, raise PolicyNotCompiled if compiling would be slow."""
-        if entry.namespace == self._home:
+        """Return the caller's ACL. With `inline=False`, raise PolicyNotCompiled if compiling it would be slow."""
+        if entry.namespace == self._token_namespace_id:
             return super().get_acl(entry, identity_policies, inline=inline)
         home = self._deps.ancestors.get(entry.namespace)
         if home is None:
@@ -97,13 +97,13 @@ class TenantACLResolver(ACLResolver):
                 for namespace in chain
                 if namespace.path in acls_by_path
             )
-            nested_acl = NestedACL(layers, self._deps.list_caller_paths())
+            nested_acl = NestedACL(layers, self._deps.list_caller_info_paths())
             # The cache entry's size includes its layers, because it keeps their ACLs alive after they are evicted.
             self._budget.put(self._nested_acls, key, nested_acl, nested_acl.size_bytes, self._deps.namespace.tenant)
         return nested_acl
 
     def list_policy_sources(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> list[PolicySource]:
-        """Return what `get_acl` compiles for a valid token, starting with its home."""
+        """Return the policies that `get_acl` compiles for a valid token, by namespace, the token's own first."""
         home = self._deps.ancestors.get(entry.namespace)
         if home is None:
             return super().list_policy_sources(entry, identity_policies)
@@ -154,7 +154,7 @@ class TenantACLResolver(ACLResolver):
 
 
 def _lookup_token(deps: "TreeDependencies", own_store: TokenStore, own_suffix: str, token: str) -> TokenEntry | None:
-    """Look a token up in its home, if that is this namespace or an ancestor. No other store is ever consulted."""
+    """Look a token up in the namespace that issued it. Only this namespace and its ancestors are ever searched."""
     if token.endswith(own_suffix):
         return own_store.lookup(token)
-    return deps.open_ancestor(deps.ancestors.get(parse_suffix(token), ROOT_NAMESPACE)).tokens.lookup(token)
+    return deps.open_ancestor(deps.ancestors.get(parse_namespace_suffix(token), ROOT_NAMESPACE)).tokens.lookup(token)

@@ -13,16 +13,25 @@ from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.request import Operation, Request
 
 PATH_HEADER: Final = istr(inline_auth.PATH_HEADER)
-"""The header that marks an inline login. Every request is checked for it, and an `istr` is lowercased only once."""
+"""The header that marks an inline login.
+
+It is an `istr`, which is lowercased only once, because every request is checked for this header.
+"""
 
 PATH_CHARACTERS_MAX: Final = 1024
 """Length limit of the login path: enough for namespaces, a mount and a username."""
 
 BRACKETS_MAX: Final = 64
-"""Bounds the nesting of a parameter. Logins take strings, and rarely a list or a map of them."""
+"""Maximum number of `[` and `{` in a parameter's JSON, which limits its nesting depth.
+
+Login parameters are usually strings, and rarely a list or a map of strings.
+"""
 
 _OPERATIONS: Final = {"update": Operation.UPDATE, "create": Operation.UPDATE, "read": Operation.READ}
-"""The operations with which an auth method logs in. Internal ones, such as a renewal, check no credential."""
+"""The operations allowed for a login.
+
+Internal operations, such as renewal, are excluded because they check no credential.
+"""
 
 _PREFIX: Final = inline_auth.HEADER_PREFIX.lower()
 _PARAMETER_PREFIX: Final = inline_auth.PARAMETER_PREFIX.lower()

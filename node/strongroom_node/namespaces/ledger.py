@@ -41,10 +41,11 @@ _ENGINE_DATA_PREFIX: Final = "logical/"
 _ADVANCE_BATCH_SIZE: Final = 32
 """Due times rescheduled per transaction. A batch takes about a millisecond."""
 
-REVOCATION_RESERVE_BYTES: Final = 1 << 20
-"""How far a revocation with `Request.stores_input` may exceed `max_bytes`: enough for about 500 certificates.
+REVOCATION_OVER_QUOTA_BYTES_MAX: Final = 1 << 20
+"""How far a revocation that stores caller-supplied data may exceed `max_bytes`: enough for about 500 certificates.
 
-The reserve is bounded because a tenant that holds its CA's key can sign and revoke any number of certificates.
+Such a revocation sets `Request.stores_input`.
+The excess is bounded because a tenant that holds its CA's key can sign and revoke any number of certificates.
 """
 
 
@@ -114,8 +115,8 @@ class Ledger:
                 raise build_not_found_error()  # namespace deletion could miss the keys of a late write
 
     def _record_changes(self, tx: Transaction, record: NamespaceRecord, changes: list[tuple[str, int, int]]) -> None:
-        change, due, is_tenant_data = summarize_write(changes)
-        if not is_tenant_data:
+        change, due, changes_tenant_data = summarize_write(changes)
+        if not changes_tenant_data:
             return
         entries = tx.at(self._entries)
         entry = entries.get_checked(record.id, decode_entry)
@@ -195,7 +196,10 @@ class Ledger:
             self._put_entry(tx.at(self._entries), namespace_id, entry, updated_entry)
 
     async def correct_due_times(self) -> None:
-        """Reschedule to now all work that was scheduled while the clock was ahead. Its job sets a new due time."""
+        """Make all work that was scheduled while the clock was ahead due now.
+
+        The scheduler then runs the work and sets its next due time.
+        """
         async for key, _seconds_ahead in iter_entries_from_future(self._due_index, "", self._now()):
             namespace_id, _, kind = parse_due_key(key)[1].partition("/")
             with self._due_index.transaction() as tx:
@@ -204,7 +208,7 @@ class Ledger:
             await tx.commit()
 
     async def advance_due_times(self, seconds: float) -> None:
-        """Reschedule to now all work that is due within `seconds`. The scheduler's job sets a new due time."""
+        """Make all work of the next `seconds` due now. The scheduler then runs it and sets its next due time."""
         now = self._now()
         after = build_due_key(now, "~")
         end = build_due_key(now + seconds, "~")
@@ -237,7 +241,7 @@ def _enforce_limits(record: NamespaceRecord, new_usage: Usage, change: Usage) ->
         return
     declaration = request.declaration
     if request.stores_input:
-        new_usage = replace(new_usage, size=new_usage.size - REVOCATION_RESERVE_BYTES)
+        new_usage = replace(new_usage, size=new_usage.size - REVOCATION_OVER_QUOTA_BYTES_MAX)
     elif request.operation is Operation.DELETE or (declaration is not None and declaration.may_exceed_byte_limit):
         change = replace(change, size=0)
     if (exceeded_limit := find_exceeded_limit(record.limits, new_usage, change)) is not None:

@@ -25,7 +25,7 @@ A tenant at its byte limit can therefore still log in and revoke.
 
 
 class Usage(msgspec.Struct, frozen=True, array_like=True):
-    """The usage of a namespace with its descendants, or a change of it. `size` is in bytes, of keys and values."""
+    """The usage of a namespace and its descendants, or a usage delta. `size` counts the bytes of keys and values."""
 
     size: int = 0
     leases: int = 0
@@ -46,11 +46,15 @@ NO_USAGE: Final = Usage()
 
 
 class WriteSummary(NamedTuple):
-    """The effect of a transaction on one namespace. `due` is the earliest time of the work that it schedules."""
+    """The effect of a transaction on one namespace.
+
+    `due` is the earliest time at which a lease that the transaction schedules must be processed, or infinity.
+    `changes_tenant_data` is false if the transaction writes only records that the server maintains on its own.
+    """
 
     usage: Usage
     due: float
-    is_tenant_data: bool
+    changes_tenant_data: bool
 
 
 def summarize_write(changes: Iterable[tuple[str, int, int]]) -> WriteSummary:
@@ -59,11 +63,11 @@ def summarize_write(changes: Iterable[tuple[str, int, int]]) -> WriteSummary:
     Each change is a key relative to the namespace, and its value's size before and after; -1 means absent.
     """
     size = leases = mounts = 0
-    due, is_tenant_data = math.inf, False
+    due, changes_tenant_data = math.inf, False
     for key, old_size, new_size in changes:
         if key.startswith(_SERVER_RECORD_PREFIXES):
             continue
-        is_tenant_data = True
+        changes_tenant_data = True
         key_delta = (new_size >= 0) - (old_size >= 0)
         if not key.startswith(_SIZE_EXEMPT_PREFIXES):
             size += max(new_size, 0) - max(old_size, 0) + (key_delta and key_delta * len(key.encode()))
@@ -73,7 +77,7 @@ def summarize_write(changes: Iterable[tuple[str, int, int]]) -> WriteSummary:
             leases += key_delta
         elif new_size >= 0 and key.startswith(_DUE_INDEX_PREFIXES):
             due = min(due, parse_due_key(key.split("/", 2)[2])[0])
-    return WriteSummary(Usage(size, leases, mounts), due, is_tenant_data)
+    return WriteSummary(Usage(size, leases, mounts), due, changes_tenant_data)
 
 
 def find_exceeded_limit(limits: NamespaceLimits, new_usage: Usage, change: Usage) -> tuple[str, int] | None:

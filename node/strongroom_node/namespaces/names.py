@@ -1,4 +1,4 @@
-"""The rules for namespace names, and the suffixes of tokens and leases. No I/O."""
+"""The rules for namespace names, and the namespace ID suffix of tokens and lease IDs. No I/O."""
 
 import re
 from typing import Final
@@ -41,7 +41,7 @@ def validate_name(name: str) -> None:
         )
 
 
-def parse_suffix(text: str) -> str:
+def parse_namespace_suffix(text: str) -> str:
     """Return the namespace ID that a token, accessor or lease ID ends in, or "" if it has no suffix."""
     if text[-ID_CHARACTERS - 1 : -ID_CHARACTERS] != ".":
         return ""

@@ -1,4 +1,4 @@
-"""The steps that a request passes only outside the root namespace: locks, root-only paths and rate limits."""
+"""The pipeline of a tenant (a namespace other than root), which also checks locks, root-only paths and rate limits."""
 
 import math
 from collections.abc import Awaitable
@@ -22,7 +22,10 @@ UNLOCK_PATH: Final = "sys/namespaces/api-lock/unlock"
 
 
 class TenantAdmission:
-    """The lock and the rate limits of one namespace. `NamespaceBoundary` updates `lineage` before each request."""
+    """Admission control for one namespace: its API lock and its rate limits.
+
+    `lineage` describes the namespace and its ancestors. `NamespaceBoundary` updates it before each request.
+    """
 
     def __init__(self, node: NodeServices, lineage: Lineage) -> None:
         self._node = node
@@ -64,9 +67,10 @@ class TenantPipeline(Pipeline):
         self._root_router = root_router
 
     def _admit(self, request: Request, route: Route | None) -> None:
-        """Reject all requests while the namespace is locked, and those for paths of the node or the cluster.
+        """Reject all requests while the namespace is locked, and always reject requests for root-only paths.
 
-        The namespace's `sys/` does not have those root-only paths, so the check only gives them a clearer error.
+        Root-only paths manage the node or the cluster. The namespace's `sys/` does not have them, so this check only
+        produces a clearer error.
         """
         lineage = self._admission.lineage
         if lineage.locked_path and (request.path != UNLOCK_PATH or lineage.locked_path != lineage.namespace.path):
@@ -83,7 +87,11 @@ class TenantPipeline(Pipeline):
         return super()._run_handler(handler, route, request)
 
     async def _write_cubbyhole(self, handler: Handler, route: Route, request: Request) -> Response | None:
-        """Write to a cubbyhole. For a guest, first store a shadow token, whose revocation deletes the cubbyhole."""
+        """Write to a cubbyhole.
+
+        For a guest (a token of an ancestor namespace), first store a shadow token, which represents the guest in this
+        namespace. Revoking the shadow token deletes the cubbyhole.
+        """
         entry, tokens = request.auth, self._components.tokens
         is_guest = entry is not None and entry.namespace != self._components.namespace.id
         if entry is not None and is_guest and entry.type == "service" and isinstance(tokens, TenantTokenStore):

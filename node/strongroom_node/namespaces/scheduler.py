@@ -1,7 +1,8 @@
 """Runs the scheduled work of all namespaces other than root, on the active node.
 
-A job opens one namespace, runs its due work, and stores the next due time. An idle namespace is never opened. Jobs
-run concurrently and share the pacer of all lease work, so a tenant with many due leases gets only its share.
+A job opens (loads) one namespace, runs its due work, and stores the next due time in the ledger, which holds each
+namespace's usage and due times. An idle namespace is never opened. Jobs run concurrently. All background lease work
+shares one rate limiter, the pacer, so a namespace with many due leases cannot starve the others.
 """
 
 import asyncio
@@ -29,7 +30,7 @@ JOBS_MAX: Final = 256
 """Limit on concurrent jobs. A job may wait up to a minute for an unresponsive external system."""
 
 PAGE_SIZE: Final = 32
-"""Number of due index entries that `start_due_jobs` reads at once, besides those of running jobs."""
+"""Number of due index entries that `start_due_jobs` reads at once, in addition to those of running jobs."""
 
 STORAGE_RETRY_SECONDS: Final = 1.0
 FAILURE_RETRY_SECONDS: Final = 60.0
@@ -83,7 +84,7 @@ class NamespaceScheduler:
             self._wake.set()
 
     async def start_due_jobs(self) -> float:
-        """Start the jobs that are due, one per slot of the pacer. Return when the next one is due."""
+        """Start the jobs that are due, at the rate that the pacer allows. Return the next job's due time."""
         if not self._store.is_in_use:
             return math.inf
         if self._clock_steps.needs_correction():
@@ -100,7 +101,7 @@ class NamespaceScheduler:
                 return work.due_time
             if len(self._running_jobs) < JOBS_MAX and self._start_job(work):
                 await self._tree.node.lease_pacer.wait_for_slot()
-        # The end of a job wakes the scheduler. More may be due before that, if the list was truncated.
+        # A job wakes the scheduler when it finishes. If the list was truncated, more jobs may already be due.
         has_more = len(self._running_jobs) < JOBS_MAX and len(due_entries) == limit
         return self._now() if has_more else math.inf
 
@@ -163,7 +164,8 @@ class NamespaceScheduler:
             now = self._now()
             if current_record is None:
                 return math.inf
-            # A namespace with more work goes to the end of the queue, and nearby expiries share a job.
+            # A namespace with more work goes to the end of the queue, and leases that expire close together
+            # are processed by one job.
             due = worker.find_next_due(tx, with_tasks=not current_record.tainted)
             due = now if due <= now else max(due, now + SCAN_INTERVAL_SECONDS_MIN)
             if current_record.tainted:
@@ -173,7 +175,7 @@ class NamespaceScheduler:
         return due
 
     async def _run_periodic_work(self, record: NamespaceRecord) -> None:
-        writes = self._ledger.get(record.id).writes
+        write_count_before = self._ledger.get(record.id).writes
         due = math.inf
         if not record.tainted:
             with self._tree.keep_open(record.id) as runtime:
@@ -181,7 +183,7 @@ class NamespaceScheduler:
         with self._store.transaction() as tx:
             if self._store.get(record.id, tx) is not None:
                 next_round = self._now() + PERIOD_SECONDS
-                has_changed = self._ledger.get(record.id, tx).writes != writes
+                has_changed = self._ledger.get(record.id, tx).writes != write_count_before
                 self._ledger.set_due(
                     tx, record.id, WorkKind.PERIODIC, next_round if has_changed else max(due, next_round)
                 )

@@ -1,4 +1,4 @@
-"""The records of all namespaces, and the lookup of a namespace by path or ID without opening it.
+"""The records of all namespaces, and the lookup of a namespace by path or ID without loading its components.
 
 Below `namespaces/`, `id/<id>` holds the record, and `name/<parent id>/<name>` the ID. `ledger.py` has the other keys.
 """
@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX, is_valid_name, parse_suffix
+from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX, is_valid_name, parse_namespace_suffix
 from strongroom_node.sdk.errors import NamespaceLocked, NotFound
 from strongroom_node.sdk.namespace import ROOT_ID, ROOT_NAMESPACE, Namespace
 from strongroom_storage.barrier.barrier import Barrier
@@ -20,7 +20,10 @@ from strongroom_storage.view import StorageView
 PREFIX: Final = "namespaces/"
 
 CACHED_LOOKUPS_MAX: Final = 4096
-"""Size limit of each lookup cache (by path, by ID): four entries per open namespace, because misses are cached too."""
+"""Size limit of each lookup cache (by path, by ID).
+
+It is four times the number of namespaces that can be loaded at once, because misses are cached too.
+"""
 
 _GENERATION: Final = "records"
 
@@ -195,7 +198,7 @@ class NamespaceStore:
 
     def find_by_suffix(self, text: str) -> Lineage | None:
         """Return the namespace whose ID is the suffix of a token or lease ID; None if missing or being deleted."""
-        namespace_id = parse_suffix(text)
+        namespace_id = parse_namespace_suffix(text)
         lineage = self.find_by_id(namespace_id) if namespace_id else None
         return None if lineage is None or lineage.is_tainted else lineage
 

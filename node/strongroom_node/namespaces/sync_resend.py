@@ -9,7 +9,10 @@ if TYPE_CHECKING:
     from strongroom_node.namespaces.tree import NamespaceTree
 
 RESEND_WINDOW_SECONDS: Final = 3600.0
-"""A node resends if it becomes active within this time after its store was replaced. This allows a manual unseal."""
+"""A node resends the secrets if it becomes active within this time after a restore replaced its store.
+
+The window is long so that operators have time to unseal the node manually.
+"""
 
 
 async def resend_synced_secrets(tree: "NamespaceTree") -> None:

@@ -1,9 +1,11 @@
 """The token store of a namespace other than root, with the shadows of its ancestors' tokens.
 
-A shadow lets an ancestor's token own a child token, a lease or a cubbyhole here. It is a record under the token's own
-salted ID, which was hashed with another namespace's salt, so no client token resolves to it. It has no policies, no
-accessor and no expiry. The namespace that issued the token (its home) lists the shadow as the child
-`<key>.<namespace id>`, and revocation follows that link.
+A shadow is a placeholder token entry that lets a token of an ancestor namespace own a child token, a lease or a
+cubbyhole here. It is stored under that token's salted ID (`key`). No client token resolves to the shadow, because the
+ID was hashed with another namespace's salt. A shadow has no policies, no accessor and no expiry.
+
+The namespace that issued the token (its home) lists the shadow as the child `<key>.<namespace id>`, and revocation
+follows that link.
 """
 
 import hmac
@@ -44,7 +46,7 @@ class TenantTokenStore(TokenStore):
     ) -> None:
         super().__init__(scope, index, now, namespace, find_tree)
         self._ancestors = ancestors
-        self._lineage = (*ancestors, self._view)
+        self._views_from_root = (*ancestors, self._view)
 
     async def ensure_shadow(self, key: str) -> None:
         """Store the shadow of an ancestor's token if it is missing. Raises PermissionDenied if the token is gone."""
@@ -54,9 +56,9 @@ class TenantTokenStore(TokenStore):
 
     def _get_batch_key(self) -> bytes | None:
         """Derive the batch token key from the root namespace's, so that a rekey need not open every namespace."""
-        root_key = self._ancestors[0].get_checked("batch-key", bytes)
+        root_batch_key = self._ancestors[0].get_checked("batch-key", bytes)
         context = _BATCH_KEY_CONTEXT + self.namespace.id.encode()
-        return None if root_key is None else hmac.digest(root_key, context, "sha256")
+        return None if root_batch_key is None else hmac.digest(root_batch_key, context, "sha256")
 
     def _lookup_parent(self, key: str) -> TokenEntry | None:
         for view in (self._view, *self._ancestors):

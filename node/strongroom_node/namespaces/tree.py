@@ -1,4 +1,4 @@
-"""The namespaces that a process has open: root always, and the others from their first use until they are evicted."""
+"""An LRU cache of open namespaces. The root namespace is always open; the others are opened on first use."""
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
@@ -33,7 +33,7 @@ class NamespaceRuntime:
         deps = TreeDependencies(tree, lineage)
         self.descendants = deps.descendants
         self.components = components = build_components(node, deps)
-        self.mount_manager = MountManager(components, node.move_statuses)
+        self.mount_manager = MountManager(components, node.remount_statuses)
         self.logins = LoginProcessor(components)
         self.periodic = PeriodicRunner(
             components.mounts, components.router.get_route, is_on_hold=components.hold.is_on_hold
@@ -155,7 +155,7 @@ class NamespaceTree:
         self.root.components.router.close_engines()
 
     async def close(self) -> None:
-        """Close everything, and open nothing until `reopen`. In the meantime, routing raises Sealed."""
+        """Close all namespaces and engines. Until `reopen` is called, routing a request raises Sealed."""
         self._is_closed = True
         for runtime in self._open_runtimes.values():
             runtime.components.router.start_closing()

@@ -1,4 +1,8 @@
-"""Find the descendants in which a caller has a permission. Only those where the caller is in a group are opened."""
+"""Find the descendant namespaces in which a caller has any permission.
+
+A descendant's components are loaded only if the caller belongs to one of its identity groups. Any other descendant is
+checked with the ACL of an ancestor.
+"""
 
 from collections.abc import AsyncIterator
 

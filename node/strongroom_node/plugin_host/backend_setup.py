@@ -26,7 +26,10 @@ _METHODS_WITH_EMPTY_REPLY: Final = (
     "/pb.Observations/RecordObservation",
     "/pb.Storage/IsTransactional",  # only OpenBao's SDK calls it
 )
-"""The methods whose reply is false, zero or empty. Observations are discarded, as are events without a mount."""
+"""The methods whose reply is false, zero or empty.
+
+A plugin's observations are always discarded. Its events are discarded unless it is serving a mount.
+"""
 
 
 def reply_with(build_reply: Callable[[], object]) -> tuple[type, Callable[[Any], Awaitable[object]]]:

@@ -25,7 +25,10 @@ _DATABASE_COOKIE: Final = {"VAULT_DATABASE_PLUGIN": "926a0820-aea2-be28-51d6-83c
 _INHERITED_VARIABLES: Final = frozenset(
     {"LANG", "LANGUAGE", "TZ", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"}
 )
-"""The variables that a plugin inherits, in upper or lower case, besides `LC_*`. Any other could hold a seal's key."""
+"""The environment variables that a plugin inherits, in upper or lower case, in addition to `LC_*`.
+
+All others are withheld, because they could contain a seal's key.
+"""
 
 
 class HandshakeInvalid(ValueError):
@@ -69,7 +72,7 @@ def generate_credentials() -> Credentials:
 def build_environment(
     binary: PluginBinary, node_environment: Mapping[str, str], directory: str, certificate: str
 ) -> dict[str, str]:
-    """Return a plugin's whole environment. Its catalog entry cannot override the variables of the protocol."""
+    """Return a plugin's complete environment. Its catalog entry cannot override the handshake variables."""
     inherited = {
         name: value
         for name, value in node_environment.items()

@@ -1,4 +1,4 @@
-"""The plugin processes of a node: sharing, restarts with backoff, and shutdown when the node's term ends."""
+"""The plugin processes of a node: sharing, restarts with backoff, and shutdown when the node stops being active."""
 
 import asyncio
 import os
@@ -47,7 +47,10 @@ class _StartFailure(NamedTuple):
 
 @dataclass(slots=True)
 class _ProcessState:
-    """A process's instances and state. `term` is `get_term()` at its start, or None if `inspect` started it."""
+    """A process's instances and state.
+
+    `term` is the value of `get_term()` when the process started, or None if `inspect` started the process.
+    """
 
     term: Hashable | None
     is_shared: bool = False
@@ -56,7 +59,7 @@ class _ProcessState:
 
 
 class PluginHost:
-    """Starts plugins on demand. Constructing it starts and imports nothing.
+    """Starts plugins on demand. The constructor starts no process and imports no module.
 
     `get_term` returns an opaque value that changes when this node becomes active again or its store is replaced. It
     returns None unless this node is the primary site's active node.
@@ -135,7 +138,7 @@ class PluginHost:
             await instance.close()
 
     async def reload(self, select: Callable[[PluginInstance], bool]) -> int:
-        """Close the selected instances and return their number. Their users get new processes, without a backoff."""
+        """Close the selected instances and return their number. Reopening one starts a new process without backoff."""
         self._reload_count += 1
         selected = []
         for state in self._processes.values():
@@ -160,7 +163,7 @@ class PluginHost:
 
     async def _start_process(self, binary: PluginBinary, term: Hashable | None) -> "PluginProcess":
         stop_count = self._stop_count
-        # The import takes 100 ms, and a checksum about as long.
+        # The import and the binary's checksum each take about 100 ms, so both run on a thread.
         module = await self._run_blocking(import_module, f"{__package__}.process")
         with await self._run_blocking(lambda: os.fdopen(open_verified(self.settings, binary), "rb")) as executable:
             if stop_count != self._stop_count or term not in {None, self._get_term()}:

@@ -22,7 +22,7 @@ CALL_TIMEOUT_SECONDS: Final = 60.0
 CLEANUP_TIMEOUT_SECONDS: Final = 2.0
 """Timeout of the plugin's `Cleanup` or `Close` call.
 
-Together with the process's two exit timeouts, it stays below the timeout for closing an engine.
+Stopping the process can then take twice `EXIT_TIMEOUT_SECONDS`. The total is below the timeout for closing an engine.
 """
 
 
@@ -43,7 +43,7 @@ class PluginInstance:
         self._is_term_current = is_term_current
         self._release = release
         self._multiplex_id = secrets.token_hex(8)
-        self._service_id = 0
+        self._broker_id = 0
         self._is_closed = False
 
     @property
@@ -51,7 +51,7 @@ class PluginInstance:
         """Return whether the instance is usable. A crash, a reload or a new term makes it unusable for good."""
         return not self._is_closed and self.process.is_running and self._is_term_current()
 
-    async def call(self, method: str, message: object, reply_type: type[T], *, timeout: float = 0) -> T:  # noqa: ASYNC109 -- expiry starts a health check
+    async def call(self, method: str, message: object, reply_type: type[T], *, timeout: float = 0) -> T:  # noqa: ASYNC109 -- a timeout starts a health check
         """Call a method by its full name. Raises PluginUnavailable, PluginFailed or PluginCallRejected."""
         if not self.is_alive:
             raise PluginUnavailable(self.binary.name, "the process has exited or was reloaded; retry the request")
@@ -59,8 +59,8 @@ class PluginInstance:
 
     async def serve_callbacks(self, callbacks: "Callbacks") -> int:
         """Serve a backend's callbacks until `close`, and return the broker ID for `Setup`."""
-        self._service_id = await self.process.serve_callbacks(callbacks)
-        return self._service_id
+        self._broker_id = await self.process.serve_callbacks(callbacks)
+        return self._broker_id
 
     async def close(self) -> None:
         """Let the plugin release the instance's resources. Idempotent.
@@ -75,5 +75,5 @@ class PluginInstance:
             with suppress(RequestError):
                 await self.process.call(method, Empty(), Empty, self._multiplex_id, CLEANUP_TIMEOUT_SECONDS)
         finally:
-            self.process.close_callbacks(self._service_id)
+            self.process.close_callbacks(self._broker_id)
             await self._release(self)

@@ -22,7 +22,10 @@ _log = structlog.get_logger("plugin")
 
 
 def parse_log_line(line: bytes) -> tuple[str, str]:
-    """Return a line's level and text. The fields of a JSON line become text, so that none overrides the node's."""
+    """Return a line's level and text.
+
+    The fields of a JSON line are appended to the text, so that they cannot override the node's own log fields.
+    """
     with suppress(msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         record = msgspec.json.decode(line, type=dict[str, object])
         fields = (f"{name}={value}" for name, value in record.items() if not name.startswith("@"))
@@ -39,13 +42,13 @@ class PluginLog:
     def __init__(self, name: str) -> None:
         self._name = name
         self._partial_lines: dict[str, bytes] = {}
-        self._second = 0
+        self._current_second = 0
         self._line_count = 0
 
     async def relay(self, stream: str, chunk: bytes) -> None:
         """Log the complete lines of a chunk of output. Lines beyond the rate are dropped, with one warning a second."""
-        if (second := int(time.monotonic())) != self._second:
-            self._second = second
+        if (second := int(time.monotonic())) != self._current_second:
+            self._current_second = second
             self._line_count = 0
         pending = self._partial_lines.get(stream, b"") + chunk
         complete_lines, _, partial_line = pending.rpartition(b"\n")

@@ -33,7 +33,7 @@ T = TypeVar("T")
 START_TIMEOUT_SECONDS: Final = 30.0
 HEALTH_TIMEOUT_SECONDS: Final = 5.0
 EXIT_TIMEOUT_SECONDS: Final = 1.0
-"""The timeout for the plugin's graceful exit, and again for the supervisor's cleanup. Sealing may take the sum."""
+"""The timeout for the plugin's graceful exit, and again for the supervisor's cleanup. Sealing may wait for both."""
 
 CALLS_MAX: Final = 512
 """The limit on calls in flight to one process. It bounds the memory that a hanging plugin can hold."""
@@ -63,7 +63,8 @@ class PluginProcess:
         self._channel: PluginChannel | None = None
         self._servers: dict[int, CallbackServer] = {}
         self._service_ids = itertools.count(1)
-        self._announcements: asyncio.Queue[ConnInfo] = asyncio.Queue()  # at most one for each instance
+        # Callback addresses not yet sent to the plugin's gRPC broker; at most one for each plugin instance.
+        self._pending_conn_infos: asyncio.Queue[ConnInfo] = asyncio.Queue()
         self._call_count = 0
 
     # --- start
@@ -182,7 +183,7 @@ class PluginProcess:
             raise PluginFailed(name, f"the process did not respond within {timeout_seconds:g} s") from None
         except PluginFailed:
             if (health_check := self._start_health_check(self._channel)) is not None:
-                await asyncio.wait([health_check])  # so that the next request finds a dead process replaced
+                await asyncio.wait([health_check])  # so that the next request is not sent to a dead process
             raise
         finally:
             self._call_count -= 1
@@ -195,7 +196,10 @@ class PluginProcess:
         return self._health_check
 
     async def _kill_unless_healthy(self, channel: PluginChannel) -> None:
-        """Kill the process if it fails a health check. A slow call is not enough, as mounts may share the process."""
+        """Kill the process if it fails a health check.
+
+        A slow call alone does not justify killing the process, because other mounts may share it.
+        """
         try:
             async with asyncio.timeout(HEALTH_TIMEOUT_SECONDS):
                 await channel.call("/grpc.health.v1.Health/Check", TextMessage("plugin"), Empty)
@@ -203,7 +207,7 @@ class PluginProcess:
             self._kill()
 
     async def serve_callbacks(self, callbacks: Callbacks) -> int:
-        """Serve callbacks on a new socket, and return its ID at the plugin's broker. Raises PluginUnavailable."""
+        """Serve callbacks on a new socket, and return its gRPC broker service ID. Raises PluginUnavailable."""
         service_id = next(self._service_ids)
         address = f"{self._directory}/{service_id}.sock"
         server = CallbackServer(callbacks)
@@ -216,7 +220,7 @@ class PluginProcess:
             server.close()
             raise PluginUnavailable(self.binary.name, self._exit_reason)
         self._servers[service_id] = server
-        self._announcements.put_nowait(ConnInfo(service_id, "unix", address))
+        self._pending_conn_infos.put_nowait(ConnInfo(service_id, "unix", address))
         return service_id
 
     def close_callbacks(self, service_id: int) -> None:
@@ -226,12 +230,12 @@ class PluginProcess:
             Path(f"{self._directory}/{service_id}.sock").unlink(missing_ok=True)
 
     async def _run_broker(self, channel: PluginChannel) -> None:
-        async def iter_announcements() -> AsyncIterator[ConnInfo]:
+        async def iter_conn_infos() -> AsyncIterator[ConnInfo]:
             while True:
-                yield await self._announcements.get()
+                yield await self._pending_conn_infos.get()
 
         with suppress(Internal):
-            await channel.send_stream("/plugin.GRPCBroker/StartStream", iter_announcements())
+            await channel.send_stream("/plugin.GRPCBroker/StartStream", iter_conn_infos())
         self._kill()  # the plugin accepts only one such stream, so no further mount could be set up
 
     # --- shutdown

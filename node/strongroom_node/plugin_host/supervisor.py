@@ -51,18 +51,20 @@ def _kill_at_end_of_input(pid: int) -> None:
 def supervise(executable: int, directory: str) -> None:
     """Run the plugin until it or the node exits, then remove its directory and kill this process group."""
     try:
-        # The node is not dumpable, so reading its memory needs CAP_SYS_PTRACE. Only root has it, and may drop it.
+        # The node is not dumpable, so reading its memory needs CAP_SYS_PTRACE. Drop that capability from the bounding
+        # set, so that the plugin cannot gain it. Normally only root has the capability and is allowed to drop it.
         libc = ctypes.CDLL(None)
         if os.geteuid() == 0 and libc.prctl(_PR_CAPBSET_READ, _CAP_SYS_PTRACE, 0, 0, 0) != 0:
             _set_process_option("PR_CAPBSET_DROP", _PR_CAPBSET_DROP, _CAP_SYS_PTRACE)
-        else:  # a failure is expected and harmless; another user succeeds only with CAP_SETPCAP
+        else:  # a failure is expected and harmless, because a non-root user needs CAP_SETPCAP for this call
             libc.prctl(_PR_CAPBSET_DROP, _CAP_SYS_PTRACE, 0, 0, 0)
         _set_process_option("PR_SET_NO_NEW_PRIVS", _PR_SET_NO_NEW_PRIVS, 1)
         arguments, environment = json.loads(sys.stdin.buffer.readline())
         pid = os.fork()
         if pid == 0:
             _execute_plugin(executable, arguments, environment)
-        signal.signal(signal.SIGTERM, signal.SIG_IGN)  # a service manager signals every process; the node decides
+        # A service manager sends SIGTERM to every process. Ignore it, because the node decides when to stop the plugin.
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
         threading.Thread(target=_kill_at_end_of_input, args=(pid,), daemon=True).start()
         os.write(0, b"%d" % os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
     finally:

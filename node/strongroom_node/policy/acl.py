@@ -12,8 +12,9 @@ An ACL does no I/O. It is built once and checked many times. The deciding rule i
 
 Only that rule applies. Rules with the same pattern in several policies are merged beforehand (deny wins).
 
-Conditions (control groups and MFA methods) are the exception. Each policy's own deciding rule contributes them, so that
-adding a policy to a token never removes a condition. See ADR 0061.
+Conditions (control groups and MFA methods) are the exception. For them, the deciding rule is looked up in each policy
+separately, and the conditions of all those rules apply. Adding a policy to a token therefore never removes a condition.
+See ADR 0061.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -121,7 +122,9 @@ class ACL:
         return self._shared.size_bytes + self.own_bytes
 
     def with_canonical_names(self, canonicalizer: PathCanonicalizer) -> "ACL":
-        """Return an ACL whose rules have canonical names. Check it with the full canonical path.
+        """Return an ACL in which the names in rule paths are normalized, for example by lowercasing a username.
+
+        Check requests against that ACL with their full path, normalized by the same canonicalizer.
 
         The first call for a canonicalizer compiles rules. Prefer `ACLResolver.load_canonical_acl` on the event loop.
         """
@@ -143,7 +146,7 @@ class ACL:
         """Compile the ACL with canonical names without caching anything, so that a thread can do it."""
         shared = (
             self._shared.canonical_tables.get(canonicalizer)
-            or self._shared.compile_canonical(canonicalizer).index_conditions()
+            or self._shared.compile_canonical(canonicalizer).compile_conditional_tables()
         )
         own = self._own if self._own is _EMPTY_TABLE else self._own.compile_canonical(canonicalizer, shared)
         denials = (
@@ -167,7 +170,7 @@ class ACL:
         path: str,
         data: dict[str, Any] | None = None,
         wrap_ttl: float = 0.0,
-        has_wrap: bool = False,
+        is_wrapping_requested: bool = False,
         fields: Mapping[str, Field] = _NO_FIELDS,
     ) -> Decision:
         """Authorize one request. `path` is the full path below /v1/; `wrap_ttl` is in seconds.
@@ -182,7 +185,7 @@ class ACL:
             permission = self.find_permission(operation, path)
             if self._conditional_acls and permission is not None and operation is not Operation.HELP:
                 decision = permission.decisions.get(operation) or permission.check(
-                    operation, _NO_DATA if data is None else data, wrap_ttl, has_wrap, fields
+                    operation, _NO_DATA if data is None else data, wrap_ttl, is_wrapping_requested, fields
                 )
                 return self._add_conditions(decision, operation, path) if decision.allowed else decision
         elif permission is None and (entry := self._match_wildcard(path)) is not None:
@@ -194,7 +197,7 @@ class ACL:
             return cached_decision
         if operation is Operation.HELP:
             return _HELP_DECISION
-        return permission.check(operation, _NO_DATA if data is None else data, wrap_ttl, has_wrap, fields)
+        return permission.check(operation, _NO_DATA if data is None else data, wrap_ttl, is_wrapping_requested, fields)
 
     def _add_conditions(self, decision: Decision, operation: Operation, path: str) -> Decision:
         control_groups, mfa_methods = self.find_conditions(operation, path)
@@ -268,7 +271,10 @@ class ACL:
         return self._shared.grants_below(prefix) or self._own.grants_below(prefix)
 
     def is_uniform(self, folder: str) -> bool:
-        """Return True only if one rule decides for all names directly in a folder, so that a scan needs one check."""
+        """Return True only if the same rule applies to all direct children of a folder.
+
+        A scan then needs only one ACL check for the folder.
+        """
         return not self._denials and self._shared.is_uniform(folder) and self._own.is_uniform(folder)
 
     def may_grant_below(self, prefix: str) -> bool:
@@ -276,7 +282,7 @@ class ACL:
         return self.is_root or self._shared.may_grant_below(prefix) or self._own.may_grant_below(prefix)
 
     def describe_resultant(self, namespace_path: str = "") -> dict[str, Any]:
-        """Return the data of sys/internal/ui/resultant-acl, with paths from the root namespace."""
+        """Return the data of sys/internal/ui/resultant-acl, with paths relative to the root namespace."""
         if self.is_root:
             return {"root": True}
         (exact, globs), (own_exact, own_globs) = self._shared.describe(), self._own.describe()
@@ -288,11 +294,11 @@ class ACL:
 
 
 def _build_acl(shared: RuleTable, own: RuleTable = _EMPTY_TABLE, denials: tuple[WildcardDenial, ...] = ()) -> ACL:
-    """Build an ACL that enforces the conditions in its tables. Call `shared.index_conditions` first."""
+    """Build an ACL that enforces the conditions in its tables. Call `shared.compile_conditional_tables` first."""
     conditional = {}
     for policy in dict.fromkeys((*shared.conditional, *own.list_conditional_policies())):
-        base = shared.conditional.get(policy) or shared.select_policy(policy)
-        conditional[policy] = ACL(base, own.select_policy(policy, base) if own.rules else _EMPTY_TABLE)
+        base = shared.conditional.get(policy) or shared.compile_policy_table(policy)
+        conditional[policy] = ACL(base, own.compile_policy_table(policy, base) if own.rules else _EMPTY_TABLE)
     return ACL(shared, own, denials, conditional=conditional or _NO_CONDITIONAL_ACLS)
 
 
@@ -318,14 +324,16 @@ class PolicySet:
     Rules common to all callers are compiled once; only templated rules are compiled per caller.
     """
 
-    __slots__ = ("_effective", "_parsed_bytes", "_shared", "is_root", "policies", "templated")
+    __slots__ = ("_effective_policies", "_parsed_bytes", "_shared", "is_root", "policies", "templated")
 
     def __init__(self, policies: tuple[Policy, ...]) -> None:
         """Defer compilation until first use."""
         self.policies = policies
-        self._effective = tuple(policy for policy in policies if policy.text == DENY_ALL_TEXT) or policies
+        self._effective_policies = tuple(policy for policy in policies if policy.text == DENY_ALL_TEXT) or policies
         self.is_root = [policy.name for policy in policies] == [ROOT_POLICY]
-        self.templated = tuple(resolved for resolved in _iter_rules(self._effective) if resolved[2].is_templated)
+        self.templated = tuple(
+            resolved for resolved in _iter_rules(self._effective_policies) if resolved[2].is_templated
+        )
         self._shared: RuleTable | None = None
         self._parsed_bytes = _PARSED_BYTES_PER_CHARACTER * sum(len(policy.text) for policy in policies)
 
@@ -344,8 +352,10 @@ class PolicySet:
             return ROOT
         shared = self._shared
         if shared is None or (shared.expires_at and now >= shared.expires_at):
-            untemplated_rules = (resolved for resolved in _iter_rules(self._effective) if not resolved[2].is_templated)
-            shared = self._shared = RuleTable(untemplated_rules, now).index_conditions()
+            untemplated_rules = (
+                resolved for resolved in _iter_rules(self._effective_policies) if not resolved[2].is_templated
+            )
+            shared = self._shared = RuleTable(untemplated_rules, now).compile_conditional_tables()
         if not self.templated:
             return _build_acl(shared)
         rendered, denials = render_rules(self.templated, identity)

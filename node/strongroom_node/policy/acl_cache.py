@@ -1,4 +1,8 @@
-"""The cache of one namespace's compiled policies, within the memory budget of the process."""
+"""The cache of one namespace's compiled policies, within the memory budget of the process.
+
+A *policy set* holds the parsed policies for one list of names. ACLs are *derived* from it: one for each caller if the
+policies have templates, and *canonical* ones, whose paths have normalized names, such as lowercase usernames.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
@@ -14,13 +18,23 @@ from strongroom_storage.cache_budget import CacheBudget
 T = TypeVar("T")
 
 POLICY_SETS_BYTES_MAX: Final = 256 << 20
-"""The budget for compiled rules. A rule takes about 1 KiB, so a tenant's share holds three policies of 1 MiB."""
+"""The memory budget for compiled rules.
+
+One tenant (a top-level namespace with its descendants) may use a quarter of it. A compiled rule takes about 1 KiB, so
+that quarter holds three policies with 1 MiB of text each.
+"""
 
 LOOKUPS_BYTES_MAX: Final = 64 << 20
-"""The budget for lookups that are cheap to repeat: which of a token's policies exist, and the ACLs of guests."""
+"""The memory budget for cached results that are cheap to recompute.
 
-DERIVED_BYTES_MIN: Final = 48 << 20
-"""The minimum budget for one policy set's per-caller and canonical ACLs: 10,000 entities with `default`."""
+These are the names of a token's policies that exist, and the ACLs of callers with a token from an ancestor namespace.
+"""
+
+DERIVED_ACLS_BUDGET_BYTES_MIN: Final = 48 << 20
+"""The minimum memory budget for the ACLs derived from one policy set.
+
+It is enough for the ACLs of 10,000 entities that have the `default` policy.
+"""
 
 INLINE_CHARACTERS_MAX: Final = 16 << 10
 """Longer policies are parsed on a thread. A 57-character rule takes 20 us, so the event loop blocks for up to 6 ms."""
@@ -68,7 +82,7 @@ class PolicyCacheBudgets:
 class _CachedSet:
     """A policy set with everything that refers to its rules, so that evicting it frees all of their memory."""
 
-    __slots__ = ("acls", "derived_bytes", "generation", "names", "policy_set")
+    __slots__ = ("acls", "derived_acl_bytes", "generation", "names", "policy_set")
 
     def __init__(self, policy_set: PolicySet, generation: int) -> None:
         self.policy_set = policy_set
@@ -77,12 +91,12 @@ class _CachedSet:
         """The latest generation of the store at which the policies were found unchanged."""
         self.acls: dict[str, tuple[IdentityContext | None, ACL]] = {}
         """Each caller's identity and ACL, by entity ID. The key is "" if the rules do not depend on the caller."""
-        self.derived_bytes = 0
-        """The memory of `acls` and of the tables with canonical names."""
+        self.derived_acl_bytes = 0
+        """The memory used by `acls` and by the rule tables of the canonical ACLs."""
 
 
 class ACLCache:
-    """Compiled ACLs, by the names of the policies that exist and by caller."""
+    """Caches compiled ACLs, keyed by policy names and by caller. Names of nonexistent policies are not in the key."""
 
     def __init__(
         self,
@@ -131,8 +145,8 @@ class ACLCache:
     async def precompile(self, names: tuple[str, ...], identity: IdentityContext | None = None) -> ACL:
         """Compile on a thread after `get_acl` raised PolicyNotCompiled. Concurrent callers share the cached result.
 
-        Use the returned ACL. The policies may have changed during the compilation, and `get_acl` would then compile
-        them inline.
+        Use the returned ACL instead of calling `get_acl` again. The policies may have changed during the compilation,
+        and `get_acl` would then compile them on the event loop.
         """
         async with self._compile_lock:
             try:
@@ -192,12 +206,14 @@ class ACLCache:
     def _charge_set(self, cached: _CachedSet, added_bytes: int) -> None:
         """Cache a set at its new size. Evict its per-caller and canonical ACLs if they exceed their limit."""
         base_bytes = cached.policy_set.estimate_bytes()
-        cached.derived_bytes += added_bytes
-        if cached.derived_bytes > max(DERIVED_BYTES_MIN, 2 * base_bytes) + added_bytes:
+        cached.derived_acl_bytes += added_bytes
+        if cached.derived_acl_bytes > max(DERIVED_ACLS_BUDGET_BYTES_MIN, 2 * base_bytes) + added_bytes:
             cached.acls.clear()
             cached.policy_set.clear_canonical_tables()
-            cached.derived_bytes = added_bytes
-        self._budgets.policy_sets.put(self._sets, cached.names, cached, base_bytes + cached.derived_bytes, self._tenant)
+            cached.derived_acl_bytes = added_bytes
+        self._budgets.policy_sets.put(
+            self._sets, cached.names, cached, base_bytes + cached.derived_acl_bytes, self._tenant
+        )
 
 
 def _reject_large_inline_compile(policies: Iterable[Policy | StoredPolicy]) -> None:

@@ -80,10 +80,12 @@ class _Test(NamedTuple):
         return f'{self.file}:{self.line}: test "{self.name}"'
 
 
-def run_policy_tests(files: Mapping[str, str], now: float, *, on_step: Callable[[], object] = int) -> dict[str, Any]:
+def run_policy_tests(
+    files: Mapping[str, str], now: float, *, before_assertion: Callable[[], object] = int
+) -> dict[str, Any]:
     """Run the tests among the files, which map file names to texts, and return the report. Raises TestsInvalid.
 
-    `on_step` is called before each assertion, and may raise to abort the run.
+    `before_assertion` is called before each assertion, and may raise to abort the run.
     """
     policies, tests = _parse_files(files)
     if not tests:
@@ -98,7 +100,7 @@ def run_policy_tests(files: Mapping[str, str], now: float, *, on_step: Callable[
         identity = _build_identity(test.body.identity)
         acl = policy_set.compile_acl(identity, now)
         for expected, text in test.body.list_assertions():
-            on_step()
+            before_assertion()
             assertion_count += 1
             query = _find_violating_query(acl, _parse_request(test, text), expected)
             if query is not None:

@@ -110,7 +110,8 @@ path "*" {
 """
 """The text that replaces a policy which a takeover (an offline migration from Vault) cannot convert.
 
-Its deny rule wins even over more specific rules.
+Its deny rule wins even over more specific rules. The ACL recognizes a stored policy by this exact text, so do not
+reword it.
 """
 
 BUILTIN_TEXTS: Final = {

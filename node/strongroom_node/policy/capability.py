@@ -55,11 +55,11 @@ REQUIRED: Final = {
 }
 """The capability each operation needs; help needs none."""
 
-_GRANTS: Final = tuple(sorted((name, bit) for name, bit in BITS.items() if bit != DENY))
+_SORTED_BITS_WITHOUT_DENY: Final = tuple(sorted((name, bit) for name, bit in BITS.items() if bit != DENY))
 
 
 def list_capabilities(bits: int) -> tuple[str, ...]:
     """Return the sorted capability names, or `("deny",)` for no capabilities or an explicit deny."""
     if bits & DENY or not bits:
         return ("deny",)
-    return tuple(name for name, bit in _GRANTS if bits & bit)
+    return tuple(name for name, bit in _SORTED_BITS_WITHOUT_DENY if bits & bit)

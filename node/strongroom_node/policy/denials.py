@@ -49,8 +49,8 @@ class WildcardDenial:
 def _build_segment_regex(part: str) -> str:
     """Build the regular expression for one segment.
 
-    An atomic group matches the text between two placeholders at its first occurrence. Backtracking would find no
-    further matches, and takes minutes on a long path.
+    An atomic group matches the text between two placeholders at its first occurrence. This prevents backtracking,
+    which would find no further matches and would take minutes on a long path.
     """
     if part == "+":
         return "[^/]*"

@@ -72,19 +72,19 @@ class Explanation:
     capabilities: int = 0
     missing_capabilities: int = 0
     rules: tuple[ResolvedRule, ...] = ()
-    """The deciding rules. There are several if policies have the same pattern; after a deny, only the deny rules."""
+    """The deciding rules: several if policies share the pattern. If any is a deny rule, only deny rules are listed."""
     overridden_rules: tuple[ResolvedRule, ...] = ()
     """The other rules that match the path."""
     expired_rules: tuple[ResolvedRule, ...] = ()
     unrendered_rules: tuple[ResolvedRule, ...] = ()
-    """Templated rules that might match, but for which the caller has no usable value."""
+    """Templated rules that might match, but whose templates cannot be rendered from the caller's identity."""
     violation: Violation | None = None
     suggested_rule: str = ""
     """HCL that allows the request and changes no other decision; empty if no added rule can."""
     factors: tuple[Factor, ...] = ()
     mfa_methods: tuple[str, ...] = ()
     condition_rules: tuple[ResolvedRule, ...] = ()
-    """The rules that require these approvals and MFA methods. They need not be among the deciding rules."""
+    """The rules that require `factors` (control group approvals) and `mfa_methods`. They need not be deciding rules."""
 
     @property
     def is_allowed(self) -> bool:
@@ -105,8 +105,8 @@ def decide(acl: ACL, query: Query, operation: Operation) -> Decision:
     return decision if decision.sudo or not query.needs_sudo else Decision(allowed=False)
 
 
-def apply_grant(explanation: Explanation, acl: ACL, query: Query) -> Explanation:
-    """Return the explanation, changed to a grant if the ACL grants the query with or without conditions."""
+def update_reason_if_granted(explanation: Explanation, acl: ACL, query: Query) -> Explanation:
+    """Return the explanation with the reason GRANTED, NEEDS_APPROVAL or NEEDS_MFA, or unchanged if the ACL denies."""
     decisions = [decide(acl, query, operation) for operation in query.operations]
     if not all(decision.allowed or decision.is_conditional for decision in decisions):
         return explanation
@@ -160,7 +160,7 @@ def explain(
         suggested_rule=_suggest_rules(canonical_acl, query, permission, expiries) if is_fixable else "",
         condition_rules=condition_rules,
     )
-    return apply_grant(explanation, acl, query)
+    return update_reason_if_granted(explanation, acl, query)
 
 
 def _select_condition_rules(acl: ACL, query: Query, rules: Iterable[ResolvedRule]) -> tuple[ResolvedRule, ...]:

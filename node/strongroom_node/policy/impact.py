@@ -43,7 +43,7 @@ def decide_without_parameters(acl: ACL, query: Query, operation: Operation) -> b
 
 
 def find_conditions(acl: ACL, query: Query, operation: Operation) -> tuple[tuple[ControlGroup, ...], tuple[str, ...]]:
-    """Return the control groups and MFA methods of one operation of a query."""
+    """Return the control groups and MFA methods that the ACL requires for an operation on the query's path."""
     acl = acl if query.canonicalizer is None else acl.with_canonical_names(query.canonicalizer)
     return acl.find_conditions(operation, query.canonicalize(query.path))
 
@@ -56,8 +56,9 @@ def _collect_conditions(acl: ACL, query: Query) -> set[object]:
 def assess_change(before: ACL, after: ACL, query: Query, *, was_allowed: bool) -> Effect | None:
     """Return the effect of a policy change on a query that has one operation, or None if nothing changes.
 
-    `was_allowed` is the recorded decision. It is used if the old ACL's decision depends on constraints. A new
-    need for approval or MFA counts as a denial, because the request no longer succeeds as it was sent.
+    `was_allowed` is whether the original request was allowed. It is used if the old ACL's decision depends on the
+    request's parameters or wrapping. A new need for approval or MFA counts as a denial, because the request no longer
+    succeeds as it was sent.
     """
     old, new = (decide_without_parameters(acl, query, query.operations[0]) for acl in (before, after))
     if old and new:

@@ -10,7 +10,7 @@ from strongroom_node.sdk.fields import Field, FieldInvalid
 Fields = Mapping[str, Field]
 
 COMPARISONS_MAX: Final = 1_000_000
-"""A request is denied if its parameters need more comparisons than this, which take about 0.2 s.
+"""A request is denied if checking its parameters needs more comparisons than this. This many take about 0.2 s.
 
 A policy can list 100,000 patterns and a request 10,000 items, and the check cannot yield to the event loop.
 """
@@ -54,7 +54,7 @@ def find_violation(
         for name, value in data.items() if values_by_name else ():
             patterns = () if is_denial and "*" in denied else values_by_name.get(name.lower())
             if patterns:
-                parameter = _Parameter(value, fields.get(name), is_null_empty=is_denial)
+                parameter = _Parameter(value, fields.get(name), treat_null_as_empty=is_denial)
                 comparisons += len(patterns) * parameter.count_comparisons()
                 if comparisons > COMPARISONS_MAX:
                     return Violation("comparison_limit", name)
@@ -71,12 +71,12 @@ class _Parameter:
 
     __slots__ = ("_field", "_folded_texts", "_parsed", "_value")
 
-    def __init__(self, value: Any, field: Field | None, *, is_null_empty: bool) -> None:
+    def __init__(self, value: Any, field: Field | None, *, treat_null_as_empty: bool) -> None:
         self._value = value
         self._field = field
         self._parsed: Any = _INVALID
         if field is not None:
-            self._parsed = _parse_value(field, field.coerce_null() if value is None and is_null_empty else value)
+            self._parsed = _parse_value(field, field.coerce_null() if value is None and treat_null_as_empty else value)
         if isinstance(self._parsed, list):
             self._folded_texts = sorted(map(_fold_case, self._parsed))
         else:
@@ -132,7 +132,8 @@ def _fold_case(value: Any) -> str:
 def _is_match(value: Any, pattern: Any) -> bool:
     """Return whether a value matches a policy value, which may be a glob.
 
-    Vault also compares Go types, so numbers never match there and an allowed number is always denied.
+    Numbers can match here, unlike in Vault. Vault also compares their Go types, which differ, so it denies a number
+    even if `allowed_parameters` lists it.
     """
     if isinstance(pattern, str) and isinstance(value, str):
         return _is_glob_match(pattern, value)

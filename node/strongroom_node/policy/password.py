@@ -12,7 +12,7 @@ from strongroom_node.sdk.errors import format_multierror
 LENGTH_MIN: Final = 4
 LENGTH_MAX: Final = 100
 """The limits on the length of a password, as in Vault."""
-CHARSET_MAX: Final = 65_536
+CHARSET_LENGTH_MAX: Final = 65_536
 _ATTEMPTS_MAX: Final = 64
 """The number of random candidates to try before a password is built rule by rule. Typical policies need only a few."""
 
@@ -74,8 +74,8 @@ def _find_errors(policy: PasswordPolicy) -> Iterator[str]:
         yield "no charset specified"
     elif not policy.charset.isprintable():
         yield "non-printable character in charset"
-    elif len(policy.charset) > CHARSET_MAX:
-        yield f"charset has more than {CHARSET_MAX} characters"
+    elif len(policy.charset) > CHARSET_LENGTH_MAX:
+        yield f"charset has more than {CHARSET_LENGTH_MAX} characters"
 
 
 def _parse_rules(tree: hcl.ObjectValue) -> Iterator[CharsetRule]:
@@ -133,8 +133,8 @@ class PasswordGenerator:
     def _draw_integers(self, bound: int, count: int) -> list[int]:
         """Return `count` uniformly distributed integers from 0 to `bound` - 1.
 
-        Values in the incomplete last multiple of `bound` are discarded to avoid modulo bias toward the first characters
-        of a set.
+        Random values at or above the largest multiple of `bound` that fits are discarded, to avoid modulo bias toward
+        the first characters of a set.
         """
         width = 1 if bound <= 1 << 8 else 3
         limit = (1 << 8 * width) // bound * bound

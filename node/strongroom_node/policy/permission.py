@@ -28,7 +28,7 @@ class Decision:
     """The result of one ACL check."""
 
     allowed: bool
-    """False also if the request needs approval or MFA, so that code which ignores conditions fails closed."""
+    """Also False if the request needs control group approval or MFA, so that code that checks neither fails closed."""
     is_root: bool = False
     sudo: bool = False
     """Whether root-protected paths are also allowed."""
@@ -84,7 +84,7 @@ class Permission:
     allowed_parameters: dict[str, deque[Any]] = field(default_factory=dict)
     denied_parameters: dict[str, deque[Any]] = field(default_factory=dict)
     required_parameters: dict[str, None] = field(default_factory=dict)
-    """An ordered set of names. Like the two fields above, it is mutable because thousands of rules may be merged."""
+    """An ordered set of names. The three parameter fields are updated in place, as thousands of rules may be merged."""
     min_wrapping_ttl: float = 0.0
     max_wrapping_ttl: float = 0.0
     page_limit: int = 0
@@ -96,7 +96,7 @@ class Permission:
     """Cached decisions for operations to which no constraint applies."""
     control_groups: tuple[ControlGroup, ...] = ()
     mfa_methods: tuple[str, ...] = ()
-    """The conditions of the rules. `check` ignores them: the ACL collects them from each policy separately."""
+    """`check` ignores `control_groups` and `mfa_methods`, because the ACL collects them from each policy separately."""
 
     def copy(self) -> "Permission":
         """Return a copy into which more rules can be merged."""
@@ -153,7 +153,7 @@ class Permission:
         self.control_groups = self.mfa_methods = ()
 
     def estimate_bytes(self) -> int:
-        """Estimate the memory of the permission. A table holds its pattern up to three times."""
+        """Estimate the permission's memory use, including up to three copies of its pattern in the ACL's indexes."""
         constraints = (*self.allowed_parameters.values(), *self.denied_parameters.values())
         parameter_bytes = (
             _PARAMETER_BYTES * len(constraints) + 8 * sum(map(len, constraints)) + 40 * len(self.required_parameters)
@@ -181,23 +181,33 @@ class Permission:
         )
 
     def check(
-        self, operation: Operation, data: dict[str, Any], wrap_ttl: float, has_wrap: bool, fields: Mapping[str, Field]
+        self,
+        operation: Operation,
+        data: dict[str, Any],
+        wrap_ttl: float,
+        is_wrapping_requested: bool,
+        fields: Mapping[str, Field],
     ) -> Decision:
         """Authorize an operation. The decision is cached in `decisions` if it depends only on the operation."""
         if not self.bits & capability.REQUIRED[operation]:
             return self.decisions.setdefault(operation, self._build_decision(operation, allowed=False))
         if not self.is_constrained(operation):
             return self.decisions.setdefault(operation, self._build_decision(operation, allowed=True))
-        violation = self.find_violation(operation, data, wrap_ttl, has_wrap, fields)
+        violation = self.find_violation(operation, data, wrap_ttl, is_wrapping_requested, fields)
         return self._build_decision(operation, allowed=violation is None)
 
     def find_violation(
-        self, operation: Operation, data: dict[str, Any], wrap_ttl: float, has_wrap: bool, fields: Mapping[str, Field]
+        self,
+        operation: Operation,
+        data: dict[str, Any],
+        wrap_ttl: float,
+        is_wrapping_requested: bool,
+        fields: Mapping[str, Field],
     ) -> Violation | None:
         """Return the first wrapping, parameter or pagination constraint that a request violates."""
-        if self.min_wrapping_ttl and (not has_wrap or wrap_ttl < self.min_wrapping_ttl):
+        if self.min_wrapping_ttl and (not is_wrapping_requested or wrap_ttl < self.min_wrapping_ttl):
             return Violation("min_wrapping_ttl")
-        if self.max_wrapping_ttl and (not has_wrap or wrap_ttl > self.max_wrapping_ttl):
+        if self.max_wrapping_ttl and (not is_wrapping_requested or wrap_ttl > self.max_wrapping_ttl):
             return Violation("max_wrapping_ttl")
         if operation in _OPERATIONS_WITH_PARAMETERS:
             return parameters.find_violation(

@@ -22,8 +22,11 @@ RuleMatch: TypeAlias = tuple[Priority, Permission]
 EXACT: Final[Priority] = (1 << 62, True, 0, 0, b"")
 """The priority of a rule without wildcards."""
 
-BLOCK_RULES: Final = 4096
-"""The maximum number of rules per `_Block`. Each distinct segment has a bitset, so a block's memory is quadratic."""
+RULES_PER_BLOCK_MAX: Final = 4096
+"""The maximum number of rules per `_Block`.
+
+A block's memory grows quadratically with its rules, because each distinct segment has a bitset with one bit per rule.
+"""
 
 _LEVEL_BYTES: Final = 300
 _SEGMENT_BYTES: Final = 200
@@ -34,7 +37,7 @@ class _Rule(NamedTuple):
     entry: RuleMatch
     segments: list[str]
     tail: str | None
-    """For a rule that ends in `*`: the start of the segment that follows `segments`."""
+    """The text between the last slash and a trailing `*`, such as `ab` in `+/ab*`. None without a trailing `*`."""
 
 
 class _Level:
@@ -54,7 +57,7 @@ class _Level:
         """The rules that match some segments at this position, but not all."""
 
     def match_tails(self, segment: str) -> int:
-        """Return the rules whose `*` matches a path from this segment on."""
+        """Return the rules that end in `*` at this position and whose text before the `*` is a prefix of `segment`."""
         rules = 0
         for length in self.tail_lengths:
             if length > len(segment):
@@ -68,7 +71,7 @@ class _Level:
 
 
 class _Block:
-    """Up to `BLOCK_RULES` rules. A higher bit means a higher priority."""
+    """Up to `RULES_PER_BLOCK_MAX` rules. A higher bit means a higher priority."""
 
     __slots__ = ("_all_rules", "_entries", "_granting_rules", "levels")
 
@@ -135,7 +138,9 @@ class SegmentRules:
     def __init__(self, permissions: Mapping[str, Permission]) -> None:
         # Rules of similar length share a block, so that a few long rules do not make every block deep.
         rules = sorted(map(_split_rule, permissions, permissions.values()), key=lambda rule: len(rule.segments))
-        self._blocks = [_Block(rules[start : start + BLOCK_RULES]) for start in range(0, len(rules), BLOCK_RULES)]
+        self._blocks = [
+            _Block(rules[start : start + RULES_PER_BLOCK_MAX]) for start in range(0, len(rules), RULES_PER_BLOCK_MAX)
+        ]
         first_segments = {rule.segments[0] for rule in rules}
         self._first_segments = None if "+" in first_segments else first_segments
         self.size_bytes = sum(level.estimate_bytes() for block in self._blocks for level in block.levels)

@@ -37,7 +37,10 @@ from strongroom_storage.view import StorageView
 __all__ = ["INLINE_CHARACTERS_MAX", "PolicyNotCompiled", "PolicyStore", "StoredPolicy"]
 
 PASSWORD_TEXT_CHARACTERS_MAX: Final = 64 << 10
-"""The maximum length of a password policy, which may be parsed for each password. It is 1,000 times the typical one."""
+"""The maximum length of a password policy: 1,000 times the typical length.
+
+The length is limited because the policy may be parsed each time a password is generated.
+"""
 
 _CONDITIONS_FORMAT: Final = 4
 """The storage format that introduced `control_group` and `mfa_methods`. Older nodes ignore them and grant access."""
@@ -78,7 +81,7 @@ class PolicyStore:
     # --- ACL policies ---------------------------------------------------------------------------------
 
     async def ensure_defaults(self) -> None:
-        """Write the default policy if it was never written, so that an upgrade does not change it."""
+        """Store the built-in `default` policy if none is stored, so that an upgrade does not change its rules."""
         if self._view.get("default") is None:
             await self._put_policy("default", DEFAULT_TEXT)
 
@@ -217,7 +220,10 @@ def _load_policies(view: StorageView, names: tuple[str, ...], *, has_root: bool)
 
 
 def _decode_policy(record: bytes) -> StoredPolicy:
-    """Decode a stored policy without parsing it. An invalid policy fails on use, so its deny rules are never lost."""
+    """Decode a stored policy without parsing its text.
+
+    An invalid policy causes an error when it is used. Skipping it here would silently drop its deny rules.
+    """
     fields: dict[str, Any] = unpack(record)
     return StoredPolicy(fields["name"], fields["text"])
 

@@ -1,4 +1,4 @@
-"""Present an explanation as a sentence and as response data."""
+"""Format the explanation of an ACL decision as a one-sentence summary and as the response of `sys/explain`."""
 
 from collections.abc import Iterable
 from typing import Any, Final

@@ -19,7 +19,8 @@ _RULE_BYTES: Final = 100
 class RuleTable:
     """The rules of any number of policies, merged by pattern.
 
-    `base` is a table that is consulted alongside this one. Its rules for the same patterns are also merged in here.
+    `base` is a table that is consulted alongside this one. If both tables have a pattern, this table's permission
+    for that pattern includes the permission from `base`.
     """
 
     __slots__ = (
@@ -44,7 +45,7 @@ class RuleTable:
         self._patterns: dict[str, Permission] = {}
         self.rules: list[ResolvedRule] = []
         self.canonical_tables: dict[PathCanonicalizer, RuleTable] = {}
-        """The results of `compile_canonical` that the ACLs with this table share."""
+        """Cached results of `compile_canonical`. All ACLs that use this table share them."""
         base_patterns = {} if base is None else base._patterns  # noqa: SLF001  -- same class
         for policy, path, rule in rules:
             if rule.expires_at:
@@ -59,7 +60,7 @@ class RuleTable:
                 )
             permission.merge(rule, policy)
         self.conditional: dict[str, RuleTable] = {}
-        """The result of `select_policy` for each policy with conditions, once `index_conditions` has run."""
+        """A table for each policy that requires a control group or MFA. See `compile_conditional_tables`."""
         self.exact: dict[str, Permission] = {}
         prefixes: dict[str, Permission] = {}
         segments: dict[str, Permission] = {}
@@ -80,9 +81,9 @@ class RuleTable:
         self.size_bytes += sum(permission.estimate_bytes() for permission in self._patterns.values())
         self.size_bytes += 0 if self._segments is None else self._segments.size_bytes
 
-    def index_conditions(self) -> "RuleTable":
-        """Fill `conditional`, and return this table."""
-        self.conditional = {policy: self.select_policy(policy) for policy in self.list_conditional_policies()}
+    def compile_conditional_tables(self) -> "RuleTable":
+        """Compile a separate table for each policy that requires a control group or MFA, and return this table."""
+        self.conditional = {policy: self.compile_policy_table(policy) for policy in self.list_conditional_policies()}
         self.size_bytes += sum(table.size_bytes for table in self.conditional.values())
         return self
 
@@ -90,7 +91,7 @@ class RuleTable:
         """Return the names of the policies that have a rule with a control group or MFA methods."""
         return list(dict.fromkeys(policy for policy, _, rule in self.rules if rule.has_conditions))
 
-    def select_policy(self, policy: str, base: "RuleTable | None" = None) -> "RuleTable":
+    def compile_policy_table(self, policy: str, base: "RuleTable | None" = None) -> "RuleTable":
         """Compile the rules that decide whether a policy's conditions apply: its own, and those of `default`.
 
         Without `default`, a condition on `*` would also apply to the token's own lookup, renewal and unwrapping.
@@ -98,7 +99,10 @@ class RuleTable:
         return RuleTable((resolved for resolved in self.rules if resolved[0] in (policy, _DEFAULT_POLICY)), base=base)
 
     def compile_canonical(self, canonicalizer: PathCanonicalizer, base: "RuleTable | None" = None) -> "RuleTable":
-        """Compile the affected rules with canonical names. Patterns that become equal are merged."""
+        """Compile the rules that `canonicalizer` may apply to, with canonicalized patterns.
+
+        For example, a case-insensitive username gets one spelling. Patterns that become equal are merged.
+        """
         affected_rules = (resolved for resolved in self.rules if canonicalizer.may_match_rule(resolved[1]))
         return RuleTable(
             ((policy, canonicalizer.canonicalize(path), rule) for policy, path, rule in affected_rules), base=base
@@ -112,11 +116,11 @@ class RuleTable:
     def match_wildcard(self, path: str) -> RuleMatch | None:
         """Return the matching wildcard rule with the highest priority."""
         index = self._find_longest_prefix(path)
-        segment = None if self._segments is None else self._segments.match(path)
+        segment_match = None if self._segments is None else self._segments.match(path)
         if index < 0:
-            return segment
-        entry = self._entries[index]
-        return entry if segment is None or entry[0] > segment[0] else segment
+            return segment_match
+        prefix_match = self._entries[index]
+        return prefix_match if segment_match is None or prefix_match[0] > segment_match[0] else segment_match
 
     def _find_longest_prefix(self, path: str) -> int:
         """Return the index of the longest matching prefix rule, or -1.
@@ -168,7 +172,7 @@ class RuleTable:
 
 
 def _is_segment_pattern(path: str) -> bool:
-    """Return whether any segment starts with `+`. As in Vault, `+a` counts, although it matches literally."""
+    """Return whether a pattern has a `+` segment. As in Vault, `a/+b` counts too, although `+b` matches literally."""
     return path == "+" or "/+" in path or path.startswith("+/")
 
 

@@ -10,8 +10,9 @@ from strongroom_node.policy.rules import ResolvedRule
 from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
 
 _CONTEXT_BYTES: Final = 300
+"""Estimated memory of one entity, alias or group context, with its ID and name."""
 _STRING_BYTES: Final = 70
-"""Memory sizes: a context with its ID and name, and the overhead of one string in a metadata mapping."""
+"""Estimated memory overhead of one string in a metadata mapping."""
 
 
 class TemplateInvalid(ValueError):
@@ -40,7 +41,7 @@ class GroupContext:
 
 @dataclass(frozen=True, slots=True)
 class IdentityContext:
-    """The caller as templates see it; compared by value."""
+    """The template values of the caller's entity, aliases and groups. Instances are compared by value."""
 
     id: str
     name: str
@@ -87,8 +88,8 @@ def render_rules(
     """Render templated rules for a caller.
 
     As in Vault, a rule with a missing value is dropped. If a value contains a special path character, a granting rule
-    is dropped, and a deny rule matches any segment in that position. A rule with conditions then denies too, because a
-    broader rule would otherwise grant the access without those conditions.
+    is dropped, and a deny rule matches any segment in that position. A rule with a control group or MFA methods is
+    then treated as a deny rule, because a broader rule would otherwise grant the access without those conditions.
     """
     rendered: list[ResolvedRule] = []
     denials: list[WildcardDenial] = []

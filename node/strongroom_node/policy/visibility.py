@@ -27,13 +27,20 @@ class SecretFilter:
     """The visibility of one KV mount's secrets. Names and folders are relative to the mount."""
 
     def __init__(
-        self, acl: ACL, mount_path: str, *, is_versioned: bool, start: str = "", needs_all_listings: bool = False
+        self,
+        acl: ACL,
+        mount_path: str,
+        *,
+        is_versioned: bool,
+        start: str = "",
+        require_listable_ancestors: bool = False,
     ) -> None:
         """Set up the filter for a mount, whose path ends with a slash. `start` is the folder that the caller requested.
 
-        With `needs_all_listings`, a secret is visible only if the caller could walk to it from `start` by listing.
+        With `require_listable_ancestors`, a secret is visible only if the caller may list every folder from `start`
+        down to the secret.
         """
-        self._acl, self._start, self._needs_all_listings = acl, start, needs_all_listings
+        self._acl, self._start, self._require_listable_ancestors = acl, start, require_listable_ancestors
         self._may_list_by_folder: dict[str, bool] = {}
         self._list_prefix = mount_path + "metadata/" if is_versioned else mount_path
         self._read_prefixes = (mount_path + "data/", self._list_prefix) if is_versioned else (mount_path,)
@@ -44,7 +51,8 @@ class SecretFilter:
     def check(self, name: str) -> Visibility:
         """Return the visibility of a secret that a scan has found.
 
-        The name is visible only with `list` on its folder. `read` alone is meant for names the caller already knows.
+        The name is visible only with `list` on its folder. `read` alone is not enough, because it must not reveal names
+        that the caller does not already know.
         """
         folder = get_folder(name)
         if folder != self._folder:  # names arrive sorted, so one cached folder is enough
@@ -57,7 +65,7 @@ class SecretFilter:
                 self._folder_visibility = None
         return self._check_read(name) if self._folder_visibility is None else self._folder_visibility
 
-    def check_named(self, name: str) -> Visibility:
+    def check_requested_secret(self, name: str) -> Visibility:
         """Return the visibility of a secret that the caller requested by name, for which `read` is enough."""
         visibility = self._check_read(name)
         is_unlisted = visibility is Visibility.NAME and not self._may_list(get_folder(name))
@@ -82,7 +90,7 @@ class SecretFilter:
         while (end := folder.find("/", start)) >= 0:
             parent = folder[:start]
             if not self._may_list(parent) and (
-                self._needs_all_listings or not self._is_segment_in_rule(parent, folder[end:])
+                self._require_listable_ancestors or not self._is_segment_in_rule(parent, folder[end:])
             ):
                 return False
             start = end + 1
@@ -106,7 +114,10 @@ class SecretFilter:
         return Visibility.METADATA if may_read else Visibility.NAME
 
     def find_hidden_folder(self, name: str) -> str | None:
-        """Return the outermost folder of a name in which every secret is hidden: "" for the mount, None if none is."""
+        """Return the outermost ancestor folder of `name` in which every secret is hidden.
+
+        Return "" if the whole mount is hidden, and None if there is no such folder.
+        """
         end = 0
         while True:
             folder = name[:end]

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 _FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-"""The `open` flags. The file is truncated only after a check, because another user may have replaced it."""
+"""The `open` flags. O_TRUNC is omitted because another user may have replaced the file, so `write` checks it first."""
 
 
 class PidFile:

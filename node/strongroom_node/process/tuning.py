@@ -21,6 +21,6 @@ slowest of 1,500 reads took 7 ms instead of 70.
 def tune_interpreter() -> None:
     """Apply the tuning and freeze existing objects. Call this once all long-lived objects have been created."""
     sys.setswitchinterval(SWITCH_INTERVAL_SECONDS)
-    gc.freeze()  # without a collection first, which would delay the first requests to free very little
+    gc.freeze()  # no `gc.collect()` first, because it would delay the first requests and free very little memory
     gc.set_threshold(*GC_THRESHOLDS)
     gc.enable()  # the `server` command disabled it before importing the server

@@ -9,7 +9,10 @@ from typing import Final
 import msgspec
 
 BUCKET_COUNT: Final = 1 << 17
-"""The number of buckets. Two clients that collide reset each other's count, which can only favor them."""
+"""The number of buckets.
+
+Two clients that hash to the same bucket reset each other's count, so a collision can only allow more requests.
+"""
 
 _BUCKET_LAYOUT: Final = Struct("=Qddd")
 """The layout of a bucket: hash of client and quota, window start, request count, block expiry. Times are in seconds."""
@@ -52,7 +55,7 @@ class RateLimits:
 
     def __init__(self, rules: Iterable[RateLimit] = ()) -> None:
         """Index the rules by role and path."""
-        self._by_target: dict[tuple[str, str], dict[str, RateLimit]] = {}
+        self._by_role_and_path: dict[tuple[str, str], dict[str, RateLimit]] = {}
         """The rules of each role and path, by name. Concurrent writes can create more than one."""
         self._by_role: dict[str, dict[str, RateLimit]] = {"": {}}
         self._glob_counts: Counter[int] = Counter()
@@ -63,28 +66,28 @@ class RateLimits:
     def add(self, rule: RateLimit) -> None:
         """Index a rule whose name is not in the index."""
         target = rule.role.lower(), rule.path
-        self._by_target.setdefault(target, {})[rule.name] = rule
+        self._by_role_and_path.setdefault(target, {})[rule.name] = rule
         self._select_rule(*target)
         self._update_glob_count(rule.path, 1)
 
     def remove(self, rule: RateLimit) -> None:
         """Remove a rule that was added."""
         target = rule.role.lower(), rule.path
-        del self._by_target[target][rule.name]
+        del self._by_role_and_path[target][rule.name]
         self._select_rule(*target)
         self._update_glob_count(rule.path, -1)
 
     def find_duplicate(self, rule: RateLimit) -> RateLimit | None:
         """Return a rule with another name that has the same role and path."""
-        others = self._by_target.get((rule.role.lower(), rule.path), {}).values()
+        others = self._by_role_and_path.get((rule.role.lower(), rule.path), {}).values()
         return next((other for other in others if other.name != rule.name and other.role == rule.role), None)
 
     def _select_rule(self, role: str, path: str) -> None:
         """Choose which rule applies to a role and path. The lowest name wins, so that all processes agree."""
-        if candidates := self._by_target[role, path]:
+        if candidates := self._by_role_and_path[role, path]:
             self._by_role.setdefault(role, {})[path] = candidates[min(candidates)]
             return
-        del self._by_target[role, path], self._by_role[role][path]
+        del self._by_role_and_path[role, path], self._by_role[role][path]
         if role and not self._by_role[role]:
             del self._by_role[role]
 
@@ -102,8 +105,9 @@ class RateLimits:
         return len(self._by_role) > 1
 
     def find_most_specific(self, path: str, role: str = "", namespace_path: str = "") -> RateLimit | None:
-        """Return the most specific quota for a path that includes its namespace. A quota for a login's role wins.
+        """Return the most specific quota for `path`, which must include the namespace prefix.
 
+        A quota for the role of a login takes precedence.
         A quota for an ancestor of the request's namespace applies only if it is inheritable.
         """
         role_rules = self._by_role.get(role) if role else None
@@ -147,8 +151,8 @@ class RateLimitBuckets:
 
     def count_request(self, rule: RateLimit, client: str, now: float) -> RateLimitDecision:
         """Count one request of `client` under `rule`."""
-        name = f"{client}\0{rule.name}".encode(errors="surrogatepass")
-        client_hash = int.from_bytes(blake2b(name, digest_size=8, key=self._key).digest()) or 1
+        bucket_id = f"{client}\0{rule.name}".encode(errors="surrogatepass")
+        client_hash = int.from_bytes(blake2b(bucket_id, digest_size=8, key=self._key).digest()) or 1
         offset = client_hash % BUCKET_COUNT * _BUCKET_LAYOUT.size
         stored_hash, window_start, request_count, blocked_until = _BUCKET_LAYOUT.unpack_from(self._table, offset)
         if stored_hash != client_hash:

@@ -39,7 +39,7 @@ class QuotaConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class QuotaChanges(msgspec.Struct, frozen=True, kw_only=True):
-    """The number of changes so far and the names of the latest, so that a process reloads only those rules.
+    """The total number of changes, and the names of the most recently changed rules, so that only those are reloaded.
 
     An empty name stands for a change of the settings.
     """
@@ -90,7 +90,7 @@ def _decode_changes(value: bytes) -> QuotaChanges:
 
 
 class QuotaStore:
-    """The stored rate limits, cached until the quota generation changes."""
+    """The stored rate limits, cached until the quota generation (a counter of changes to quota records) increases."""
 
     def __init__(self, barrier: Barrier, now: Callable[[], float], buckets: RateLimitBuckets) -> None:
         """Create the store, which loads on first use. `buckets` may be shared with other processes."""
@@ -101,7 +101,10 @@ class QuotaStore:
         self._store_replacement_count = -1
         self._change_count: int | None = None
         self._rules: dict[str, DecodedRecord[RateLimit]] = {}
-        """The rules by name. A record's index is part of its bucket keys, so rewriting a rule resets its counts."""
+        """The rules by name.
+
+        Bucket keys include the log index of the rule's last write, so rewriting a rule resets its request counts.
+        """
         self._limits = RateLimits()
         self._config = QuotaConfig()
         self._buckets = buckets
@@ -150,7 +153,8 @@ class QuotaStore:
         if self._change_count is None or self._store_replacement_count != self._barrier.keys.store_replacement_count:
             return None
         new_count = changes.count - self._change_count
-        # One generation can cover several changes. If there are more generations than changes, `sys/raw` wrote a key.
+        # Several changes may increment the generation only once. If the generation grew by more than the number of
+        # recorded changes, a key was written through `sys/raw`, which does not update `QuotaChanges`.
         return (
             changes.names[-new_count:] if 0 < generation - self._generation <= new_count <= _CHANGED_NAMES_MAX else None
         )
@@ -210,7 +214,7 @@ class QuotaStore:
         if rule is None:
             return
         decision = self._buckets.count_request(
-            rule, f"{self._rules[rule.name].changed}/{request.remote_address}", self._now()
+            rule, f"{self._rules[rule.name].modify_index}/{request.remote_address}", self._now()
         )
         if decision.allowed:
             return

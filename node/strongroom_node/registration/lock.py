@@ -1,4 +1,6 @@
-"""`ha_storage "consul"`: only the holder of a Consul lock campaigns for leadership. The log still decides who leads.
+"""`ha_storage "consul"`: only the holder of a Consul lock campaigns for leadership.
+
+The lock alone does not make a node the leader: the node must still win the election in the replicated log.
 
 Source: developer.hashicorp.com/consul/api-docs/session, and "Blocking queries". A session that is not renewed expires
 after its TTL, or up to twice that. Only then can another node acquire its lock.
@@ -25,7 +27,7 @@ RETRY_SECONDS: Final = 1.0
 LEADERSHIP_TIMEOUT_SECONDS: Final = 10.0
 """The time within which the lock holder must become the leader, or else release the lock.
 
-Otherwise a holder that cannot reach the log would block all others.
+Otherwise a holder that cannot reach the replicated log would prevent every other node from becoming the leader.
 """
 
 STOP_TIMEOUT_SECONDS: Final = 2.0
@@ -35,7 +37,10 @@ REACQUIRE_DELAY_SECONDS: Final = 3.0
 """Delay after releasing the lock, so that another node can acquire it."""
 
 LOCK_FLAGS: Final = 0x2DDCCBC058A50C18
-"""`LockFlagValue` of Consul's Go client. Vault never acquires a key with other flags, and each write sets them."""
+"""`LockFlagValue` of Consul's Go client.
+
+Vault never locks a key that has other flags. Each write overwrites the key's flags, so each write sends this value.
+"""
 
 T = TypeVar("T")
 

@@ -13,7 +13,7 @@ from strongroom_node.registration.registry import PublishFailed, ServiceRegistra
 POLL_INTERVAL_SECONDS: Final = 0.25
 """Poll interval for state changes. A new active node should be discoverable as soon as it can serve."""
 
-RETRY_SECONDS: Final = 2.0
+RETRY_DELAY_SECONDS: Final = 2.0
 DEREGISTER_TIMEOUT_SECONDS: Final = 3.0
 """Timeout for deregistration, so that it cannot block shutdown."""
 
@@ -38,7 +38,9 @@ class StatePublisher:
             while True:
                 state = self._read_state()
                 if state != self._published or time.monotonic() >= due_at:
-                    delay = self._registration.renew_interval_seconds if await self._publish(state) else RETRY_SECONDS
+                    delay = (
+                        self._registration.renew_interval_seconds if await self._publish(state) else RETRY_DELAY_SECONDS
+                    )
                     due_at = time.monotonic() + delay
                     self._published = state
                 await asyncio.sleep(POLL_INTERVAL_SECONDS)

@@ -18,7 +18,7 @@ class PeerHandlers(Protocol):
     """Handlers for messages from other nodes, other than forwarded client requests."""
 
     async def handle_echo(self, node_id: str, payload: bytes) -> None:
-        """Record another node's echo on the active node. Raises BadRequest."""
+        """Record a standby's echo (its periodic status report) on the active node. Raises BadRequest."""
         ...
 
     async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:
@@ -27,7 +27,7 @@ class PeerHandlers(Protocol):
 
 
 class ClusterBackend(Protocol):
-    """A core's view of its cluster, created by its storage as listed in `storages/registry.py`.
+    """A core's interface to its cluster. `storages/registry.py` selects the implementation for each storage type.
 
     `on_unsealed` is called after each unseal, and `leave` before each seal.
     """
@@ -78,11 +78,11 @@ class ClusterBackend(Protocol):
         ...
 
     def get_unsealed_loops(self) -> Mapping[str, Loop]:
-        """Return the named loops that run while the node is unsealed."""
+        """Return the background loops that run while the node is unsealed, by name."""
         ...
 
     def get_active_loops(self) -> Mapping[str, Loop]:
-        """Return the named loops that run while this node is active."""
+        """Return the background loops that run while this node is active, by name."""
         ...
 
     async def bootstrap(self) -> None:
@@ -94,7 +94,7 @@ class ClusterBackend(Protocol):
         ...
 
     async def on_became_active(self) -> None:
-        """Prepare a newly active node, before its duties start."""
+        """Prepare a newly active node, before its active-only background tasks start."""
         ...
 
     async def leave(self) -> None:

@@ -37,7 +37,7 @@ from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.service import ReplicationService
-from strongroom_node.watch.protocol import DEPOSED, RESTORED, SEALED, NodeState
+from strongroom_node.watch.protocol import NO_LONGER_ACTIVE, RESTORED, SEALED, NodeState
 from strongroom_node.webhooks.service import WebhookService
 from strongroom_storage.errors import NotActive, StoreCorrupt
 from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
@@ -54,7 +54,7 @@ _log = structlog.get_logger("core")
 class Core:
     """One node, without its listeners. Call `start` before use and `stop` afterwards.
 
-    `components` are those of the root namespace.
+    `components` are those of the root namespace. *Duties* are the background work that only the active node runs.
     """
 
     cluster: ClusterBackend
@@ -107,7 +107,7 @@ class Core:
         )
         self.active_duties = ActiveDuties(store.log, self._start_duties, self._stop_duties)
         self.active_since = 0.0
-        self._sync_resend_deadline = -math.inf  # synced secrets are resent if primary duties start before this
+        self._sync_resend_deadline = -math.inf  # secret sync resends secrets if primary duties start before this
         self._is_awaiting_init = False
         store.log.after_apply(components.watchers.notify_write)
         store.log.after_apply(components.event_feed.notify_write)
@@ -130,7 +130,10 @@ class Core:
         )
 
     def _get_plugin_term(self) -> tuple[int, int] | None:
-        """Return the term and the era (a count of state replacements), or None except on the primary's active node."""
+        """Return the Raft term and the era, which counts how often this node's whole store was replaced.
+
+        Return None unless this is the active node of the primary site.
+        """
         if not self.is_active or self.store.barrier.fence.prefixes is not None:
             return None
         return (0 if self.cluster.gateway is None else self.cluster.gateway.active_term), self.store.log.era
@@ -311,7 +314,7 @@ class Core:
 
     async def _stop_duties(self) -> None:
         """Stop the duties and close the engines' external connections, which the next active node will open."""
-        self.components.watchers.terminate_all(DEPOSED)
+        self.components.watchers.terminate_all(NO_LONGER_ACTIVE)
         await self.duties.stop()
         self.replication.on_duties_stopped()
         self.namespaces.close_engines()
@@ -333,8 +336,11 @@ class Core:
             await asyncio.sleep(MAINTENANCE_INTERVAL_SECONDS)
 
     async def _build_rotation_records(self, root_key: bytes) -> Mapping[str, bytes | None]:
-        """Return the records to commit with a new root key. They rotate every secret that a former member may know."""
-        if self.replication.store.state.is_secondary:  # the other secrets are shared, and the primary replaces them
+        """Return the records to commit with a new root key.
+
+        The records replace the internal keys that a former cluster member may know.
+        """
+        if self.replication.store.state.is_secondary:  # only the primary rotates the token and wrapping keys
             return await self.cluster.distribute_root_key(root_key)
         return {
             **self.components.tokens.build_rotation_records(),
@@ -343,7 +349,7 @@ class Core:
         }
 
     async def _send_audit_links(self, links: list[ReportedLink]) -> None:
-        """Send this node's audit chain links to the active node, which stores them as anchors."""
+        """Send links of this node's audit hash chains to the active node, which stores them as checkpoints."""
         gateway = self.cluster.gateway
         if gateway is None or self.is_active:
             await self.audit_manager.anchors.store_links(self.cluster.node_id, links)
@@ -383,7 +389,7 @@ class Core:
 
     def on_role_changed(self) -> None:
         """Restart the duties and end all watches, because this site became a secondary or stopped being one."""
-        self.components.watchers.terminate_all(DEPOSED)
+        self.components.watchers.terminate_all(NO_LONGER_ACTIVE)
         self.components.node.event_log.invalidate()
         self.active_duties.restart()
 

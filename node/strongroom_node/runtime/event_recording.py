@@ -7,20 +7,21 @@ from strongroom_node.ha.gateway import KIND, Gateway
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_storage.errors import NotActive
 
-START_KIND: Final = "events-start"
+START_MESSAGE_KIND: Final = "events-start"
 
 
 async def start_recording(log: EventLog, gateway: Gateway | None) -> None:
     """Start recording events, and return once this node has applied the write that enables recording.
 
-    A standby sends the active node a message, because the subscription itself is a stream and cannot be forwarded.
+    A standby sends a start message to the active node. It cannot forward the client's subscription request instead,
+    because that request is a stream.
     """
     try:
         await log.start_recording()
     except NotActive:
         if gateway is None:
             raise
-        await gateway.send({KIND: START_KIND}, b"")
+        await gateway.send({KIND: START_MESSAGE_KIND}, b"")
         await gateway.obtain_read_index()
         if not log.is_recording:
             raise Unavailable("the active node could not start recording events; retry") from None

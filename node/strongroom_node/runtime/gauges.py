@@ -64,17 +64,17 @@ def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
 
 def _collect_connection_readings(components: "Components") -> Iterator[MetricReading]:
     """Yield the status of each external system that has been contacted."""
-    for configured in components.connections.list_configured(components.router):
-        if configured.system.state != "unused":
+    for connection in components.connections.list_configured(components.router):
+        if connection.system.state != "unused":
             yield MetricReading(
                 "connections.up",
-                0.0 if configured.system.state in {"away", "refused"} else 1.0,
-                _build_connection_labels(configured),
+                0.0 if connection.system.state in {"away", "refused"} else 1.0,
+                _build_connection_labels(connection),
             )
 
 
-def _build_connection_labels(configured: "ConfiguredSystem") -> Labels:
-    return (("connection", configured.name), ("mount", configured.mount.path))
+def _build_connection_labels(connection: "ConfiguredSystem") -> Labels:
+    return (("connection", connection.name), ("mount", connection.mount.path))
 
 
 class UsageCollector:
@@ -87,7 +87,7 @@ class UsageCollector:
 
     async def run(self) -> None:
         """End each aggregation interval and schedule usage scans, until canceled."""
-        period = self._metrics.settings.usage_period_seconds
+        scan_interval_seconds = self._metrics.settings.usage_gauge_interval_seconds
         next_scan_at = 0.0
         await asyncio.sleep(FIRST_SCAN_DELAY_SECONDS)
         async with asyncio.TaskGroup() as group:
@@ -95,12 +95,12 @@ class UsageCollector:
             while True:
                 is_idle = scan_task is None or scan_task.done()
                 if (
-                    period
+                    scan_interval_seconds
                     and is_idle
                     and time.monotonic() >= next_scan_at
                     and not self._core.components.barrier.is_sealed
                 ):
-                    next_scan_at = time.monotonic() + period
+                    next_scan_at = time.monotonic() + scan_interval_seconds
                     scan_task = group.create_task(self.refresh_gauges())
                 await asyncio.sleep(INTERVAL_SECONDS)
                 self._metrics.tick()
@@ -129,11 +129,13 @@ class UsageCollector:
         if self._core.is_active:
             components = self._core.components
             await components.router.open_routes()
-            for configured in components.connections.list_configured(components.router):
-                held_count = await count_keys(
-                    leases, "held/" + build_system_key(configured.mount.accessor, configured.name)
+            for connection in components.connections.list_configured(components.router):
+                waiting_lease_count = await count_keys(
+                    leases, "held/" + build_system_key(connection.mount.accessor, connection.name)
                 )
-                yield MetricReading("connections.held_leases", held_count, _build_connection_labels(configured))
+                yield MetricReading(
+                    "connections.held_leases", waiting_lease_count, _build_connection_labels(connection)
+                )
 
     def _drop_unmounted_series(self) -> None:
         try:

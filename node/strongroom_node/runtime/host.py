@@ -20,7 +20,7 @@ def _reject_follow_log(_level: str, _format: str) -> ChunkedBody:
 
 
 def _ignore_log_level(_level: str, _name: str) -> None:
-    """Do nothing: a process without a log has no log levels."""
+    """Do nothing: this default is for a core without a server, which has no log levels to set."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

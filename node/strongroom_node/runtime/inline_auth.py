@@ -18,7 +18,7 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.crypto.entropy import random_uuid
 
 _REQUIRED_FORMAT: Final = 4
-"""The format that introduced inline auth. An older active node would ignore the headers of a forwarded request."""
+"""The storage format that introduced inline auth. An older active node would ignore the inline auth headers."""
 
 _MFA_HEADER: Final = "X-Vault-MFA"
 _MFA_VALIDATE_PATH: Final = "sys/mfa/validate"
@@ -53,7 +53,7 @@ class InlineAuthenticator:
             try:
                 return await self._boundary.handle(request)
             finally:
-                request.token, request.inline_entry, request.headers = "", None, headers  # it may yet be forwarded
+                request.token, request.inline_entry, request.headers = "", None, headers  # for forwarding
 
     def require_forwardable(self, request: Request) -> None:
         """Raise BadRequest for a request with inline authentication if the active node may not support it."""
@@ -64,7 +64,11 @@ class InlineAuthenticator:
             )
 
     def is_replayable(self, request: Request) -> bool:
-        """Return whether a request is replayable. With inline auth it is not: a traced write could be the login's."""
+        """Return whether a standby can recover the outcome of a forwarded write whose response was lost.
+
+        The standby does so by finding the request's writes in the Raft log. With inline auth it cannot, because a
+        write that it finds could belong to the login.
+        """
         return PATH_HEADER not in request.headers and self._boundary.is_replayable(request)
 
     async def _log_in(self, login: Request, request: Request) -> tuple[str, TokenEntry]:
@@ -90,8 +94,8 @@ class InlineAuthenticator:
 def _may_be_login(route: Route, declaration: Path) -> bool:
     """Return whether a path is an auth method's login.
 
-    An external plugin reveals only which paths need no token. The pipeline rejects its other paths, because the
-    inline login has no token.
+    Any path of an external plugin may be a login, because a plugin reports only which paths are unauthenticated.
+    The pipeline later rejects the plugin's other paths, because the inline login has no token.
     """
     if not route.type.is_auth:
         return False
@@ -101,6 +105,9 @@ def _may_be_login(route: Route, declaration: Path) -> bool:
 
 
 def _issues_token(route: Route, declaration: Path) -> bool:
-    """Return whether a path is a login or a step of one. The token store itself rejects a batch token as a parent."""
+    """Return whether a path is a login or a step of one.
+
+    `auth/token/create` needs no check here, because the inline token is a batch token, which cannot create tokens.
+    """
     is_login = route.type.is_auth and declaration.unauthenticated
     return is_login or route.mount.path + declaration.pattern == _MFA_VALIDATE_PATH

@@ -41,7 +41,10 @@ _RETRYABLE_ERRORS: Final = (
 
 
 class ClusterJoiner:
-    """Obtains a member's invitation and passes it to the `SealManager`. `is_removed` reports this node's removal."""
+    """Obtains an invitation (a member's response to a join request) and passes it to the `SealManager`.
+
+    `is_removed` returns whether this node was removed from its cluster.
+    """
 
     def __init__(self, store: RaftStore, seal_manager: "SealManager", is_removed: Callable[[], bool]) -> None:
         self._store = store
@@ -53,8 +56,8 @@ class ClusterJoiner:
     async def join(self, targets: Sequence[JoinTarget], *, non_voter: bool, should_retry: bool) -> bool:
         """Request to join a cluster. Return True once a member has responded, or if this node is initialized.
 
-        With `should_retry`, a failed attempt continues in the background and also returns True. Raises BadRequest, also
-        on a node that was removed, or Unavailable.
+        With `should_retry`, a failed attempt is retried in the background, and the result is also True. Raises
+        BadRequest or Unavailable. A node that was removed from its cluster raises BadRequest.
         """
         if self._seal_manager.is_initialized:
             if self._seal_manager.is_sealed and self._is_removed():
@@ -80,7 +83,7 @@ class ClusterJoiner:
             ca_certificate=join_body.leader_ca_cert,
             client_certificate=join_body.leader_client_cert,
             client_key=SecretBytes(join_body.leader_client_key.encode()),
-            discovery=join_body.auto_join,
+            auto_join=join_body.auto_join,
             scheme=join_body.auto_join_scheme or "https",
             port=join_body.auto_join_port or API_PORT,
         )

@@ -28,8 +28,9 @@ def build_request_path(
 ) -> RequestDispatcher:
     """Connect the stages that a request passes through, and return the first stage, the dispatcher.
 
-    `create_gateway` returns None for a standalone node. `list_other_process_requests` returns the in-flight requests
-    of the node's other processes.
+    The gateway runs a request on this node or forwards it to the active node. `create_gateway` returns None for a
+    standalone node. `site_gate` restricts the requests that a replication secondary serves.
+    `list_other_process_requests` returns the in-flight requests of the node's other processes.
     """
     barrier, boundary = namespaces.node.barrier, namespaces.boundary
     inline = InlineAuthenticator(namespaces)
@@ -61,6 +62,6 @@ def build_request_path(
         log,
         run,
         create_gateway(hooks),
-        site_gate.translate_fenced,
+        site_gate.translate_fencing_error,
         list_other_process_requests,
     )

@@ -1,6 +1,6 @@
 """Move a node's usage counters to the active node, which stores them in their namespaces.
 
-Nothing here runs unless a request was counted, so an idle cluster writes nothing and an idle namespace stays closed.
+Nothing here runs unless a request was counted, so an idle cluster writes nothing and an idle namespace is not loaded.
 """
 
 import asyncio
@@ -37,18 +37,18 @@ FLUSH_TIMEOUT_SECONDS: Final = 2.0
 """How long a query or a shutdown waits for a flush. Flushing a full counter table takes a tenth of this."""
 
 COUNTERS_KIND: Final = "usage"
-"""The kind of the message that sends the active node a namespace ID and an encoded chunk of its counters."""
+"""The message type that sends counters to the active node. The payload is a namespace ID and an encoded chunk."""
 
 FLUSH_KIND: Final = "usage-flush"
-"""The kind of the message that requests a flush from another node. The response repeats this kind on success."""
+"""The message type that requests a flush from another node. On success, the response has the same type."""
 
 USAGE_COUNTERS_FORMAT: Final = 3
-"""The format that introduced usage counters: every node that supports it counts its requests."""
+"""The cluster format version that introduced usage counters. Every node that supports it counts its requests."""
 
 _START_TIME_KEY: Final = "usage-began"
 
 OpenUsage = Callable[[str], AbstractContextManager[NamespaceUsage | None]]
-"""Keeps a namespace open, by its ID. Yields None if the namespace is deleted or being deleted."""
+"""Takes a namespace ID and keeps that namespace loaded. Yields its usage, or None if it is deleted or being deleted."""
 
 _log = structlog.get_logger("core")
 
@@ -199,7 +199,7 @@ class UsageService:
         return CountingCoverage(int(self._view.get(_START_TIME_KEY) or 0), results.count(False))
 
     async def run_maintenance(self) -> None:
-        """Maintain the namespaces that received counters, until canceled."""
+        """Call `maintain_namespaces` after new counters are stored, until canceled."""
         if not self._process_counters.is_enabled:
             with self._view.transaction() as tx:
                 # Reads are not counted now, so no secret may later be reported as unread since the old start time.
@@ -213,7 +213,10 @@ class UsageService:
             await self.maintain_namespaces()
 
     async def maintain_namespaces(self) -> None:
-        """Maintain each namespace that has received counters since the last call."""
+        """Merge and expire the counters of each namespace that has received counters since the last call.
+
+        Also take the namespace's census, a periodic count of its tokens, leases, secrets and entities, if one is due.
+        """
         self._counters_written.clear()
         namespace_ids, self._written_namespaces = self._written_namespaces, {}
         for namespace_id in namespace_ids:
@@ -222,7 +225,7 @@ class UsageService:
                     if usage is not None:
                         await usage.maintain()
             except (RequestError, StorageError, ChunkInvalid) as error:
-                _log.warning("usage counters were not merged", namespace=namespace_id, error=type(error).__name__)
+                _log.warning("maintenance of usage data failed", namespace=namespace_id, error=type(error).__name__)
 
 
 async def _request_flush(peer: Peer) -> bool:

@@ -1,6 +1,6 @@
 """Health and metrics of the external systems that engines use, as reported by `GET sys/connections`.
 
-    connection = engine.system.connection("pg")     # named as in `intend` and `schedule`; "" if the mount has only one
+    connection = engine.system.connection("pg")     # the external system's name; "" if the mount has only one
     connection.require()                            # first step of a client request: fails fast
                                                     # while the system is unreachable
     with connection.track_waiting():                # around queueing; raises Unavailable if the queue is full
@@ -8,6 +8,9 @@
     with connection.track_call("make"):             # around each call; "login", "make", "remove" are timed separately
         async with asyncio.timeout(5):              # inside, so that a timeout is recorded
             await session.execute(statement)
+
+Use the same system name as in the `system` argument of `engine.system.intend` and `engine.system.schedule`. The
+operation "make" creates a credential, and "remove" revokes one.
 
 The outcome of the `track_call` block sets the system's health. OSError (including ConnectionError and TimeoutError) and
 SystemUnreachable mean that the system is unreachable. The engine's message needs only the reason: `track_call` adds the
@@ -40,4 +43,4 @@ class Connection(Protocol):
         """Count and time a queued request. Raises Unavailable if the queue is full."""
 
     def track_call(self, operation: str) -> AbstractContextManager[None]:
-        """Time one call and update the system's health from its outcome. `operation` must be from a small set."""
+        """Time one call and update the system's health from its outcome. `operation` must have low cardinality."""

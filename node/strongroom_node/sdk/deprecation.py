@@ -1,7 +1,7 @@
 """Keep the module paths, names, keywords and attributes of earlier releases working, with a deprecation warning.
 
-The warning names the successor. The old names are resolved at run time only, so mypy rejects built-in code that
-uses one. See ADR 0055.
+The warning names the replacement (the *successor*). The old names are resolved at run time only, so mypy rejects
+built-in code that uses one. See ADR 0055.
 """
 
 import functools
@@ -66,7 +66,7 @@ MOVED_MODULES: Final = {
     "web_answer": "strongroom_node.sdk.web.response",
     "web_client": "strongroom_node.sdk.web.transport",
 }
-"""The successor of each released module below `sdk` that no longer has a file."""
+"""Maps the old path of each moved module, relative to `sdk`, to its current import path."""
 
 _RENAMED_IN_CLIENT: Final = {
     "aws_signature": {"signed": "sign_request"},
@@ -94,7 +94,7 @@ def keep_released_names(module_name: str, /, **successors: str) -> None:
 
 
 def keep_released_module(module_name: str, successor_name: str) -> None:
-    """Offer the names of a moved module, including its old ones, under its released path."""
+    """Re-export the current and old names of a moved module under its old import path."""
     new_names = _RENAMED_IN_CLIENT.get(module_name.removeprefix(_PREFIX), {})
 
     def resolve(name: str) -> tuple[object, str]:
@@ -238,7 +238,8 @@ _resolvers: Final[dict[str, _Resolver]] = {}
 
 def _install_module_getattr(module: ModuleType, resolve: _Resolver) -> None:
     def get_released_name(name: str) -> object:
-        # `from package import module` tries the attribute first. Importing the successor then could be circular.
+        # `from package import module` looks for an attribute before it imports the submodule. Skip submodule names,
+        # because resolving one would import the successor module, which could cause a circular import.
         if name.startswith("_") or _is_submodule(module, name):
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
         try:

@@ -38,7 +38,7 @@ class Engine:
         return False
 
     def __init__(self, context: MountContext) -> None:
-        """Store the context. An engine keeps no other essential state in memory."""
+        """Store the context. Any other state that an engine keeps in memory must be safe to lose."""
         self.view = context.view
         self.mount = context.mount
         self.system = context.system
@@ -60,9 +60,9 @@ Handler = Callable[[Any, Request], Awaitable[Response | None]]
 class SecretType:
     """A type of leased secret, with its renewal and revocation handlers. See `sdk/intents.py` for creation.
 
-    A secret that is only a record of the engine has `drop` instead of `revoke`. `drop` receives the lease's internal
-    data and deletes the record in the transaction that deletes the lease. A secret that has such a record and also
-    exists in an external system declares both handlers.
+    A secret that exists only as a record in the engine's storage has `drop` instead of `revoke`. `drop` receives the
+    lease's internal data and deletes the record in the transaction that deletes the lease. A secret that has such a
+    record and also exists in an external system declares both handlers.
 
     `revoke` receives a request with `secret_data`, and must succeed if there is nothing left to revoke. An exception
     causes a later retry; `SystemUnreachable` does not count as a failed attempt.
@@ -82,7 +82,10 @@ class SecretType:
     account_field: str = ""
     """The key of the internal data that names the external account. It is shown if a lease cannot be revoked."""
     is_local: bool = False
-    """Whether `revoke` changes only the engine's own records, so that it runs during the hold after a takeover."""
+    """Whether `revoke` changes only the engine's own records, so that it may run while the cluster is on hold.
+
+    After a migration from Vault (a takeover), the cluster is on hold: it changes no external system until activated.
+    """
 
 
 @renamed_fields(
@@ -103,7 +106,7 @@ class EngineType:
     """Scheduled tasks; see `sdk/tasks.py`."""
     is_auth: bool = False
     login_path: str = ""
-    """The pattern of the login path. If it contains `{username}`, aliases are case-insensitive: users type them."""
+    """The pattern of the login path. With `{username}` in it, aliases are case-insensitive because users type them."""
     is_case_insensitive: bool = False
     """Whether the system that supplies the callers' names is case-insensitive."""
     get_login_alias: Callable[[Request], str] | None = None
@@ -133,9 +136,10 @@ class EngineType:
     mount is disabled anyway, so its message should name what remains.
     """
     periodic_on_hold: Callable[[Any], Awaitable[float | None]] | None = None
-    """Replaces `periodic` during the hold after a takeover, and returns the time at which `periodic` next has work.
+    """Replaces `periodic` while the cluster is on hold after a migration from Vault (see `SecretType.is_local`).
 
-    It must change no external system and rotate no key. Without it, the mount's periodic work is paused.
+    It returns the time at which `periodic` next has work. It must change no external system and rotate no key.
+    Without it, the mount's periodic work is paused.
     """
     load_openapi: Callable[[Any], Awaitable[bytes]] | None = None
     """Returns a mount's own OpenAPI document as JSON, which replaces the one generated from `paths`."""

@@ -4,14 +4,14 @@ from typing import Final
 
 from strongroom_node.sdk.fields import Field, Ignored
 
-_NO_SCHEDULE: Final = "scheduled root rotation is a feature of Vault Enterprise; call rotate-root on a schedule."
+_IGNORED_REASON: Final = "scheduled root rotation is a feature of Vault Enterprise; call rotate-root on a schedule."
 
 SCHEDULED_ROTATION_FIELDS: Final[dict[str, Field]] = {
-    "disable_automated_rotation": Ignored(_NO_SCHEDULE, default=False),
-    "rotation_period": Ignored(_NO_SCHEDULE, default=0),
-    "rotation_policy": Ignored(_NO_SCHEDULE, default=""),
-    "rotation_schedule": Ignored(_NO_SCHEDULE, default=""),
-    "rotation_window": Ignored(_NO_SCHEDULE, default=0),
+    "disable_automated_rotation": Ignored(_IGNORED_REASON, default=False),
+    "rotation_period": Ignored(_IGNORED_REASON, default=0),
+    "rotation_policy": Ignored(_IGNORED_REASON, default=""),
+    "rotation_schedule": Ignored(_IGNORED_REASON, default=""),
+    "rotation_window": Ignored(_IGNORED_REASON, default=0),
 }
 NO_SCHEDULED_ROTATION: Final = {name: field.default for name, field in SCHEDULED_ROTATION_FIELDS.items()}
 """The values of `SCHEDULED_ROTATION_FIELDS` in a read response."""

@@ -19,7 +19,7 @@ class RequestError(Exception):
     """
 
     is_from_inline_login = False
-    """Whether the login in a request's headers failed, so that the request itself was not handled."""
+    """Whether the error is from inline authentication (a login in the headers). The request itself was not handled."""
 
     def __init__(self, *messages: str, data: dict[str, Any] | None = None) -> None:
         super().__init__(*messages)
@@ -90,7 +90,7 @@ class UnsupportedOperation(RequestError):
 
 
 class PreconditionFailed(RequestError):
-    """This node did not apply the log index that the request requires in time."""
+    """This node timed out waiting to apply the log index that the request requires."""
 
 
 class RequestTooLarge(RequestError):
@@ -130,7 +130,10 @@ class NamespaceLocked(Unavailable):
 
 
 class ClusterOnHold(Unavailable):
-    """The request would change an external system, and the cluster is on hold after a takeover."""
+    """The request would change an external system, but the cluster is on hold.
+
+    The hold lasts from a takeover (the conversion of a Vault backup) until an operator activates the cluster.
+    """
 
     def __init__(self, *messages: str) -> None:
         reason = "this cluster is on hold after a takeover, and does not modify external systems"

@@ -4,8 +4,10 @@ A reference is `CONFIG:KEY`, as registered below `sys/external-keys/configs/` in
 the reference together with the public key, and passes both to every `sign`. That pins the key: a signature of any other
 key fails verification, and is never returned.
 
-All calls but `require_grant` are remote, so they cannot be part of a transaction. Each has a deadline, checks the
-mount's grant, and works on any node and during the hold after a takeover. Errors name the configuration:
+All calls but `require_grant` are remote, so they cannot be part of a transaction. Each has a deadline, and checks that
+the mount has a grant (permission) for the key. The calls work on any node. They also work during the *hold*, the period
+after a takeover from Vault in which the cluster changes no external system. Error messages include the name of the
+configuration. The calls raise:
 
 - BadRequest: the reference is invalid, the mount has no grant, or the key does not support the operation.
 - ExternalKeyReplaced (a BadRequest): the reference no longer resolves to the pinned key.
@@ -42,7 +44,10 @@ class SignatureScheme:
     hash: HashAlgorithm | None = None
     """Required for RSA and ECDSA. Ed25519 and ML-DSA sign the whole message, and ignore it."""
     pss_salt_bytes: int | None = None
-    """For RSA: the salt length of RSASSA-PSS, or None for PKCS#1 v1.5. The clouds support only the digest's length."""
+    """For RSA: the salt length of RSASSA-PSS, or None for PKCS#1 v1.5.
+
+    The cloud KMS providers support only a salt that is as long as the digest.
+    """
     is_prehashed: bool = False
     """For RSA and ECDSA: whether the data is already the digest."""
 

@@ -16,7 +16,10 @@ class PluginChannel(Protocol):
         """Call a gRPC method. Raises the errors of `plugin_host/errors.py`."""
 
     async def close(self) -> None:
-        """Let the plugin close its sessions, and release the instance. The process exits with its last instance."""
+        """Let the plugin close its sessions, and release the instance.
+
+        The plugin's process exits when its last instance is released.
+        """
 
 
 class ExternalPlugins(Protocol):

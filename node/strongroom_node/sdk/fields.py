@@ -44,7 +44,7 @@ class Field:
 
     `query` marks a query parameter; `secret` marks a field that OpenAPI and help show as a password. `max_length`
     limits a string in characters, and a list or map in bytes of JSON. `max_items` limits a list or map.
-    With `ignores_null`, JSON null counts as an omitted field; use it where Vault does not store the empty value.
+    With `ignores_null`, JSON null counts as an omitted field; use it where null does not clear the field in Vault.
 
     The remaining attributes are UI hints. `values_from` is the LIST path whose entries are valid values: `keys` in the
     same mount, or `/sys/policies/acl`. A form shows its `common` fields and collapses the rest. `base64` marks encoded
@@ -99,7 +99,7 @@ class Field:
         """Return the value that JSON null means, or None if null counts as an omitted field.
 
         As in Vault, this is the empty value of the type and not the field's default. Go encodes a nil slice or map as
-        null, so its clients clear a field this way.
+        null, so Go clients send null to clear a field.
         """
         create_empty = _EMPTY_BY_JSON_TYPE.get(self.schema.get("type", ""))
         return None if create_empty is None or self.ignores_null else self.coerce(create_empty())
@@ -125,7 +125,7 @@ class Text(Field):
     schema: ClassVar[dict[str, Any]] = {"type": "string"}
 
     def coerce(self, value: Any) -> Any:
-        """Convert like Vault's weak decoding: true becomes "1", 5 becomes "5", and null in a list or map ""."""
+        """Convert like Vault's weak decoding: true becomes "1", 5 becomes "5", null in a list or map becomes ""."""
         if isinstance(value, str):
             return value
         if value is None:
@@ -375,7 +375,7 @@ class Placeholder(Field):
 
 
 class Unsupported(Placeholder):
-    """A placeholder that rejects a value, because ignoring it would give a wrong result."""
+    """A Vault field that is rejected if it is set, because ignoring it would give a wrong result."""
 
     __slots__ = ()
 
@@ -386,7 +386,7 @@ class Unsupported(Placeholder):
 
 
 class Ignored(Placeholder):
-    """A placeholder that accepts a value, with a warning in the response."""
+    """A Vault field that is accepted but has no effect. Setting it adds a warning to the response."""
 
     __slots__ = ()
 

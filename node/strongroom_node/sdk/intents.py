@@ -12,9 +12,9 @@ engine therefore creates accounts in this order:
 before anything exists. `Creation` calls the intent's `begin`, `check` and `drop`. Work that changes nothing, such as a
 lookup or an uncommitted transaction, needs no `send` and overlaps with storing the intent.
 
-Errors need no cleanup code. When the intent is due, whichever node is then active revokes it through the `revoke`
-handler of its `SecretType`. If it is certain that nothing was created, or that nothing remains, `Creation` drops the
-intent and so avoids that revocation.
+Errors need no cleanup code. If `settle` has not replaced the intent with a lease by its deadline (`DUE_SECONDS` by
+default), the active node revokes the secret through the `revoke` handler of its `SecretType`. If it is certain that
+nothing was created, or that nothing remains, `Creation` deletes the intent and so avoids that revocation.
 
 The revoking node first claims the intent and then waits `wait_seconds`. After the claim, `check` and `settle` fail, and
 after the wait, any work that had already passed `check` has finished. A secret therefore cannot appear after its
@@ -40,7 +40,10 @@ from strongroom_storage.transaction import Transaction
 T = TypeVar("T")
 
 DUE_SECONDS: Final = 60.0
-"""The default delay until an unsettled intent is revoked. It must exceed the duration of the creation."""
+"""The default timeout for replacing an intent with a lease, after which the secret is revoked.
+
+It must be longer than it takes to create the secret.
+"""
 
 REJECTIONS: Final = (BadRequest, SystemRejected)
 """The errors that show that an external call had no effect. An engine may pass its own to `Creation`."""
@@ -65,7 +68,11 @@ class Intent(Protocol):
         """Return the lease's expiry in Unix seconds. Revocation follows shortly afterwards."""
 
     async def begin(self, write: Write | None = None) -> None:
-        """Store the intent. Raise NotActive on a standby, or ClusterOnHold, without any effect."""
+        """Store the intent.
+
+        Raises NotActive on a standby, and ClusterOnHold if the cluster has not been activated after a takeover from
+        Vault. In both cases nothing is stored.
+        """
 
     async def check(self) -> None:
         """Raise Unavailable or NotActive unless the secret may still be created."""

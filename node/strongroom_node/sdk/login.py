@@ -32,9 +32,12 @@ class Login(Renewal, frozen=True, kw_only=True):
     If one of them changes while MFA is pending, the caller has to log in again.
     """
     alias: str = ""
-    """The name of the caller's entity alias. It is case-sensitive unless users type it (`EngineType.login_path`)."""
+    """The name of the caller's entity alias.
+
+    It is case-insensitive if the `EngineType` sets `is_case_insensitive`, or if its `login_path` contains `{username}`.
+    """
     former_aliases: tuple[str, ...] = ()
-    """Earlier forms of the alias. A caller who had one of them keeps the entity."""
+    """Earlier names of the alias. A caller whose stored alias has one of these names keeps the same entity."""
     alias_metadata: dict[str, str] = {}
     display_name: str = ""
     metadata: dict[str, str] = {}

@@ -27,7 +27,7 @@ class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One entry of the mount table.
 
-    `path` ends with a slash and, for auth methods, begins with `auth/`. `uuid` names the storage of the mount.
+    `path` ends with a slash and, for auth methods, begins with `auth/`. `uuid` determines the storage prefix.
     """
 
     uuid: str
@@ -45,9 +45,12 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     tainted: bool = False
     created: float = 0.0
     legacy_type: str = ""
-    """The legacy name of `type`, if the operator used it. Reads return this name, or Terraform replaces the mount."""
+    """The legacy name of `type`, if the operator used it.
+
+    Reads return this name, because Terraform would otherwise see a changed type and replace the mount.
+    """
     is_external: bool = False
-    """Whether `type` names an external plugin. This never changes: a built-in type stores its data differently."""
+    """Whether `type` names an external plugin. It is fixed, because built-in types store data differently."""
     backend_uuid: str = ""
     """For an external mount from a takeover: the UUID that its plugin knows, and may use in its storage keys."""
 

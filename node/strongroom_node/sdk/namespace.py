@@ -55,13 +55,14 @@ class Namespace:
 ROOT_NAMESPACE: Final = Namespace(ROOT_ID, "")
 
 CURRENT_NAMESPACE_ID: Final[ContextVar[str]] = ContextVar("namespace", default=ROOT_ID)
-"""The namespace that this task works for. Key a process-wide limit by it, so that a tenant exhausts only its own.
+"""The ID of the namespace on whose behalf the current asyncio task runs.
 
-A task inherits the value from its creator, so never base an authorization on it.
+Use it to apply a process-wide limit per namespace, so that a tenant can exhaust only its own share. A task inherits
+the value from its creator, so never base an authorization on it.
 """
 
 
 def get_tenant_id() -> str:
-    """Return the ID of the namespace that this task works for, or "" for root."""
+    """Return the ID of the namespace on whose behalf the current asyncio task runs, or "" for root."""
     namespace_id = CURRENT_NAMESPACE_ID.get()
     return "" if namespace_id == ROOT_ID else namespace_id

@@ -66,9 +66,10 @@ class Path:
     twice.
 
     `where` selects the node that handles the path. A request that opens a transaction on a standby is forwarded to the
-    active node anyway, so the choice is about cost and in-memory state. A path that any node handles may write for some
-    names, such as roles that store what they sign. `writes` predicts this from the engine and the URL captures, so that
-    those requests are forwarded immediately and no work starts twice. A wrong prediction only costs time.
+    active node anyway, so the choice is about cost and in-memory state. A `Where.ANY` path may write to storage for
+    some requests, such as a signing request whose role stores certificates. `writes` predicts this from the engine and
+    the URL captures, so that those requests are forwarded immediately and no work starts twice. A wrong prediction only
+    costs time.
 
     `response_fields` describes the response data of a read, or of an update if the path cannot be read. Its `secret`
     fields must not be displayed by accident. A `setting` is operator configuration that `sys/settings` reports: writing
@@ -76,9 +77,9 @@ class Path:
 
     `record` maps the engine and the URL captures to the key, in the engine's view, of the record that a read depends
     on, or to None if there can be none. `sys/watch` compares its index, so anything that changes the response must
-    write that record. With several keys, the latest index counts, so deleting one of the records must also write
-    another. For a record outside the engine's view, it returns the index itself. `listing` likewise returns the prefix
-    whose names a LIST returns.
+    write that record. If `record` returns several keys, the highest index is compared, so a handler that deletes one
+    of the records must also write another. For a record outside the engine's view, `record` returns the index instead
+    of a key. `listing` likewise returns the storage prefix that a LIST enumerates.
 
     `rebuild_response` builds the response to a write that another node committed before it failed. It uses
     `request.written` and the store, and changes nothing. A path that declares it must have no effects outside the
@@ -128,8 +129,10 @@ class Path:
     side_effects: bool = False
     in_namespaces: bool = False
     hides_captures: bool = False
-    """Whether usage counters omit the URL captures: they are server-generated, private to a token, or a path in another
-    mount, whose own policies decide who may see it."""
+    """Whether usage counters omit the URL captures.
+
+    Set it if the captures are server-generated or private to a token. Also set it if they are a path in another mount,
+    because the policies for that mount decide who may see the path."""
     on_secondary: OnSecondary = OnSecondary.DEFAULT
     """What a secondary site does with a request."""
     on_secondary_write: OnSecondary | None = None
@@ -154,6 +157,7 @@ class Path:
     works_on_hold: bool | None = None
     """Whether writes, and reads with `side_effects` or `Where.ACTIVE`, are handled during the hold after a takeover.
 
+    The hold lasts from the conversion of a Vault backup until an operator activates the cluster.
     With True, a handler must call `system.require_no_hold` before it stores anything that leads to an external change.
     None means False in an engine that `has_external_systems`, and True in any other."""
     refine: Callable[[Any, Request], Awaitable["Path"]] | None = None
@@ -171,7 +175,7 @@ class Path:
     topics: Mapping[str, str] | None = None
     """The sections of a long form. Maps each section's title to space-separated glob patterns of field names."""
     columns: tuple[str, ...] = ()
-    """The fields of an item that its list shows; by default its first common fields."""
+    """The item fields that the web UI shows as columns of a list; by default the first of the item's common fields."""
     offered_if: tuple[Mapping[str, bool | tuple[str, ...]], ...] = ()
     """The web UI offers this action on an item if any condition holds. On an item's own path, the action is delete.
 

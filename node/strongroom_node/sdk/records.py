@@ -29,7 +29,7 @@ This declares two paths: `roles` lists names with pagination, and `roles/<name>`
 - A write that must await something (another server, key generation) needs its own handler, passed as `write`. It awaits
   first and finishes with `await ROLES.change(engine, request, build_record)`. Other handlers can be replaced too.
 - Dependent writes, and checks that can veto a change, belong in `on_change`, which runs in the transaction.
-- A new field of a stored record needs a default, because every later version must decode what this one stored.
+- A new field of a stored record needs a default, because every later version must decode records that lack it.
 - `tests/support/suites/record_suite.py` has an example of each record type, and tests them all.
 """
 
@@ -219,13 +219,20 @@ class Records(Generic[T]):
 
         `describe` builds the data of a read response and must omit secrets. With `has_create`, a policy needs `create`
         for new records and `update` for existing ones; otherwise it needs `update` for both. Vault decides this per
-        path. A singleton is not listed, and cannot be deleted unless `delete` is given. `response_fields` and `setting`
-        are as in `Path`: the output of `describe` is a setting unless `setting` is False. `watchable` offers both paths
-        to `sys/watch`; the records must be in the engine's own view, and the responses must depend on nothing else.
-        `works_on_hold` is as in `Path`, and is True by default unless the engine has its own `write` or `delete`.
-        `hints` are the web UI declarations of the record's path.
+        path. A singleton is not listed, and cannot be deleted unless `delete` is given.
+        `response_fields` is as in `Path`.
+
+        `sys/settings` reports the output of `describe` as operator configuration, unless `setting` is False.
+
+        With `watchable`, clients can watch both paths through `sys/watch`. The records must then be in the engine's own
+        view, and the responses must depend only on the records.
+
+        `works_on_hold` allows writes during the hold, the period after a takeover in which the cluster changes no
+        external system. It is True by default unless the engine has its own `write` or `delete`.
+
+        `hints` tell the web UI how to display the record's path.
         """
-        has_names = self.prefix.endswith("/")
+        is_collection = self.prefix.endswith("/")
         update = write if build_record is None else partial(self._write, build_record)
         if self._count_max and update is not None:
             update = partial(self._write_within_limit, update)
@@ -236,7 +243,7 @@ class Records(Generic[T]):
             fields=fields,
             read=read if describe is None else partial(self._read, describe),
             update=update,
-            delete=delete or (self.delete if has_names else None),
+            delete=delete or (self.delete if is_collection else None),
             exists=self.exists if has_create else None,
             response_fields=response_fields or {},
             setting=setting and describe is not None,
@@ -248,7 +255,7 @@ class Records(Generic[T]):
             help=help,
             **hints,
         )
-        if not has_names:
+        if not is_collection:
             return (record_path,)
         list_pattern = pattern.rpartition("/")[0]
         get_listing_prefix = (lambda _engine, _captures: self.prefix) if watchable else None
@@ -282,7 +289,7 @@ def with_whole_seconds(data: dict[str, Any]) -> dict[str, Any]:
 
 
 def apply_request_fields(record: Struct, request: Request, **changes: Any) -> Struct:
-    """Return a copy of the record with the request's fields of the same names and `changes` applied."""
+    """Return a copy of the record, updated from the request fields that match its field names, then from `changes`."""
     request_values = {name: value for name, value in request.fields.items() if name in record.__struct_fields__}
     tuple_values = {name: tuple(value) for name, value in request_values.items() if isinstance(value, list)}
     return msgspec.structs.replace(record, **{**request_values, **tuple_values, **changes})

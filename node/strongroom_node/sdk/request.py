@@ -152,9 +152,10 @@ class Request(Call):
     index: int = 0
     """The index of this request's latest write; 0 if it wrote nothing."""
     lead: int = 0
-    """The Raft term in which a forwarded request may write, if the forwarding node can find its writes in the log.
+    """The Raft term in which a forwarded request may write.
 
-    It is 0 for any other request."""
+    The term is set only if the forwarding node can find the request's writes in the log. Otherwise it is 0.
+    """
     written: tuple[str, ...] = ()
     """Storage keys that this request wrote on a node that then failed to respond; see `Path.rebuild_response`."""
     is_forwarded: bool = False
@@ -164,7 +165,10 @@ class Request(Call):
     has_effect: bool = False
     """Set after handling if the request changed something or may still do so, even if the request failed."""
     stores_input: bool = False
-    """Set by a revocation that stores caller-supplied data, and so may exceed `max_bytes` only by a fixed reserve."""
+    """Whether this is a revocation that stores data from the caller, such as a certificate that was not stored before.
+
+    Such a request may exceed the namespace's storage quota (`max_bytes`) by at most `REVOCATION_OVER_QUOTA_BYTES_MAX`.
+    """
     uses_all_data: bool = False
     """Set by a handler that passed undeclared fields on to an external plugin, so that they cause no warning."""
     operation_token: "TokenEntry | None" = None
@@ -200,7 +204,7 @@ class Request(Call):
 
     @property
     def page(self) -> tuple[str, int]:
-        """Return `after` and `limit` of a LIST in the store's convention. Any limit below 1 means no limit."""
+        """Return `after` and `limit` of a LIST. A limit below 1 becomes -1, which the store treats as no limit."""
         limit = int(self.get("limit", -1))
         return str(self.get("after", "")), limit if limit > 0 else -1
 

@@ -1,8 +1,10 @@
 """Reserve the names of external objects for one lease, in systems that do not record an object's creator.
 
-Revocation deletes objects by name, and the second revocation of an intent runs minutes later. If a template generates a
-name twice, that would delete another lease's object. An engine therefore checks that the objects do not exist, reserves
-their names together with the intent, and deletes only objects whose names are still reserved for the lease:
+An intent is the write-ahead record of a secret that is about to be created. If the creation does not complete, the
+intent is revoked, and may be revoked again minutes later. Revocation deletes objects by name, so it could delete
+another lease's object if a template generates the same name twice. An engine therefore checks that the objects do not
+exist, reserves their names together with the intent, and deletes only objects whose names are still reserved for the
+lease:
 
     reservation = Reservation(intent.lease_id, names)
     secret.internal.update(reservation.encode())
@@ -45,7 +47,8 @@ class Reservation:
         for name in self.names:
             key = _build_key(name)
             holder = tx.get(key)
-            # A forced revocation leaves its reservations behind. `has_lease` does not see a lease that is in flight.
+            # A forced revocation leaves its reservations behind, so a reservation counts only if its lease exists.
+            # An uncommitted reservation always counts, because `has_lease` cannot see its lease yet.
             if holder is not None and (engine.view.get(key) != holder or engine.system.has_lease(holder.decode())):
                 raise BadRequest(f"{name} is in use by another lease; add (random 10) or (uuid) to the name template")
             tx.put(key, self.lease_id.encode())

@@ -82,7 +82,7 @@ class ChunkedBody(Protocol):
 
 @dataclass(slots=True)
 class Stream:
-    """A response body of any size, outside the envelope. `pieces` yields its chunks.
+    """A streamed response body of any size, without Vault's JSON envelope. `pieces` yields its chunks.
 
     If the stream fails, the connection is aborted so that the client cannot mistake the body for complete.
     """
@@ -141,13 +141,16 @@ class Response(msgspec.Struct):
     missing: bool = False
     """Whether the status is 404 although the response has a full envelope, as for a deleted KV v2 version."""
     status: int = 0
-    """Overrides the HTTP status where Vault does so too: a batch with failed items is 400 with data."""
+    """Overrides the HTTP status to match Vault. For example, a batch with failed items returns 400 and has data."""
     lease_duration: int = 0
     """A duration in seconds that is reported without a lease, as KV v1 does for `ttl`."""
     accessor: str = ""
     """Identifies the contents without revealing them; returned with the wrapping token if the response is wrapped."""
     source: object = None
-    """The decoded record that `data` was built from. For one path, the same object must imply the same data."""
+    """The decoded record that `data` was built from. The audit log uses it to validate its cache of hashed data.
+
+    Two responses for one path that have the same `source` object must therefore have the same `data`.
+    """
     mount_type: str = ""
     """The type of the mount that handled the request. Set by the core."""
 

@@ -25,8 +25,8 @@ EVENT_BYTES_MAX: Final = 4096
 class EventSender(Protocol):
     """Emits the events of one mount. An event holds names, and never a secret value.
 
-    In `metadata`, `path` is the API path that subscribers need access to, and `data_path` the one that returns the
-    changed data. Both are relative to the mount. Only root tokens receive an event without them.
+    In `metadata`, `path` is the API path that subscribers need access to, and `data_path` is the API path that returns
+    the changed data. Both are relative to the mount. An event that has neither is delivered only to root tokens.
     """
 
     @property
@@ -62,7 +62,7 @@ class SystemView(Protocol):
         """Return the keys in HSMs and KMSs that the mount has a grant for. See `sdk/external_keys.py`."""
 
     def require_host_identity(self, advice: str) -> None:
-        """Raise BadRequest unless the mount may use the node's identity, as only mounts of the root namespace may.
+        """Raise BadRequest unless the mount is in the root namespace. Only such mounts may use the node's identity.
 
         Call this before using the node's cloud credentials, service account, environment, files or Unix sockets.
         `advice` names what to set instead, such as "set access_key and secret_key".
@@ -95,14 +95,15 @@ class SystemView(Protocol):
     def fill_template(self, text: str, entity_id: str, refused: str = "") -> str | None:
         """Fill in the `{{identity.…}}` templates of a string for an entity.
 
-        `refused` lists forbidden characters, because callers may choose their own names. Return None if a template has
-        no value, or if its value contains a forbidden character.
+        `refused` lists the characters that a substituted value must not contain, because clients may control values
+        such as their own alias name. Return None if a template has no value, or if its value contains such a character.
         """
 
     async def is_allowed_at(self, request: Request, relative: str) -> bool:
         """Return whether the caller's policies would allow the same request on another path of this mount.
 
-        Use this where a field of the body selects something that policies restrict through a path.
+        `relative` is that path, relative to the mount. Use this when a field of the request body selects a resource
+        that policies restrict by path, so that the field cannot bypass those policies.
         """
 
     @renamed_parameters(again_seconds="second_revocation_seconds")
@@ -116,7 +117,7 @@ class SystemView(Protocol):
         second_revocation_seconds: float = 0.0,
         due_seconds: float = DUE_SECONDS,
     ) -> Intent:
-        """Prepare the lease of a secret that the engine is about to create for a request; see `sdk/intents.py`.
+        """Prepare an intent, the write-ahead record of a secret that is about to be created. See `sdk/intents.py`.
 
         `system` names the external system that will hold the secret, if the mount has several, so that revocations wait
         only for their own system. An intent that has not become a lease after `due_seconds` is revoked. Raises
@@ -139,10 +140,16 @@ class SystemView(Protocol):
         """Raise NotActive or ClusterOnHold unless this node may change external systems. Needs a quorum round trip."""
 
     def require_no_hold(self) -> None:
-        """Raise ClusterOnHold between a takeover and the cluster's activation. See `Path.works_on_hold`."""
+        """Raise ClusterOnHold if the cluster was migrated from Vault and is not activated yet.
+
+        See `Path.works_on_hold`.
+        """
 
     async def retry_removals(self, system: str = "") -> None:
-        """Reset an external system's backoff, and retry its irrevocable leases. Call after a config or role write."""
+        """Reset an external system's backoff, and retry revoking its irrevocable leases.
+
+        Call this after a config or role write.
+        """
 
     def schedule(self, tx: Transaction, kind: str, name: str, at: float, system: str = "") -> None:
         """Set a task's due time to `at` (Unix seconds) in the transaction; 0 cancels it. See `sdk/tasks.py`."""

@@ -2,7 +2,7 @@
 
     TASK = TaskType("rotate", rotate)       # listed in the `tasks` of the engine's type
 
-    with engine.view.transaction() as tx:   # the transaction that writes the record which determines the time
+    with engine.view.transaction() as tx:   # the same transaction that writes the record, such as a role
         engine.system.schedule(tx, TASK.name, name, at)
 
     async def rotate(engine: DatabaseEngine, name: str) -> float | None:
@@ -13,11 +13,13 @@ identify it: scheduling it again changes its time, and a time of 0 cancels it. T
 task must be resumable: store each step before performing it.
 
 Call `await engine.system.require_active()` immediately before changing an external system, and make the change finish
-within 10 seconds: the external system must close a session that is idle for 5 seconds, and abort a statement after 5.
-The next active node starts its tasks only after that time, so a stalled node cannot overwrite their changes.
+within 10 seconds: the external system must enforce an idle session timeout and a statement timeout of 5 seconds each.
+The next active node starts its tasks only after those 10 seconds, so that a stalled former active node cannot overwrite
+the changes that those tasks make.
 
 A task that raises is retried with exponential backoff: after 10, 20, 40 seconds and so on, up to an hour.
-`SystemUnreachable` does not count as an attempt. No task runs during the hold after a takeover.
+`SystemUnreachable` does not count as an attempt. No task runs between a takeover (the conversion of a Vault or OpenBao
+backup) and the activation of the cluster.
 """
 
 from collections.abc import Awaitable, Callable
@@ -28,7 +30,10 @@ import msgspec
 
 
 class Task(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The state of a task. `at` is its due time in Unix seconds; `attempts` counts its consecutive failures."""
+    """The state of a task. `at` is its due time in Unix seconds; `attempts` counts its consecutive failures.
+
+    `system` identifies the external system that the task changes. Concurrent tasks are limited per mount and system.
+    """
 
     at: float
     system: str = ""

@@ -43,11 +43,11 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     revoked: str = ""
     """Set during revocation: "tree" also revokes the children, and "spare" makes them orphans."""
     due: float = 0.0
-    """The token's due time in the expiration index; 0 if it is not indexed."""
+    """The time at which the expiration index next processes the token; 0 if the token is not indexed."""
     namespace: str = ""
     """The ID of the namespace that issued the token, to which its policies and its entity belong; empty for root."""
     has_signed_form: bool = False
-    """Whether Vault issued the token, so that clients hold its ID embedded in a longer, signed `hvs.` token."""
+    """Whether the token was imported from Vault and clients may hold its ID inside a longer, signed `hvs.` token."""
 
     def __repr__(self) -> str:
         """Omit the metadata and the auth method's internal data."""

@@ -40,7 +40,8 @@ REPLACED_FIELDS: Final[dict[str, Field]] = {
 }
 """The deprecated parameter names, which lack the `token_` prefix.
 
-An auth method declares those that it accepts. Reads return a deprecated name until the `token_` name is written.
+An auth method declares those that it accepts. If a parameter was last set through its deprecated name, reads return
+its value under both names.
 """
 
 
@@ -61,7 +62,10 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     replaced: tuple[str, ...] = ()
     """The parameters that were set through their deprecated name; see `REPLACED_FIELDS`."""
     policies_as_given: tuple[str, ...] = ()
-    """The policies in the operator's order and spelling, if different. Without it, Terraform shows a perpetual diff."""
+    """The policies in the operator's order and spelling, or empty if they equal `policies`.
+
+    Reads return this list, because Terraform would otherwise show a perpetual diff.
+    """
     alias_custom_metadata: dict[str, str] | None = None
     """The API's `alias_metadata`."""
 
@@ -83,7 +87,10 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         return data | {name: data[f"token_{name}"] for name in self.replaced}
 
     def _get_display_policies(self) -> tuple[str, ...]:
-        """Return `policies_as_given`, unless a first-release node, which knows only `policies`, has changed them."""
+        """Return `policies_as_given` if it still matches `policies`, or else `policies`.
+
+        The two can disagree because a node that runs the first release updates only `policies`.
+        """
         display_policies = self.policies_as_given
         return display_policies if sanitize_policies(display_policies) == self.policies else self.policies
 

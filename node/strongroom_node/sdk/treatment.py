@@ -7,14 +7,23 @@ from enum import Enum, Flag, auto
 
 
 class OnSecondary(Flag):
-    """What a secondary site does with a request."""
+    """What a secondary site does with a request.
+
+    A site is *stale* if it cannot prove that it is within `max_staleness` of the primary.
+    """
 
     DEFAULT = 0
     """With `serve_reads`, serve a read and redirect anything else to the primary. Without it, reject the request."""
     LOCAL = auto()
-    """Handle a request about this site's nodes, seal or storage locally. A stale site needs a DR operation token."""
+    """Handle a request about this site's nodes, seal or storage locally.
+
+    On a stale site, the caller needs a DR operation token.
+    """
     OPERATION_TOKEN = auto()
-    """With `LOCAL`: accept a DR operation token even if the site is not stale, and also in `dr_operation_token`."""
+    """With `LOCAL`: accept a DR operation token even if the site is not stale.
+
+    The caller may also send the token in the request field `dr_operation_token`.
+    """
     STALE_TOKENS = auto()
     """With `LOCAL`: accept the primary's tokens however stale this site is. Only for paths that a failover needs."""
     NO_REDIRECT = auto()
@@ -29,7 +38,7 @@ class OnSecondary(Flag):
 
 
 class NamespaceFrom(Enum):
-    """What selects the namespace that handles a request, in place of the one that the request addresses."""
+    """How to select the namespace that handles a request. The result overrides the namespace that the request names."""
 
     CALLER = "caller"
     """The namespace that issued the caller's token."""

@@ -105,7 +105,9 @@ class CloudKMSKeyService:
             raise SealUnavailable(_CORRUPTED_MESSAGE)
         return response.plaintext
 
-    async def _call_kms(self, method: str, fields: Mapping[str, str], additional_data: bytes, kind: type[T]) -> T:
+    async def _call_kms(
+        self, method: str, fields: Mapping[str, str], additional_data: bytes, response_type: type[T]
+    ) -> T:
         url = f"{KMS}/{self._key_name}:{method}"
         body = {**fields, **encode_with_checksum("additionalAuthenticatedData", additional_data)}
         try:
@@ -113,7 +115,7 @@ class CloudKMSKeyService:
                 response = await self._gcp.call(
                     "POST", url, operation=f"{method} a data key", json=body, headers=self._headers, is_idempotent=True
                 )
-            return convert_response(response, kind)
+            return convert_response(response, response_type)
         except TimeoutError:
             raise SealUnavailable("the request to Cloud KMS timed out") from None
         except (SystemUnreachable, SystemRejected, CloudError) as error:
@@ -126,7 +128,10 @@ class CloudKMSKeyService:
 
 
 def _classify_error(method: str, error: RequestError) -> SealError:
-    """Return the seal error. The seal status is public, so it omits Google's message, which names keys and accounts."""
+    """Translate an error from GCP into a seal error.
+
+    The result omits Google's message, because that message names keys and accounts and the seal status is public.
+    """
     if isinstance(error, CloudThrottled):
         return SealUnavailable(f"GCP throttled the call to {method}")
     if isinstance(error, SystemUnreachable):

@@ -8,7 +8,13 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.errors import SealError
 from strongroom_storage.seal.protocol import SealHealth
-from strongroom_storage.seal.wrapped import DATA_KEY_BYTES, WrappedKey, open_wrapped, read_wrapped_key, seal_wrapped
+from strongroom_storage.seal.wrapped import (
+    DATA_KEY_BYTES,
+    WrappedKey,
+    decrypt_envelope,
+    encrypt_envelope,
+    read_wrapped_key,
+)
 
 _HEALTH_CHECK_PLAINTEXT: Final = b"is this seal healthy?"
 
@@ -46,12 +52,12 @@ class KMSSeal:
         with SecretBytes(random_bytes(DATA_KEY_BYTES)) as data_key:
             wrapped = await self.service.encrypt(data_key.reveal())
             self._current_key_id = wrapped.key_id
-            return seal_wrapped(data_key.reveal(), wrapped, key)
+            return encrypt_envelope(data_key.reveal(), wrapped, key)
 
     async def unwrap(self, blob: bytes) -> SecretBytes:
         """Decrypt a blob. Raises UnwrapFailed, SealUnavailable or SealRefused."""
         with SecretBytes(await self.service.decrypt(read_wrapped_key(blob))) as data_key:
-            return SecretBytes(open_wrapped(data_key.reveal(), blob))
+            return SecretBytes(decrypt_envelope(data_key.reveal(), blob))
 
     def is_current(self, blob: bytes) -> bool:
         """Return whether the service's current key wrapped the blob; True while that key is still unknown."""

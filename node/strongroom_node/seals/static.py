@@ -15,7 +15,7 @@ from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 from strongroom_storage.seal.protocol import SealHealth
 from strongroom_storage.seal.shares import KEY_BYTES
 
-_VALUE_BYTES_MAX: Final = 4096
+_KEY_FILE_BYTES_MAX: Final = 4096
 """Maximum bytes read from a key file, in case the path names a device or a log file. Any encoded key is far smaller."""
 
 
@@ -104,7 +104,10 @@ def create_seal(settings: Mapping[str, Any]) -> StaticSeal:
 
 
 def _suggest_fix(value: str) -> str:
-    """Return a hint for an invalid key. A mistyped key may start with a slash, so only an existing path is echoed."""
+    """Return a hint for an invalid key.
+
+    A value that looks like a path is included only if the file exists, because a base64 key may start with a slash.
+    """
     if value.startswith(("file://", "env://")):
         return f"; {value} does not contain such a key (`openssl rand -base64 32` generates a key)"
     if os.path.isfile(value):  # noqa: PTH113 -- Path.is_file raises for a name that is too long
@@ -119,7 +122,7 @@ def _suggest_fix(value: str) -> str:
 def _read_file(setting: str, path: Path) -> bytes:
     try:
         with path.open("rb") as file:
-            return file.read(_VALUE_BYTES_MAX + 1)
+            return file.read(_KEY_FILE_BYTES_MAX + 1)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or "not a path"
         raise SealConfigInvalid(f'seal "static": {setting}: cannot read {path}: {reason}') from None

@@ -40,12 +40,12 @@ def build_configuration_rows(
     return rows
 
 
-def format_listener(listener: ListenerConfig, default_request_seconds_max: float) -> str:
+def format_listener(listener: ListenerConfig, default_request_timeout_seconds: float) -> str:
     """Describe a listener on one line."""
     fields = {"addr": listener.address}
     if listener.type == "tcp":
         fields["cluster address"] = listener.cluster_address
-    fields["max_request_duration"] = format_duration(listener.max_request_duration or default_request_seconds_max)
+    fields["max_request_duration"] = format_duration(listener.max_request_duration or default_request_timeout_seconds)
     fields["max_request_size"] = str(listener.max_request_size)
     fields["tls"] = "disabled" if listener.tls_disable or listener.type == "unix" else "enabled"
     field_text = ", ".join(f'{name}: "{value}"' for name, value in fields.items())

@@ -206,7 +206,7 @@ def _store_key_pair(path: Path, key: ec.EllipticCurvePrivateKey, certificates: s
 
 
 def _build_subject(names: Sequence[str]) -> x509.Name:
-    """Build a subject from the first name that fits a common name's 64 characters. Longer names are only SANs."""
+    """Build a subject whose CN is the first name of at most 64 characters. Longer names appear only as SANs."""
     common_names = [name for name in names if len(name) <= _COMMON_NAME_CHARACTERS_MAX][:1]
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name) for name in common_names])
 

@@ -19,10 +19,10 @@ def count_usable_cores() -> int:
 
 
 def compute_default_worker_count() -> int:
-    """Return the default number of workers: one per additional core, but none on two cores.
+    """Return the default number of workers: one fewer than the CPU cores, but none with only two cores.
 
-    On two cores, a worker adds a third to read throughput but costs a third of write throughput. The second core is
-    needed for fsync, kernel work for each request, and password hashing.
+    On two cores, a worker raises read throughput by a third but lowers write throughput by a third. The second core
+    is needed for fsync, kernel work for each request, and password hashing.
     """
     cores = count_usable_cores()
     return min(cores - 1, WORKERS_MAX) if cores > 2 else 0
@@ -38,8 +38,8 @@ def _list_quota_files() -> Iterator[tuple[Path, ...]]:
     except OSError:
         groups = []
     hierarchies = [tuple(line.split(":", 2)[1:]) for line in groups if line.count(":") >= 2]
-    cpu_path = next((path for names, path in hierarchies if "cpu" in names.split(",")), None)
-    unified_path = next((path for names, path in hierarchies if not names), "/")
+    cpu_path = next((path for controllers, path in hierarchies if "cpu" in controllers.split(",")), None)
+    unified_path = next((path for controllers, path in hierarchies if not controllers), "/")
     for directory in _walk_up_cgroups(_CGROUP_ROOT, unified_path):
         yield (directory / "cpu.max",)
     for directory in _walk_up_cgroups(_CGROUP_ROOT / "cpu", cpu_path or "/"):  # cgroup v1

@@ -60,8 +60,11 @@ def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None
             )
 
 
-def build_listener_settings(config: ListenerConfig, default_request_seconds_max: float) -> ListenerSettings:
-    """Build one listener's HTTP settings. `default_request_seconds_max` is `default_max_request_duration`."""
+def build_listener_settings(config: ListenerConfig, default_request_timeout_seconds: float) -> ListenerSettings:
+    """Build one listener's HTTP settings.
+
+    `default_request_timeout_seconds` is the request timeout from the server's `default_max_request_duration` setting.
+    """
     is_unix = config.type == "unix"
     return ListenerSettings(
         host="" if is_unix else config.host,
@@ -81,7 +84,7 @@ def build_listener_settings(config: ListenerConfig, default_request_seconds_max:
         timeouts=_build_timeouts(config),
         json_limits=_build_json_limits(config),
         request_bytes_max=config.max_request_size if config.max_request_size > 0 else _NO_LIMIT,
-        request_seconds_max=config.max_request_duration or default_request_seconds_max,
+        request_timeout_seconds=config.max_request_duration or default_request_timeout_seconds,
         chroot_namespace=normalize_header(config.chroot_namespace),
         requires_request_header=config.require_request_header,
         custom_headers={status: dict(headers) for status, headers in config.custom_response_headers.items()},
@@ -90,7 +93,7 @@ def build_listener_settings(config: ListenerConfig, default_request_seconds_max:
         metrics_disallowed=config.telemetry.disallow_metrics,
         metrics_only=config.telemetry.metrics_only or config.role == "metrics_only",
         metrics_path=config.telemetry.metrics_path,
-        in_flight_unauthenticated=config.inflight_requests_logging.unauthenticated_in_flight_requests_access,
+        allows_unauthenticated_in_flight_access=config.inflight_requests_logging.unauthenticated_in_flight_requests_access,
         rekey_disabled=config.disable_unauthed_rekey_endpoints,
         replication_status_disabled=config.disable_replication_status_endpoints,
         generate_root_disabled=config.disable_unauthed_generate_root_endpoints,

@@ -96,7 +96,7 @@ async def _copy_storage(
 
 
 def _decode_stanza(paths: Sequence[str], name: str) -> tuple[StorageConfig, str]:
-    """Return the stanza called `name` and the `cluster_addr`, and log the stanza's notices. Raises ConfigInvalid."""
+    """Return the stanza called `name` and the `cluster_addr`, and log the stanza's warnings. Raises ConfigInvalid."""
     storage: StorageConfig | None = None
     cluster_addr = ""
     notices: list[ConfigNotice] = []
@@ -124,7 +124,7 @@ def read_storage_stanza(paths: Sequence[str], environ: Mapping[str, str], name: 
         raise ConfigInvalid(f'{name} "{storage.type}" is not available; use one of {", ".join(sorted(TRANSFERS))}')
     if storage.type in {"file", "raft"} and not storage.path:
         raise ConfigInvalid(f"{name} has no path")
-    # A database login in the stanza overrides the environment, because source and destination each need their own.
+    # Database credentials in the stanza override the environment, because source and destination each need their own.
     if storage.type not in DATABASE_CREDENTIAL_VARIABLES or describe_missing_credentials(storage):
         storage = apply_environment(ServerConfig(storage=storage), environ).storage or storage
     if missing := describe_missing_credentials(storage):

@@ -54,7 +54,7 @@ from strongroom_node.telemetry.log_format import FORMATS
 from strongroom_node.telemetry.metrics import Metrics, get_hostname
 from strongroom_node.telemetry.monitor import LogStream
 from strongroom_node.telemetry.runtime import RuntimeMetrics
-from strongroom_node.telemetry.series import WatchedCounter
+from strongroom_node.telemetry.series import CallbackCounter
 from strongroom_node.telemetry.watchdog import STALL_METRIC, StallWatchdog
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.pool import WorkerPool
@@ -67,7 +67,7 @@ if TYPE_CHECKING:
 DRAIN_TIMEOUT_SECONDS: Final = 5.0
 """How long in-flight requests may take during a graceful shutdown."""
 
-DRAIN_IDLE_SECONDS: Final = 1.0
+DRAIN_KEEP_ALIVE_SECONDS: Final = 1.0
 """How long a shutdown keeps idle connections open for one more request, after leadership has been transferred."""
 
 _log = structlog.get_logger("server")
@@ -143,8 +143,8 @@ class ServerNode:
         )
 
     def _register_metrics(self) -> None:
-        self.metrics.watched.append(("log.lines.lost", WatchedCounter(lambda: self._log.lines_lost)))
-        self.metrics.readings += [
+        self.metrics.watched.append(("log.lines.lost", CallbackCounter(lambda: self._log.lines_lost)))
+        self.metrics.collectors += [
             lambda: collect_cheap_readings(self.core),
             self._runtime_metrics.readings,
             lambda: collect_certificate_metrics(self.listeners),
@@ -219,7 +219,7 @@ class ServerNode:
         self._background.start("usage", UsageCollector(self.core, self.metrics).run)
         self._background.start("certificates", partial(self._certificate_renewer.run, lambda: self.config.listeners))
         if self.is_memory_locked and self.directory is not None:
-            self._background.start("unlock", partial(hardening.keep_file_mappings_unlocked, self.directory))
+            self._background.start("munlock", partial(hardening.keep_file_mappings_unlocked, self.directory))
         return unseal_key
 
     async def _prepare_self_init(self) -> Loop | None:
@@ -251,10 +251,10 @@ class ServerNode:
 
     async def stop(self) -> None:
         """Transfer leadership, drain requests, seal, and close the store. Safe to call after a failed start."""
-        idle_seconds = DRAIN_IDLE_SECONDS if await self.core.transfer_leadership() else 0.0
-        drains = [listener.drain(DRAIN_TIMEOUT_SECONDS, idle_seconds) for listener in self.listeners]
+        keep_alive_seconds = DRAIN_KEEP_ALIVE_SECONDS if await self.core.transfer_leadership() else 0.0
+        drains = [listener.drain(DRAIN_TIMEOUT_SECONDS, keep_alive_seconds) for listener in self.listeners]
         if self.workers is not None:
-            drains.append(self.workers.drain(DRAIN_TIMEOUT_SECONDS, idle_seconds))
+            drains.append(self.workers.drain(DRAIN_TIMEOUT_SECONDS, keep_alive_seconds))
         await asyncio.gather(*drains)
         self.listeners.clear()
         await self._background.stop()

@@ -32,7 +32,11 @@ WILDCARD_HOSTS = ("", "0.0.0.0", "::")  # noqa: S104 -- only compared, never bou
 
 @dataclass(frozen=True, slots=True)
 class ServerPlan:
-    """A validated configuration with the flags applied, and the result of loading it, including notices."""
+    """The settings that a server runs with.
+
+    `config` is the validated configuration with the flags applied. `loaded` is the configuration before the flags were
+    applied, with the notices from loading it.
+    """
 
     config: ServerConfig
     loaded: LoadedConfig
@@ -52,7 +56,7 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
         "log_format": options.log_format,
         "log_level": "" if is_reload and "log_level" in loaded_config.locations else options.log_level,
         "log_rotate_bytes": options.log_rotate_bytes,
-        "log_rotate_duration": options.log_rotate_seconds,
+        "log_rotate_duration": options.log_rotate_interval_seconds,
         "log_rotate_max_files": options.log_rotate_files_max,
     }
     changes = {
@@ -65,7 +69,7 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
 
 
 def _assign_certificate_files(config: ServerConfig) -> ServerConfig:
-    """Set the certificate file of each `tls_pki_path` listener. A sealed node serves the last certificate from it."""
+    """Set the file in which each `tls_pki_path` listener caches its certificate, for use while the node is sealed."""
     directory = get_storage_directory(config)
     listeners = []
     for listener in config.listeners:
@@ -98,7 +102,7 @@ def build_log_settings(config: ServerConfig) -> LogSettings:
         format=config.log_format,
         file=config.log_file,
         rotate_bytes=config.log_rotate_bytes,
-        rotate_seconds=config.log_rotate_duration,
+        rotate_interval_seconds=config.log_rotate_duration,
         rotate_files_max=config.log_rotate_max_files,
     )
 
@@ -115,7 +119,7 @@ def build_metrics_settings(config: ServerConfig) -> MetricsSettings:
         filters=telemetry.prefix_filter,
         series_max=max(telemetry.maximum_gauge_cardinality, 1),
         prometheus_retention_seconds=telemetry.prometheus_retention_time,
-        usage_period_seconds=telemetry.usage_gauge_period,
+        usage_gauge_interval_seconds=telemetry.usage_gauge_period,
         lease_bucket_seconds=telemetry.lease_metrics_epsilon,
         lease_bucket_count=telemetry.num_lease_metrics_buckets,
     )
@@ -128,7 +132,7 @@ def get_storage_directory(config: ServerConfig) -> Path | None:
 
 
 def build_audit_restrictions(config: ServerConfig, options: ServerOptions) -> DeviceRestrictions:
-    """Build the declared audit devices, and the restrictions on those that are enabled through the API."""
+    """Return the audit devices of the configuration files, and the restrictions on devices enabled through the API."""
     directories = [Path(directory) for directory in config.audit_file_dirs]
     if not directories:
         log_directories = [Path(config.log_file).absolute().parent] if config.log_file else []

@@ -39,7 +39,8 @@ def check_cluster_prerequisites(config: ServerConfig) -> None:
 def check_audit_files(config: ServerConfig, unchanged: Collection[DeviceDeclaration] = ()) -> None:
     """Raise ConfigInvalid unless the file of each `audit` stanza can be opened, which creates it.
 
-    Other devices are not tested: an unreachable receiver must not keep a node from starting, and catches up later.
+    Other device types are not tested, because an unreachable destination must not prevent the node from starting.
+    Such a destination catches up once it is reachable.
     Stanzas in `unchanged` are skipped, so that a failing device does not block the reload of other settings.
     """
     for declaration in config.audit_devices:

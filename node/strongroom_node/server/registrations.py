@@ -30,7 +30,7 @@ def create_state_reader(core: Core) -> Callable[[], ServiceState]:
 def create_publishers(
     config: ServerConfig, read_state: Callable[[], ServiceState], environ: Mapping[str, str]
 ) -> Iterator[tuple[str, StatePublisher]]:
-    """Yield the type and publishing task of each stanza.
+    """Yield the type and the `StatePublisher` of each `service_registration` stanza.
 
     An unusable stanza is logged instead of aborting startup, because the first release accepted any stanza.
     """

@@ -29,8 +29,9 @@ def create_seals(stanzas: Sequence[SealConfig], metrics: Metrics) -> tuple[Seal,
 
 
 class SealReloader:
-    """Stages the seal of a reloaded configuration for a seal change, if it differs from the seal in use.
+    """Stages the seal of a reloaded configuration, if it differs from the seal in use.
 
+    A *staged* seal is not in use yet. It is the target of the next online seal change (`operator change-seal`).
     A disabled stanza matters only at startup, so it is not compared.
     """
 

@@ -118,7 +118,10 @@ async def _check_initialize_stanzas(plan: ServerPlan) -> "ValueEvaluator | None"
 
 
 async def start_unless_stopped(node: ServerNode) -> str | None:
-    """Start the node. Return None if a signal stops it before it is ready, such as while it waits for a KMS."""
+    """Start the node, and return the unseal key for the dev mode banner.
+
+    Return None if a signal stops the node before it is ready, such as while it waits for a KMS.
+    """
     loop = asyncio.get_running_loop()
     start_task = loop.create_task(node.start())
     stop_task = loop.create_task(node.shutdown_requested.wait())

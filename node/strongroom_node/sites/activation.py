@@ -1,4 +1,7 @@
-"""Create and remove replication links: a primary issues an activation token, and a secondary redeems it."""
+"""Create and remove replication links: a primary issues an activation token, and a secondary redeems it.
+
+A link holds the keys and addresses with which two sites (replicating clusters) communicate.
+"""
 
 import hashlib
 import re
@@ -88,15 +91,19 @@ async def revoke_secondary(context: SiteContext, secondary_id: str) -> None:
 async def enable_secondary(
     context: SiteContext, client: LinkClient, encoded_token: str, access: PeerAccess, *, is_forced: bool
 ) -> None:
-    """Make this cluster a secondary, whose data a full copy will replace. On BadRequest, nothing has changed."""
+    """Make this cluster a secondary. On BadRequest, nothing has changed.
+
+    A snapshot from the primary will replace all of this cluster's data.
+    """
     token = decode_token(encoded_token)
     message = "replication is already enabled on this cluster"
     require_phase(context.store.read_latest(), {Phase.DISABLED}, message)
     require_copy_support(context)
     require_replication_format(context)
-    if not is_forced and (contents := _describe_contents(context)):
+    if not is_forced and (existing_data := _describe_existing_data(context)):
         raise BadRequest(
-            f"this cluster has {contents}, and enabling a secondary replaces all data; set force=true to discard it"
+            f"this cluster has {existing_data}, and enabling a secondary replaces all data;"
+            " set force=true to discard it"
         )
     link, _, _ = await _activate_link(context, client, token, access)
     state = context.store.read_latest()
@@ -184,7 +191,7 @@ async def _activate_link(
     return link, site_status, response.data
 
 
-def _describe_contents(context: SiteContext) -> str:
+def _describe_existing_data(context: SiteContext) -> str:
     """Name something that an operator has created in this cluster, or return ""."""
     mounts = sorted(
         context.namespaces.root.components.mounts.all().keys() - {mount.path for mount in build_default_mounts(0.0)}

@@ -39,7 +39,10 @@ TOKEN_UNVERIFIABLE: Final = (
 
 
 class CoreSiteGate(SiteGate):
-    """The core process's replication check of requests. `ceremony_access` says whether a rekey needs a token."""
+    """Decides, in the core process, whether this site's replication role allows it to serve a request.
+
+    `ceremony_access` determines whether a rekey needs a token.
+    """
 
     def __init__(self, context: SiteContext, announcer: Announcer, ceremony_access: CeremonyAccess) -> None:
         super().__init__(context.store)
@@ -47,7 +50,7 @@ class CoreSiteGate(SiteGate):
         self._announcer = announcer
         self._ceremony_access = ceremony_access
         self.is_starting = False
-        """Whether this node of a primary has yet to query the other sites after an unseal."""
+        """Whether this node of a primary site must still check, after an unseal, if another site was promoted."""
 
     def set_starting(self, *, is_starting: bool) -> None:
         """Start or stop delaying requests after an unseal, and recompute `is_restricted`."""
@@ -68,7 +71,7 @@ class CoreSiteGate(SiteGate):
         return self._is_following and self._context.lag_seconds < self.store.state.max_staleness_seconds
 
     def describe_health(self) -> dict[str, str | bool]:
-        """Return the fields of `sys/health` that depend on the role."""
+        """Return the fields of `sys/health` that depend on the site's replication role."""
         if self.is_starting:
             return {"replication_dr_mode": "primary", "reads_failing": True}
         mode = "secondary" if self.is_restricted else self.store.state.mode
@@ -83,7 +86,7 @@ class CoreSiteGate(SiteGate):
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
         if not self.is_restricted:
             return None
-        rule = self._find_rule(request)
+        rule = self._find_on_secondary_flags(request)
         if OnSecondary.LOCAL in rule:
             return await self._admit_local(request, rule)
         if not self._is_read_replica() or OnSecondary.NO_REDIRECT in rule:
@@ -96,18 +99,18 @@ class CoreSiteGate(SiteGate):
             raise NoActiveNode("this secondary is further behind its primary than max_staleness allows")
         return None
 
-    def translate_fenced(self, request: Request, error: WriteFenced) -> Exception:
+    def translate_fencing_error(self, request: Request, error: WriteFenced) -> Exception:
         """Return the error for a request whose write was rejected because this site is not the primary."""
         if request.has_effect:
             return Unavailable("this site stopped being the primary during the request, which may have had an effect")
-        if OnSecondary.LOCAL not in self._find_rule(request):
+        if OnSecondary.LOCAL not in self._find_on_secondary_flags(request):
             return self._build_redirect() if self._is_read_replica() else BadRequest(PATH_DISABLED)
         return BadRequest(PATH_DISABLED) if self.store.barrier.fence.prefixes else error
 
     def find_operation_token_entry(self, request: Request) -> TokenEntry | None:
         """Return the entry of the request's DR operation token, if it is valid for the path."""
         state = self.store.state
-        if not state.is_secondary or OnSecondary.LOCAL not in (rule := self._find_rule(request)):
+        if not state.is_secondary or OnSecondary.LOCAL not in (rule := self._find_on_secondary_flags(request)):
             return None
         if self._is_within_max_staleness and OnSecondary.OPERATION_TOKEN not in rule:
             return None
@@ -147,12 +150,12 @@ class CoreSiteGate(SiteGate):
         is_superseded = self._announcer.knows_later_timeline
         self.is_restricted = self.is_starting or is_superseded or self.store.state.is_secondary
 
-    def _find_rule(self, request: Request) -> OnSecondary:
+    def _find_on_secondary_flags(self, request: Request) -> OnSecondary:
         """Return the `on_secondary` flags that the request's path declares for its operation."""
         declaration = self._context.namespaces.root.components.router.find_built_in(request.path, request.operation)
         is_read = request.operation in READ_OPERATIONS
         if declaration is None:
-            # A primary with a later version may know the path, and it could be one that must not be redirected.
+            # The path may exist in a later version that the primary runs, and may be one that must not be redirected.
             return OnSecondary.NO_REDIRECT if request.path.startswith("sys/") and not is_read else OnSecondary.DEFAULT
         rule = declaration.on_secondary
         if not is_read and declaration.on_secondary_write is not None:
@@ -199,7 +202,10 @@ class CoreSiteGate(SiteGate):
         return route.select_node(path, request.operation) is Where.ANY
 
     async def _wait_for_token(self, token: str) -> None:
-        """If the token is unknown, wait for a pull that starts after this call, so that a new login works at once."""
+        """If the token is unknown, wait until this site has replicated the primary's writes from before this call.
+
+        A token that the primary has just issued therefore works here at once.
+        """
         tree = self._context.namespaces
         arrived_at = time.monotonic()
         while (

@@ -1,4 +1,8 @@
-"""A primary's requests to other sites: to find a later timeline, fence an old primary, and fetch its loss report."""
+"""A primary's requests to other sites: to detect a newer primary, fence an old primary, and fetch its loss report.
+
+A *timeline* is a period with one primary site. A *loss report* lists the writes that a former primary acknowledged and
+that the promoted site lacks.
+"""
 
 import asyncio
 from contextlib import suppress
@@ -14,7 +18,7 @@ from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.fencing import apply_peer_status, is_superseded
 from strongroom_node.sites.link_client import LinkClient, LinkFailed
 from strongroom_node.sites.loss_replay import replay_losses
-from strongroom_node.sites.messages import Acknowledgment, Announce, LossQuery, SiteStatus
+from strongroom_node.sites.messages import Acknowledgment, Announce, LossReportRequest, SiteStatus
 from strongroom_node.sites.state import Link, Phase
 from strongroom_storage.errors import StorageError
 
@@ -57,8 +61,8 @@ class Announcer:
             async with asyncio.timeout(STARTUP_TIMEOUT_SECONDS):
                 await asyncio.gather(*map(self._query_until_responded, self._store.state.active_links))
 
-    async def store_startup_statuses(self) -> None:
-        """Fence the site if the startup query requires it. Call this before the active node's tasks start."""
+    async def fence_if_superseded(self) -> None:
+        """Fence this site if the startup query found a newer primary. Call it before the active node's tasks start."""
         for link, site_status in self._startup_statuses:
             if is_superseded(self._store.state, site_status):
                 await apply_peer_status(self._context, link, site_status)
@@ -96,12 +100,12 @@ class Announcer:
                 # again, and the reports of two sites would replace each other forever.
                 await self._client.call(link, Announce(site_status.report), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
         except LinkFailed:
-            return  # the status shows the reason
+            return  # the link client has recorded the error for the replication status
         except (RequestError, StorageError) as error:
-            _log.warning("response of another site not processed", id=link.id, reason=str(error))
+            _log.warning("cannot process the response of a replication peer", id=link.id, reason=str(error))
 
     async def _merge_loss_report(self, link: Link) -> None:
-        response, _ = await self._client.call(link, LossQuery(), Acknowledgment)
+        response, _ = await self._client.call(link, LossReportRequest(), Acknowledgment)
         report = await replay_losses(self._context, loss_report.decode(response.data))
         own_report = loss_report.read(self._context.barrier)
         report = replace(report, last_time=own_report.last_time, snapshot="", snapshot_node="")

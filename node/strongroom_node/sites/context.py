@@ -27,14 +27,18 @@ from strongroom_storage.codec import pack
 T = TypeVar("T")
 
 LINKS_MAX: Final = 16
-"""Maximum secondaries. Each costs the primary five pulls per second, and an open read view during a full copy."""
+"""Maximum number of secondary sites.
+
+Each sends the primary five pulls (requests for new log entries) per second. The primary also keeps a read view open
+while it sends a secondary a full copy (a snapshot of its data).
+"""
 
 _INLINE_BYTES_MAX: Final = 256 << 10
 """The largest message that is encrypted and signed on the event loop, which takes about a millisecond."""
 
 
 class Contact(msgspec.Struct):
-    """The last exchanges over a link. `time` is that of the last message from the other site, in Unix seconds."""
+    """The status of communication with a linked site. `time` is when its last message arrived, in Unix seconds."""
 
     time: float = 0.0
     address: str = ""
@@ -59,8 +63,8 @@ class SiteContext:
     ) -> None:
         """Construct the context without reading anything.
 
-        The cluster is built later, because its gateway passes requests through this site's gate. `store_usage` takes a
-        namespace's ID and a secondary's encoded usage counters.
+        `get_cluster` is a callback because the cluster is built later: its request routing depends on `SiteGate`, this
+        site's replication check. `store_usage` takes a namespace's ID and a secondary's encoded usage counters.
         """
         self.node_store = node_store
         self.namespaces = namespaces
@@ -109,7 +113,7 @@ class SiteContext:
         )
 
     def get_contact(self, link_id: str) -> Contact:
-        """Return the record of a link's last exchanges."""
+        """Return the status of communication with a linked site."""
         return self.contacts.setdefault(link_id, Contact())
 
     def list_addresses(self) -> tuple[str, ...]:

@@ -1,4 +1,8 @@
-"""Replace a secondary's shared records with a full copy. The old state stays until the copy is complete."""
+"""Replace a secondary site's replicated records with a full copy, which is a snapshot of the primary site's data.
+
+The old state stays until the copy is complete. Local records, which describe this site's nodes, seal or role, are not
+copied from the primary.
+"""
 
 import os
 from collections.abc import Awaitable, Callable
@@ -28,7 +32,7 @@ from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.crypto.aead import AEAD
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.crypto.frame import seal_frame
-from strongroom_storage.entry import FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT, INDEX, KEYRING_KEY, is_bootstrap_key
+from strongroom_storage.entry import FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT_KEY, INDEX, KEYRING_KEY, is_bootstrap_key
 from strongroom_storage.files import sync_directory
 
 _log = structlog.get_logger("replication")
@@ -45,11 +49,14 @@ def require_copy_support(context: SiteContext) -> SnapshotServices:
 
 
 async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_received: Callable[[], None]) -> None:
-    """Download and install a full copy. Installing it restarts the duties, which cancels the caller."""
+    """Download and install a full copy.
+
+    The installation restarts the active node's background tasks, and so cancels the task that called this function.
+    """
     snapshot_services = require_copy_support(context)
     store = context.store
 
-    async def fill(draft: StageDraft, index: int, thread: IOThread) -> None:
+    async def stage_full_copy(draft: StageDraft, index: int, thread: IOThread) -> None:
         last_part = await _download(client, link, partial(thread.run, _stage_part, draft, index, SnapshotParser()))
         on_received()
         state = store.read_latest()
@@ -69,7 +76,7 @@ async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_
     if store.read_latest().needs_snapshot:
         await _save_state(context, snapshot_services)
     _log.info("full copy started", primary=link.id)
-    await snapshot_services.restorer.install(fill, partial(store.set_frozen, is_frozen=False))
+    await snapshot_services.restorer.install(stage_full_copy, partial(store.set_frozen, is_frozen=False))
 
 
 async def _download(client: LinkClient, link: Link, stage: Callable[[CopyPart], Awaitable[None]]) -> CopyPart:
@@ -100,11 +107,16 @@ def _stage_part(draft: StageDraft, index: int, parser: SnapshotParser, part: Cop
 def _reencrypt_local_records(
     barrier: Barrier, keyring: Keyring, index: int, values: dict[bytes, bytes]
 ) -> list[Change]:
-    """Return this site's local records, with `values` in place of the stored ones, under the primary's keys."""
+    """Return this site's local records, re-encrypted with the primary's keyring.
+
+    `values` maps storage keys to plaintexts that override the stored values.
+    """
     encoded_index = INDEX.pack(index)
     active = keyring.active
     cipher = AEAD(active.key.reveal(), active.encryptions)
-    records = {KEYRING_KEY: encoded_index + bytes([FLAGS_ROOT]) + keyring.encrypt(barrier.keys.root_key(), KEYRING_KEY)}
+    records = {
+        KEYRING_KEY: encoded_index + bytes([FLAGS_ROOT_KEY]) + keyring.encrypt(barrier.keys.root_key(), KEYRING_KEY)
+    }
     for prefix in LOCAL_PREFIXES:
         seek = barrier.backend.create_seeker()
         key = seek(prefix)
@@ -121,7 +133,10 @@ def _reencrypt_local_records(
 
 
 async def _save_state(context: SiteContext, snapshot_services: SnapshotServices) -> None:
-    """Save the state as a snapshot in the node's directory, and name the file in the loss report."""
+    """Save the state as a snapshot in the node's directory, and record the file's path in the loss report.
+
+    The loss report lists the writes that this former primary acknowledged and the promoted site lacks.
+    """
     directory = context.config.data_directory or snapshot_services.restorer.directory.parent
     path = directory / f"before-copy-{context.history.last_entry.log_index}.snap"
     with closing(IOThread("snapshot")) as thread:
@@ -129,7 +144,7 @@ async def _save_state(context: SiteContext, snapshot_services: SnapshotServices)
     report = replace(loss_report.read(context.barrier), snapshot=str(path), snapshot_node=context.cluster.node_id)
     state = replace(context.store.read_latest(), needs_snapshot=False)
     await context.store.write(state, loss_report.build_records(report))
-    _log.warning("state saved before a full copy replaces it", file=str(path))
+    _log.warning("snapshot of this site saved before a full copy from the primary replaces its data", file=str(path))
 
 
 async def _write_snapshot(snapshot_services: SnapshotServices, path: Path, thread: IOThread) -> None:

@@ -1,4 +1,4 @@
-"""The replication check that requests pass, in the core process and in workers."""
+"""Admission control for requests on a replication secondary, in the core process and in workers."""
 
 import asyncio
 import time
@@ -19,7 +19,7 @@ POLL_INTERVAL_SECONDS: Final = 0.02
 
 
 class SiteGate:
-    """A worker's replication check. While the site is a secondary, the core process handles all requests."""
+    """A worker's admission control. While this cluster (site) is a secondary, the core process handles all requests."""
 
     def __init__(self, store: SiteStore) -> None:
         self.is_restricted = False
@@ -31,7 +31,7 @@ class SiteGate:
         """Raise unless this process may handle the request. Return the entry of its DR operation token, if valid."""
         raise NotActive("the core process handles the requests of a secondary")
 
-    def translate_fenced(self, request: Request, error: WriteFenced) -> Exception:  # noqa: ARG002 -- as above
+    def translate_fencing_error(self, request: Request, error: WriteFenced) -> Exception:  # noqa: ARG002 -- as above
         """Return the error for a request whose write was rejected because this site is not the primary."""
         return error
 

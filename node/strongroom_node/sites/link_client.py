@@ -77,7 +77,8 @@ class LinkClient:
         first = addresses.index(contact.address) if contact.address in addresses else 0
         addresses = (*addresses[first:], *addresses[:first])
         failure = LinkFailed("the other site has no api_addr")
-        for address in addresses[:1] if isinstance(body, UsageReport) else addresses:  # never count twice
+        # A usage report goes to one address only, because a retry at another address could count the usage twice.
+        for address in addresses[:1] if isinstance(body, UsageReport) else addresses:
             contact.address = address
             try:
                 response = await self._exchange(link, address, body, timeout_seconds)
@@ -134,7 +135,10 @@ class LinkClient:
     async def _send(
         self, link: Link, address: str, request: LinkRequest, session: LinkSession | None, timeout_seconds: float
     ) -> tuple[LinkResponse, LinkSession | None]:
-        """Send a request in a session, or else signed. Return the response, and the session for later requests."""
+        """Send a request, and return the response and the session for later requests.
+
+        The session's symmetric keys authenticate the request. Without a session, the request is signed instead.
+        """
         keys = self._context.load_keys(link.private_keys)
         encrypt = partial(keys.seal, link.peer_keys, REQUEST) if session is None else session.seal
         decrypt = partial(keys.open, link.peer_keys, RESPONSE) if session is None else session.open
@@ -150,7 +154,7 @@ class LinkClient:
             response = _decode_response(decrypted)
             if response.nonce != request.nonce:
                 raise LinkFailed(f"{address}: the response belongs to another request")
-            if agreement is not None and response.key_share:  # an older version ignores the offer
+            if agreement is not None and response.key_share:  # an older version returns no key share
                 session = agreement.derive_client_session(response.key_share, time.monotonic())
         except (WebRequestFailed, EnvelopeInvalid) as error:
             raise LinkFailed(f"{address}: {error}") from error

@@ -29,7 +29,7 @@ from strongroom_node.sites.messages import (
     CopyRequest,
     LinkRequest,
     LinkResponse,
-    LossQuery,
+    LossReportRequest,
     Pull,
     Rejection,
     ResponseBody,
@@ -44,7 +44,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 _log = structlog.get_logger("replication")
 
 REPLAY_NONCES_MAX: Final = 64
-"""Unused replay nonces per link. Each node of the other site holds at most a few."""
+"""Maximum number of unused anti-replay nonces per link. Each node of the other site holds at most a few."""
 
 UNKNOWN_LINK: Final = "unknown replication link: its activation token is invalid or was revoked"
 TOKEN_USED: Final = "the activation token has already been used"
@@ -62,7 +62,10 @@ class LinkServer:
         self._sessions = SessionCache()
 
     def find_link(self, message: bytes) -> tuple[Link, bytes]:
-        """Return the link that a message names, and its sender's public keys. Raises BadRequest or RequestTooLarge."""
+        """Return the link that a message is addressed to, and the sender's public keys.
+
+        Raises BadRequest or RequestTooLarge.
+        """
         if len(message) > REQUEST_BYTES_MAX:
             raise RequestTooLarge(f"the replication message exceeds the limit of {REQUEST_BYTES_MAX} bytes")
         try:
@@ -92,7 +95,8 @@ class LinkServer:
             body = await self._redeem_replay_nonce_and_dispatch(link, sender, request)
             site_status = None if isinstance(body, Rejection) else self._context.build_site_status()
             key_share = b""
-            # A session must not renew itself. A replayed or pre-activation request must not evict a session.
+            # Only a signed request may start a session, so that session keys cannot be used to obtain new ones.
+            # A rejected request (replayed, or sent before activation) starts none, because that could evict another.
             if request.key_share and is_signed and not isinstance(body, Rejection):
                 agreement = KeyAgreement(link.public_keys, sender, random_bytes(KEY_BYTES))
                 sessions.add(agreement.derive_server_session(request.key_share, time.monotonic()))
@@ -108,7 +112,7 @@ class LinkServer:
         except ClusterError as error:
             raise Unavailable(f"the log cannot be read: {error}") from error
 
-    def reset(self) -> None:
+    def invalidate_replay_nonces(self) -> None:
         """Invalidate all replay nonces."""
         self._replay_nonces.clear()
 
@@ -146,7 +150,7 @@ class LinkServer:
             return await self._sender.ship_commands(link, body)
         if isinstance(body, CopyRequest):
             return await self._sender.read_copy_part(link, body)
-        if isinstance(body, LossQuery):
+        if isinstance(body, LossReportRequest):
             return Acknowledgment(loss_report.read_encoded(context.barrier))
         if isinstance(body, Announce) and body.merged_report:
             state = context.store.read_latest()
@@ -166,7 +170,7 @@ class LinkServer:
         if link is None or link.public_keys != addressed_link.public_keys:
             raise BadRequest(UNKNOWN_LINK)
         if link.peer_keys == sender and state.phase is Phase.RUNNING:  # only a primary discloses its keyring
-            return  # the first response was lost
+            return  # the secondary is retrying an activation whose response was lost
         if link.peer_keys:
             raise BadRequest(TOKEN_USED)
         if not hmac.compare_digest(hashlib.sha256(request.secret).digest(), link.secret_hash):

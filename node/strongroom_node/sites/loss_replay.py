@@ -1,4 +1,8 @@
-"""Act on a loss report at the new primary: repeat the lost revocations, and revoke the lost leases. Idempotent."""
+"""Act on a loss report at the new primary: repeat the lost revocations, and revoke the lost leases. Idempotent.
+
+A *loss report* lists the writes that the old primary acknowledged and that the new primary lacks. A *lost lease* is a
+lease that such a write created or changed.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -34,13 +38,19 @@ async def replay_losses(context: SiteContext, report: LossReport) -> LossReport:
                 _describe_lease(path, *lost_lease) async for lost_lease in iter_yielding(_iter_leases(revocations))
             ]
     async for lease in iter_yielding(unrevoked):
-        _log.warning("lost lease not revoked, its mount is missing", lease_id=lease.lease_id, account=lease.account)
-    names = APIPathResolver(tree)
+        _log.warning(
+            "cannot revoke a lease lost in a failover because its mount is missing",
+            lease_id=lease.lease_id,
+            account=lease.account,
+        )
+    path_resolver = APIPathResolver(tree)
     changes: dict[str, LostChange] = {}
     async for change in iter_yielding(report.changes):
-        named_change = change if change.is_named else names.describe(change.path, is_deleted=change.is_deleted)
-        if named_change is not None:
-            changes[named_change.path] = named_change
+        resolved_change = (
+            change if change.is_named else path_resolver.describe(change.path, is_deleted=change.is_deleted)
+        )
+        if resolved_change is not None:
+            changes[resolved_change.path] = resolved_change
     return replace(
         report,
         changes=[changes[path] for path in sorted(changes)],
@@ -98,7 +108,7 @@ async def _revoke_leases(components: Components, revocations: LostRevocations) -
                 engine_tx = tx.at(components.scope.view(mount.storage_prefix))
                 for key in reserved_keys.get(lease.id, ()):
                     name = key.removeprefix(mount.storage_prefix)
-                    if name != key and engine_tx.get(name) is None:  # never take a name from another lease
+                    if name != key and engine_tx.get(name) is None:  # never overwrite another lease's reservation
                         engine_tx.put(name, lease.id.encode())
         await tx.commit()
     components.expiration.wake()

@@ -11,22 +11,23 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import VALUE_BYTES_MAX
 
-_PAGES_MAX: Final = 7
+_CHUNKS_MAX: Final = 7
 """Maximum storage records per report. Together they must fit one 8 MiB transaction; they hold about 100,000 changes."""
 
-_PAGE_KEYS: Final = [SITE_PREFIX + b"lost/%d" % number for number in range(_PAGES_MAX)]
+_CHUNK_KEYS: Final = [SITE_PREFIX + b"lost/%d" % number for number in range(_CHUNKS_MAX)]
 
 
 class LostChange(msgspec.Struct, frozen=True, array_like=True):
-    """The last lost change of one object. Unless `is_named`, `path` is a storage key that has no API path here."""
+    """The last lost change of one object."""
 
     path: str
     is_deleted: bool
     is_named: bool = True
+    """Whether `path` is an API path. Otherwise it is a storage key that this site cannot map to an API path."""
 
 
 class LostRevocations(msgspec.Struct, array_like=True):
-    """What the new primary must revoke in one namespace. Tokens are named by their salted IDs."""
+    """What the new primary must revoke in one namespace. Tokens are identified by their salted IDs."""
 
     tokens: list[str] = []
     orphaning_tokens: list[str] = []
@@ -39,7 +40,10 @@ class LostRevocations(msgspec.Struct, array_like=True):
     accounts: list[str] = []
     """The name of each lease's external account, or "". Earlier versions send none."""
     reservations: list[tuple[str, str]] = []
-    """The key and lease ID of each record by which an engine proves that a name belongs to one of the leases."""
+    """The storage key and lease ID of each engine record that reserves an external object's name for a lost lease.
+
+    An engine needs these records, because it deletes only the external objects that a lease has reserved.
+    """
 
 
 class UnrevokedLease(msgspec.Struct, frozen=True, array_like=True):
@@ -60,6 +64,7 @@ class LossReport(msgspec.Struct, frozen=True, kw_only=True):
     changes: list[LostChange] = []
     revocations: dict[str, LostRevocations] = {}
     snapshot: str = ""
+    """The path, on `snapshot_node`, of the snapshot that the old primary saved before its state was replaced."""
     snapshot_node: str = ""
     namespace_paths: dict[str, str] = {}
     """The path of each namespace in `revocations`, which the new primary may not have."""
@@ -72,7 +77,7 @@ class LossReport(msgspec.Struct, frozen=True, kw_only=True):
 
 def read_encoded(barrier: Barrier) -> bytes:
     """Return the stored report, or b"" if there is none."""
-    return b"".join(barrier.read(key) or b"" for key in _PAGE_KEYS)
+    return b"".join(barrier.read(key) or b"" for key in _CHUNK_KEYS)
 
 
 def decode(encoded: bytes) -> LossReport:
@@ -91,12 +96,12 @@ def read(barrier: Barrier) -> LossReport:
 def build_records(report: LossReport | None) -> dict[bytes, bytes | None]:
     """Return the records that replace the stored report. An oversized report is truncated and marked inexact."""
     encoded = b"" if report is None else msgpack.encode(report)
-    while report is not None and len(encoded) > _PAGES_MAX * VALUE_BYTES_MAX:
+    while report is not None and len(encoded) > _CHUNKS_MAX * VALUE_BYTES_MAX:
         report = _halve_report(report)
         encoded = msgpack.encode(report)
     return {
         key: encoded[number * VALUE_BYTES_MAX : (number + 1) * VALUE_BYTES_MAX] or None
-        for number, key in enumerate(_PAGE_KEYS)
+        for number, key in enumerate(_CHUNK_KEYS)
     }
 
 

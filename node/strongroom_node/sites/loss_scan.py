@@ -1,4 +1,7 @@
-"""Build the loss report on a fenced site, from the log entries that the new primary never received."""
+"""Build the loss report, which lists the changes in the log entries that the new primary never received.
+
+This runs on a fenced site: a former primary that has learned that another site was promoted.
+"""
 
 import asyncio
 from collections import defaultdict
@@ -36,7 +39,10 @@ async def iter_yielding(items: Iterable[T]) -> AsyncIterator[T]:
 
 
 async def build_loss_report(context: SiteContext, last_surviving: Position | None) -> LossReport:
-    """List what this site changed after a position. If the log is truncated, the report lacks deletions."""
+    """List what this site changed after `last_surviving`, the last log position that the new primary also has.
+
+    If the log is truncated, the report lacks deletions.
+    """
     if last_surviving is None:
         return LossReport(id=random_uuid(), is_exact=False)
     try:
@@ -45,12 +51,12 @@ async def build_loss_report(context: SiteContext, last_surviving: Position | Non
     except LogTruncated:
         keys = await _scan_written_keys(context, last_surviving.index)
         is_exact = False
-    names = APIPathResolver(context.namespaces)
+    path_resolver = APIPathResolver(context.namespaces)
     revocations = _RevocationCollector(context)
     changes: dict[str, LostChange] = {}
     async for key in iter_yielding(keys):
         is_deleted = context.barrier.backend.get(key) is None
-        change = names.describe(key.decode(), is_deleted=is_deleted)
+        change = path_resolver.describe(key.decode(), is_deleted=is_deleted)
         if change is not None and not (is_deleted and change.path in changes):  # an upgrade moves a KV secret's key
             changes[change.path] = change
         revocations.add(key, is_deleted=is_deleted)
@@ -97,12 +103,12 @@ class _RevocationCollector:
     def __init__(self, context: SiteContext) -> None:
         self._barrier = context.barrier
         self._now = context.now()
-        self._tree = context.namespaces
+        self._namespaces = context.namespaces
         self._engine_keys: list[bytes] = []
         self._lease_ids: set[bytes] = set()
         self._revocations: defaultdict[str, LostRevocations] = defaultdict(LostRevocations)
-        self._orphaning_tokens: set[str] = set()
-        self._due_times: dict[str, float] = {}  # the latest expiry of each token that the log mentions
+        self._orphaning_tokens: set[str] = set()  # tokens that were revoked without their children
+        self._token_expiry_times: dict[str, float] = {}  # for each token, the latest expiry in the log
 
     def add(self, full_key: bytes, *, is_deleted: bool) -> None:
         namespace_id, key = split_namespace(full_key.decode())
@@ -117,7 +123,7 @@ class _RevocationCollector:
         elif key.startswith("lease/due/"):
             due_at, name = parse_due_key(key.removeprefix("lease/due/"))
             token = name.rpartition("/")[2].partition(".")[0]
-            self._due_times[token] = max(due_at, self._due_times.get(token, 0.0))
+            self._token_expiry_times[token] = max(due_at, self._token_expiry_times.get(token, 0.0))
         elif key.startswith("lease/id/"):
             stored = self._barrier.read(full_key)
             if stored is None:
@@ -130,12 +136,15 @@ class _RevocationCollector:
             self._engine_keys.append(full_key)
 
     def _describe_account(self, namespace_id: str, lease: Lease) -> str:
-        if self._tree.store.find_by_id(namespace_id) is None:
+        if self._namespaces.store.find_by_id(namespace_id) is None:
             return ""
-        return self._tree.open(namespace_id).components.secrets.describe_account(lease)
+        return self._namespaces.open(namespace_id).components.secrets.describe_account(lease)
 
     async def _collect_reservations(self) -> None:
-        """Find the records that hold a lost lease's ID. An engine deletes only the objects that a lease reserved."""
+        """Collect the reservations: engine records that map the name of an external object to a lost lease's ID.
+
+        The new primary needs them, because an engine deletes an object only if such a record assigns it to the lease.
+        """
         async for full_key in pace(self._engine_keys if self._lease_ids else ()):
             if (value := self._barrier.read(full_key)) is not None and value in self._lease_ids:
                 namespace_id, key = split_namespace(full_key.decode())
@@ -147,7 +156,7 @@ class _RevocationCollector:
             deleted = revocations.tokens
             revocations.tokens = []
             for token in deleted:
-                if DUE_IMMEDIATELY < self._due_times.get(token, 0.0) <= self._now:
+                if DUE_IMMEDIATELY < self._token_expiry_times.get(token, 0.0) <= self._now:
                     revocations.expired_tokens.append(token)
                 else:
                     (revocations.orphaning_tokens if token in self._orphaning_tokens else revocations.tokens).append(

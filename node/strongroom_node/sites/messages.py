@@ -1,6 +1,7 @@
 """The messages between two sites, before encryption, and the activation token. No I/O.
 
-A site ignores unknown fields, so a later version can add some with defaults.
+A site is a cluster that takes part in replication. It ignores unknown fields, so a later version can add fields with
+defaults. A loss report lists the writes that a former primary acknowledged and that the promoted site lacks.
 """
 
 import base64
@@ -55,7 +56,10 @@ class Activate(SiteMessage, frozen=True, tag="activate"):
 
 
 class Announce(SiteMessage, frozen=True, tag="announce"):
-    """A request to exchange statuses. The other site stops offering the loss report with ID `merged_report`."""
+    """A request to exchange statuses.
+
+    `merged_report` is the ID of a loss report that the sender has merged. The receiver stops offering that report.
+    """
 
     merged_report: str = ""
 
@@ -79,7 +83,7 @@ class CopyRequest(SiteMessage, frozen=True, tag="copy"):
     offset: int = 0
 
 
-class LossQuery(SiteMessage, frozen=True, tag="loss"):
+class LossReportRequest(SiteMessage, frozen=True, tag="loss"):
     """A request for the loss report that the other site offers."""
 
 
@@ -129,12 +133,13 @@ class Rejection(SiteMessage, frozen=True, tag="rejected"):
     needs_replay_nonce: bool = msgspec.field(default=False, name="needs_ticket")
 
 
-RequestBody = Activate | Announce | Pull | CopyRequest | LossQuery | UsageReport
+RequestBody = Activate | Announce | Pull | CopyRequest | LossReportRequest | UsageReport
 ResponseBody = Shipment | CopyPart | Acknowledgment | Rejection
 
 SESSION_REQUESTS: Final = (Pull, Announce)
-"""The requests that may use a link session. They must be idempotent, because a forged rejection causes a retry.
+"""The requests that may use a link session, whose short-lived symmetric keys replace signatures.
 
+These requests must be idempotent, because a forged rejection causes a retry.
 A repeated pull counts its encryptions twice, which only rotates the barrier key earlier.
 """
 
@@ -142,7 +147,8 @@ A repeated pull counts its encryptions twice, which only rotates the barrier key
 class LinkRequest(SiteMessage, frozen=True):
     """A request. The response echoes `nonce`. `replay_nonce` is from an earlier response, and is valid only once.
 
-    With `key_share`, a signed request offers to start a link session.
+    A signed request offers to start a link session by setting `key_share`, the sender's part of the key agreement.
+    The term is used as in TLS 1.3; it is not a Shamir share.
     """
 
     nonce: bytes

@@ -1,4 +1,7 @@
-"""Translate storage keys into the API paths of the objects that they hold, for the loss report."""
+"""Translate storage keys into the API paths of the objects that they hold, for the loss report.
+
+The loss report lists the writes that a former primary acknowledged and that the promoted site lacks.
+"""
 
 from typing import Final
 
@@ -43,7 +46,7 @@ _OMITTED_PREFIXES: Final = (
 )
 """Keys that the report omits: tokens, leases, counters, and records that only change with a reported object.
 
-Any other key without a path is reported as it is, so that an exact report includes the records of a new feature.
+Any other key without an API path is reported as a raw storage key, so that a new feature's records are never omitted.
 """
 
 
@@ -63,7 +66,7 @@ class APIPathResolver:
         self._mounts: dict[str, dict[str, Mount]] = {}
 
     def describe(self, key: str, *, is_deleted: bool) -> LostChange | None:
-        """Return the change of the object that a key holds, or None if it holds no object of its own."""
+        """Return the loss report entry for a changed storage key, or None if the report omits the key."""
         try:
             if split_namespace(key)[1].startswith(_ASSOCIATIONS):
                 return self._describe_association(key, is_deleted=is_deleted)
@@ -73,14 +76,14 @@ class APIPathResolver:
         return LostChange(path, is_deleted) if path else None
 
     def _find_path(self, key: str) -> str:
-        """Return the object's path, or "" for no object. Raises KeyError if this site cannot resolve the key."""
+        """Return a key's API path, or "" if the report omits the key. Raises KeyError if the key cannot be resolved."""
         namespace_id, key = split_namespace(key)
         if key.startswith(NAMESPACES_PREFIX + "id/"):
             return "sys/namespaces/" + self._get_namespace_path(key.rpartition("/")[2]).rstrip("/")
         directory, _, relative_key = key.partition("/")
         if directory in {"logical", "auth"}:
-            uuid, _, name = relative_key.partition("/")
-            path = _build_mount_record_path(self._get_mount(namespace_id, uuid), name)
+            uuid, _, record_key = relative_key.partition("/")
+            path = _build_mount_record_path(self._get_mount(namespace_id, uuid), record_key)
         elif key.startswith(("core/mounts/", "core/auth/")):
             mount = self._get_mount(namespace_id, key.rpartition("/")[2])
             path = ("sys/" if mount.is_auth else "sys/mounts/") + mount.path.rstrip("/")
@@ -98,7 +101,10 @@ class APIPathResolver:
         return path and self._get_namespace_path(namespace_id) + path
 
     def _describe_association(self, key: str, *, is_deleted: bool) -> LostChange:
-        """Name an association by its destination and its secret, which only the record holds. Raises KeyError."""
+        """Return the loss report entry for a secrets sync association. Raises KeyError.
+
+        The association is read from storage, because its storage key does not contain the secret's path.
+        """
         namespace_id, key = split_namespace(key)
         kind, name, secret_id = key.removeprefix(_ASSOCIATIONS).split("/", 2)
         destination = f"{self._get_namespace_path(namespace_id)}sys/sync/destinations/{kind}/{name}"
@@ -125,9 +131,9 @@ class APIPathResolver:
         return self._mounts[namespace_id][uuid]
 
 
-def _build_mount_record_path(mount: Mount, name: str) -> str:
-    """Return the API path of a mount's record, or "". Outside KV, the storage key equals the API path."""
-    if not is_kv_mount(mount) or name == "config":
-        return mount.path + name
-    directory, _, secret = name.partition("/")
-    return mount.path + secret if directory in {name_prefix.rstrip("/") for name_prefix in SECRET_KEY_PREFIXES} else ""
+def _build_mount_record_path(mount: Mount, record_key: str) -> str:
+    """Return the API path of a mount's record, or "". Except in KV mounts, the storage key is used as the path."""
+    if not is_kv_mount(mount) or record_key == "config":
+        return mount.path + record_key
+    directory, _, secret = record_key.partition("/")
+    return mount.path + secret if directory in {key_prefix.rstrip("/") for key_prefix in SECRET_KEY_PREFIXES} else ""

@@ -34,14 +34,18 @@ COPY_BACKOFF: Final = Backoff(1.0, 60.0)
 LOG_COMPACTED_MESSAGE: Final = (
     "the primary's log was compacted during the full copy; raise keep_log_bytes on the primary"
 )
-DIVERGED: Final = (
+DIVERGED_MESSAGE: Final = (
     "the primary has lost entries that this secondary has applied; keep them with"
     ' "replication promote -force", or discard them with "replication link" (secondary/update-primary)'
 )
 
 
 class LogReceiver:
-    """Pulls the log, makes a full copy or builds a loss report, depending on the secondary's phase."""
+    """Pulls the log, makes a full copy or builds a loss report, depending on the secondary's phase.
+
+    A full copy transfers a snapshot of the primary's data. A loss report lists the writes that this site acknowledged
+    as a primary and that the new primary lacks.
+    """
 
     def __init__(self, context: SiteContext, client: LinkClient) -> None:
         self.caught_up_primary_time = 0.0
@@ -73,7 +77,10 @@ class LogReceiver:
         self._context.last_error = ""
 
     async def pull(self, link: Link, *, may_wait: bool, timeout_seconds: float = REQUEST_TIMEOUT_SECONDS) -> Shipment:
-        """Pull and apply one batch of commands. `is_complete` is cleared if it was not applied. Raises LinkFailed."""
+        """Pull and apply one batch of commands. Raises LinkFailed.
+
+        If the batch was not applied, `is_complete` is False in the returned shipment.
+        """
         context = self._context
         progress = self._store.read_latest_progress()
         sent_at = time.monotonic()
@@ -135,7 +142,7 @@ class LogReceiver:
         # caught up only once that batch is applied.
         if shipment.position != progress.position or self._store.is_applying:
             new_progress = Progress(shipment.position, shipment.time if shipment.is_complete else progress.time)
-            applied = self._store.apply_shipped(merge_shared_operations(shipment.commands), new_progress)
+            applied = self._store.apply_replicated_operations(merge_shared_operations(shipment.commands), new_progress)
             if (
                 site_status.timelines != state.timelines
                 and site_status.timelines
@@ -147,7 +154,7 @@ class LogReceiver:
     async def _stop_streaming(self, shipment: Shipment) -> None:
         state = self._store.read_latest()
         if shipment.result == "diverged":
-            _log.error("replication stopped", reason=DIVERGED)
+            _log.error("replication stopped", reason=DIVERGED_MESSAGE)
             await self._store.write(replace(state, phase=Phase.DIVERGED, needs_snapshot=True))
         else:
             _log.warning("full copy needed", reason="the primary's log cannot be streamed from this site's position")

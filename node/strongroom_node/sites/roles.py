@@ -1,4 +1,8 @@
-"""Change a site's role: enable or disable replication, demote a primary, and promote a secondary."""
+"""Change a site's role: enable or disable replication, demote a primary, and promote a secondary.
+
+A *timeline* is a period with one primary site. Each promotion starts a new timeline, and the old primary is *fenced*
+(stops accepting writes) when it learns of that timeline.
+"""
 
 import asyncio
 import time
@@ -27,7 +31,10 @@ PROBE_TIMEOUT_SECONDS: Final = 2.0
 """How long a forced promotion waits for each address of the primary before it considers that site lost."""
 
 UNFORCED_PROBE_TIMEOUT_SECONDS: Final = 25.0
-"""How long a promotion waits for all addresses together, without `force`. Long, to avoid losing writes."""
+"""How long a promotion without `force` waits for the primary, in total over all of its addresses.
+
+The timeout is long, because giving up on a primary that is only slow would lose its latest writes.
+"""
 
 CATCH_UP_TIMEOUT_SECONDS: Final = 20.0
 """How long a promotion pulls from a primary that responds. It must finish within the clients' 60 s timeout."""
@@ -78,24 +85,24 @@ async def demote(context: SiteContext) -> None:
 
 
 async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiver", *, is_forced: bool) -> LossReport:
-    """Make this secondary the primary of a new timeline, and return what is known to be lost. Raises BadRequest."""
+    """Make this secondary the primary of a new timeline, and return a report of lost writes. Raises BadRequest."""
     store = context.store
     _require_promotable(context, store.read_latest(), is_forced=is_forced)
-    is_exact = await _catch_up(context, client, receiver, is_forced=is_forced)
-    while store.is_applying:  # noqa: ASYNC110 -- at most one write, which another task awaits
+    has_all_writes = await _catch_up(context, client, receiver, is_forced=is_forced)
+    while store.is_applying:  # noqa: ASYNC110 -- waits for at most one write, which another task owns
         await asyncio.sleep(_APPLY_POLL_INTERVAL_SECONDS)
     state = store.read_latest()
     progress = store.read_progress()
     _require_promotable(context, state, is_forced=is_forced)
     start = context.build_end_position()
     if state.timelines[-1].site == context.site_id:  # this site was the last primary
-        fork = start
+        fork_position = start
         last_time = context.now()
-        is_exact = False
+        has_all_writes = False
     else:
-        fork = progress.position
+        fork_position = progress.position
         last_time = max(progress.time, receiver.caught_up_primary_time)
-    timeline = Timeline(max(state.timelines[-1].number, state.superseded_by) + 1, start, fork, is_exact)
+    timeline = Timeline(max(state.timelines[-1].number, state.superseded_by) + 1, start, fork_position, has_all_writes)
     promoted = SiteState(
         phase=Phase.RUNNING,
         cluster_id=state.cluster_id,
@@ -106,11 +113,11 @@ async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiv
         max_staleness_seconds=state.max_staleness_seconds,
         copies=state.copies,
         merged_report=state.merged_report,
-        needs_resend=not is_exact,
+        needs_resend=not has_all_writes,
     )
-    report = LossReport(is_exact=is_exact, last_index=fork.index, last_time=last_time)
+    report = LossReport(is_exact=has_all_writes, last_index=fork_position.index, last_time=last_time)
     await store.write(promoted, {PROGRESS_KEY: None, **loss_report.build_records(report)})
-    _log.warning("secondary promoted", timeline=timeline.number, exact=is_exact, last_index=fork.index)
+    _log.warning("secondary promoted", timeline=timeline.number, exact=has_all_writes, last_index=fork_position.index)
     return report
 
 

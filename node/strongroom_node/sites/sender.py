@@ -1,4 +1,7 @@
-"""The primary's end of log shipping: respond to pulls and to requests for a full copy. It stores no position."""
+"""The primary site's side of log shipping: send a secondary new log entries, or a snapshot (a *full copy*).
+
+The primary does not persist how far a secondary has replicated, because each pull request carries that position.
+"""
 
 import asyncio
 from collections.abc import Iterator
@@ -21,11 +24,14 @@ from strongroom_storage.errors import StoreCorrupt
 _log = structlog.get_logger("replication")
 
 SHIPMENT_BYTES_MAX: Final = 1 << 20
-"""Size limit of a shipment. Applying one blocks the secondary's event loop as long as two full group commits."""
+"""Size limit of a shipment (the commands returned for one pull).
+
+Applying this much blocks the secondary's event loop for as long as two group commits of maximum size.
+"""
 
 COPY_PART_BYTES: Final = 1 << 20
 
-PULL_WAIT_SECONDS: Final = 0.5
+LONG_POLL_TIMEOUT_SECONDS: Final = 0.5
 """How long a pull waits for a write. An idle secondary's lag stays below twice this time."""
 
 COPY_IDLE_TIMEOUT_SECONDS: Final = 60.0
@@ -45,47 +51,50 @@ class _Copy:
 
 
 class LogSender:
-    """Serves the shared records of a primary, and of a demoted one until it follows another site."""
+    """Sends shared records (those that every site has) to secondaries.
+
+    A demoted primary continues to send them until it starts to replicate from another site.
+    """
 
     def __init__(self, context: SiteContext) -> None:
         self._context = context
         self._copies: dict[str, _Copy] = {}
 
     async def ship_commands(self, link: Link, pull: Pull) -> Shipment:
-        """Return the commands after a position, without their local records. Raises BadRequest."""
+        """Return the commands after the pull's position, without site-local records. Raises BadRequest."""
         context = self._context
         history = self._context.history
         position = pull.position
         phase = await self._confirm_may_serve(link)
-        end = history.last_entry.log_index
+        last_index = history.last_entry.log_index
         now = context.now()
         if position.site != context.site_id:
             return Shipment("truncated", phase=phase)
         context.get_contact(link.id).index = position.index
         try:
-            if position.index > end or not await context.has_position(position):
+            if position.index > last_index or not await context.has_position(position):
                 return Shipment("diverged", phase=phase)
             if pull.may_wait:
-                await history.wait_for_entry(position.index, PULL_WAIT_SECONDS)
+                await history.wait_for_entry(position.index, LONG_POLL_TIMEOUT_SECONDS)
             entries = await history.read_after(position.index, SHIPMENT_BYTES_MAX)
         except LogTruncated:
             return Shipment("truncated", phase=phase)
         self._require_may_serve(link)
         keyring = context.get_keyring()
-        context.barrier.keys.by_term[keyring.active.term].encryptions += max(pull.encryptions, 0)
+        context.barrier.keys.ciphers_by_term[keyring.active.term].encryptions += max(pull.encryptions, 0)
         new_position = position.advance(entries)
         return Shipment(
             "commands",
             tuple(_strip_local_records(entries)),
             new_position,
-            new_position.index >= end,
+            new_position.index >= last_index,
             phase,
             now,
             b"" if hash_keyring(keyring) == pull.keyring_hash else keyring.encode(),
         )
 
     async def read_copy_part(self, link: Link, request: CopyRequest) -> CopyPart:
-        """Return the next part of a snapshot of the shared records. Raises BadRequest if it must start again."""
+        """Return the next part of a snapshot of the shared records. Raises BadRequest if the copy must restart."""
         if not request.offset:
             await self._confirm_may_serve(link)
             self._close_copy(link.id)
@@ -123,11 +132,11 @@ class LogSender:
 
     def _require_may_serve(self, link: Link) -> Phase:
         """Return the phase. Raises unless this site is a running or demoted primary and the link is not revoked."""
-        if self._context.store.is_unloaded:
+        if self._context.store.are_links_unloaded:
             raise Sealed
         state = self._context.store.state
         current = state.links.get(link.id)
-        # A revoked secondary must not receive the barrier key that its revocation rotated in.
+        # A revoked secondary must not receive the new barrier key, which was generated when it was revoked.
         if current is None or current.peer_keys != link.peer_keys:
             raise BadRequest("this secondary was revoked")
         if state.phase not in {Phase.RUNNING, Phase.DEMOTED}:
@@ -152,7 +161,7 @@ class LogSender:
 
 
 def _strip_local_records(entries: list[CommittedEntry]) -> Iterator[bytes]:
-    """Yield the commands. Most have no key below `core/`, and are shipped without being decoded."""
+    """Yield the commands without site-local records. Those are under `core/`, so most commands need no decoding."""
     for entry in entries:
         if entry.command and b"core/" in entry.command:
             yield encode_write(merge_shared_operations([entry.command]))

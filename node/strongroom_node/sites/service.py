@@ -31,10 +31,10 @@ from strongroom_node.watch.indexes import compute_site_offset
 from strongroom_storage.errors import CommitUnknown, StorageError
 
 LINK_KIND: Final = "site-link"
-"""A message to the active node: another site's request, as a standby received it."""
+"""The kind of message with which a standby forwards another site's request to the active node."""
 
 STATUS_KIND: Final = "site-status"
-"""A request to the active node for its `ActiveStatus`."""
+"""The kind of message with which a standby requests the `ActiveStatus` from the active node."""
 
 STATUS_INTERVAL_SECONDS: Final = 0.25
 """How often a secondary's standby queries the active node for the lag. The interval adds to the standby's lag."""
@@ -57,7 +57,7 @@ class ActiveStatus(msgspec.Struct):
 
 
 class ReplicationService:
-    """One node's part in replication."""
+    """Runs replication between sites (clusters) on one node."""
 
     def __init__(self, context: SiteContext, seal_manager: SealManager, lifecycle: NodeLifecycle) -> None:
         """Construct the components without reading or starting anything."""
@@ -78,12 +78,15 @@ class ReplicationService:
         seal_manager.rekey.add_warning_source(self._list_rekey_warnings)
         self.store.on_changed.append(self._on_state_changed)
         context.node_store.log.after_apply(self.store.refresh)
-        context.namespaces.node.metrics.readings.append(partial(status.collect_metrics, context))
+        context.namespaces.node.metrics.collectors.append(partial(status.collect_metrics, context))
 
     # --- lifecycle
 
     def on_unsealed(self) -> None:
-        """Load the role before any request is handled. A primary delays requests until `query_other_sites` ends."""
+        """Load the site's replication role before any request is handled.
+
+        A primary delays requests until `query_other_sites` returns.
+        """
         self.context.caught_up_at = -math.inf
         self.context.started_time = self.context.now()
         self.store.reload()
@@ -98,9 +101,12 @@ class ReplicationService:
             self.gate.set_starting(is_starting=False)
 
     async def on_became_active(self) -> None:
-        """Store the result of the startup query. It may change the site's role, which selects the background tasks."""
+        """Store the statuses that `query_other_sites` received.
+
+        They may change this site's replication role, which determines the background tasks that are started next.
+        """
         self.store.refresh()
-        await self._announcer.store_startup_statuses()
+        await self._announcer.fence_if_superseded()
 
     def get_active_loops(self) -> Mapping[str, Loop]:
         """Return the active node's background tasks for the site's role."""
@@ -109,7 +115,7 @@ class ReplicationService:
         return loops | ({"site receiver": self.receiver.run} if state.is_secondary else {})
 
     def on_duties_stopped(self) -> None:
-        """Abort the snapshot transfers to other sites."""
+        """Abort the snapshot transfers to other sites, because the active node's background tasks have stopped."""
         self._sender.close()
 
     async def close(self) -> None:
@@ -117,7 +123,7 @@ class ReplicationService:
         self.gate.is_starting = False
         self.operation_tokens.reset()
         self._sender.close()
-        self._server.reset()
+        self._server.invalidate_replay_nonces()
         self.context.load_keys.cache_clear()
         try:
             await self.client.close()
@@ -186,7 +192,7 @@ class ReplicationService:
     # --- status
 
     async def read_status(self) -> dict[str, Any]:
-        """Return the site's status. A standby includes what the active node knows, if it responds."""
+        """Return the site's status. A standby first fetches the `ActiveStatus`, if the active node is reachable."""
         if self.store.state.is_enabled:
             await self._fetch_active_status()
         return status.build_status(self.context)
@@ -199,7 +205,7 @@ class ReplicationService:
         )
 
     async def track_lag(self) -> None:
-        """Keep the lag of a secondary's standby current, until canceled."""
+        """On a secondary's standby, poll the active node for the replication lag until canceled."""
         while True:
             await self._is_secondary.wait()
             await self._fetch_active_status()

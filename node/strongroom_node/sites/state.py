@@ -17,7 +17,10 @@ from strongroom_storage.log import Operation
 from strongroom_storage.write_future import WriteFuture
 
 REPLICATION_FORMAT: Final = 3
-"""The first format that supports site roles. An older active node on a secondary would revoke leases."""
+"""The first storage format that supports replication between sites.
+
+An active node of an older version would not know that its site is a secondary, and would revoke leases.
+"""
 
 KEEP_LOG_BYTES_DEFAULT: Final = 1 << 30
 MAX_STALENESS_SECONDS_DEFAULT: Final = 10.0
@@ -55,6 +58,7 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
     """The other site's address as configured by the operator. It overrides `peer_addresses`."""
     ca_certificates: str = ""
     secret_hash: bytes = b""
+    """The SHA-256 hash of the secret in the activation token. It is empty once the token has been used."""
     secret_expire_time: float = 0.0
 
     @property
@@ -76,7 +80,7 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
     timelines: tuple[Timeline, ...] = ()
     """The history of this site's replicated data, oldest first. Each timeline is a period with one primary."""
     superseded_by: int = 0
-    """The number of the timeline that fenced this site."""
+    """The number of the timeline whose primary replaced this site as primary, and so fenced it."""
     links: dict[str, Link] = {}
     upstream: str = ""
     """The ID of the link to the primary."""
@@ -86,11 +90,11 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
     copies: int = 0
     """The number of full copies that this site has installed."""
     needs_report: bool = False
-    """Whether this site has yet to build the loss report of its writes after `surviving`."""
+    """Whether this site has yet to build its loss report: the list of its writes that the new primary lacks."""
     surviving: Position | None = None
     """The last position of this site's log that the new primary's history includes, if it is known."""
     needs_snapshot: bool = False
-    """Whether the state has records that the primary lacks, and must be saved before a full copy replaces it."""
+    """Whether this site must save a snapshot before a full copy, because it has records that the primary lacks."""
     needs_resend: bool = False
     """Whether secret sync must send everything again, because its destinations may hold values of lost writes."""
     own_report: str = ""
@@ -151,8 +155,8 @@ class SiteStore:
         """The applied state, as of the last `refresh` while unsealed."""
         self.on_changed: list[Callable[[SiteState], None]] = []
         """Called with the previous state."""
-        self.is_unloaded = False
-        """Whether `state` lacks its links because the node was sealed."""
+        self.are_links_unloaded = False
+        """Whether `state.links` was cleared because the node was sealed."""
         self._generation = -1
         self._demotions_in_flight = 0
         self._is_frozen = False
@@ -180,13 +184,13 @@ class SiteStore:
         """Read the state again after an unseal, or after the store was replaced."""
         self._generation = -1
         self._is_frozen = False
-        self.is_unloaded = False
+        self.are_links_unloaded = False
         self.refresh()
 
     def unload(self) -> None:
         """Drop the link keys, because the node is being sealed. The role stays in force until `reload`."""
         self.state = replace(self.state, links={})
-        self.is_unloaded = True
+        self.are_links_unloaded = True
 
     def read_latest(self) -> SiteState:
         """Return the state including writes in flight. Do not await between this call and `write`."""
@@ -208,7 +212,10 @@ class SiteStore:
         return PROGRESS_KEY in self.barrier.in_flight.values
 
     def write(self, state: SiteState, records: Mapping[bytes, bytes | None] | None = None) -> WriteFuture:
-        """Queue a new state with other local records. A site that becomes a secondary rejects shared writes at once."""
+        """Queue a write of the new state together with `records`, which must be local to this site.
+
+        A site that becomes a secondary rejects writes to replicated records at once, before this write commits.
+        """
         self.barrier.admit()
         if self._is_restoring():
             raise Unavailable("a snapshot is being restored; nothing was changed, retry afterwards")
@@ -220,13 +227,13 @@ class SiteStore:
             committed.add_done_callback(self._on_demotion_done)
         return committed
 
-    def apply_shipped(self, operations: Sequence[Operation], progress: Progress) -> WriteFuture:
+    def apply_replicated_operations(self, operations: Sequence[Operation], progress: Progress) -> WriteFuture:
         """Queue the primary's operations in one transaction with the progress, so that each is applied once."""
         self.barrier.admit()
         return self.barrier.submit({PROGRESS_KEY: msgpack.encode(progress)}, replicated=operations)
 
     def set_frozen(self, *, is_frozen: bool) -> None:
-        """Freeze or unfreeze the store. While frozen it also rejects local writes, which a full copy would discard."""
+        """Block or unblock all writes, even those to site-local records, because a full copy would discard them."""
         self._is_frozen = is_frozen
         self._update_fence()
 

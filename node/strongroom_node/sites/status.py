@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sites.context import SiteContext
-from strongroom_node.sites.receiver import DIVERGED
+from strongroom_node.sites.receiver import DIVERGED_MESSAGE
 from strongroom_node.sites.state import Link, Phase
 from strongroom_node.telemetry.metrics import MetricReading
 
@@ -14,7 +14,10 @@ CONTACT_TIMEOUT_SECONDS: Final = 5.0
 """A site that has sent nothing for this long is disconnected. A secondary pulls at least twice per second."""
 
 _REVOCATION_SUFFIXES: Final = ("or was revoked", "this secondary was revoked")
-"""How the primary's rejections of a revoked link end, in every release: see `link_server.py` and `sender.py`."""
+"""Suffixes of the error messages with which the primary rejects a revoked replication link.
+
+They are the same in every release. See `link_server.py` and `sender.py`.
+"""
 
 
 def build_status(context: SiteContext) -> dict[str, Any]:
@@ -47,15 +50,15 @@ def build_status(context: SiteContext) -> dict[str, Any]:
         "secondary_id": "" if upstream is None else upstream.own_id,
         "primaries": [] if upstream is None else [_describe_link(context, upstream)],
         "lag_seconds": round(lag, 3) if math.isfinite(lag) else None,
-        "last_error": DIVERGED if state.phase is Phase.DIVERGED else context.last_error,
+        "last_error": DIVERGED_MESSAGE if state.phase is Phase.DIVERGED else context.last_error,
     }
 
 
 def _is_revoked(context: SiteContext, upstream: Link) -> bool:
-    """Return whether the primary rejected the latest pull or copy because it no longer has the link.
+    """Return whether the primary rejected the latest replication request because it no longer has the link.
 
-    Without the link's keys, the primary cannot sign the rejection. It is therefore only reported, and never stored as a
-    phase: a forged one must not stop replication.
+    Without the link's keys, the primary cannot sign the rejection. The revocation is therefore only reported and does
+    not change the stored replication state, so that a forged rejection cannot stop replication.
     """
     is_following = context.store.state.phase in {Phase.STREAMING, Phase.COPYING}
     return is_following and context.get_contact(upstream.id).error.endswith(_REVOCATION_SUFFIXES)
@@ -87,6 +90,7 @@ def collect_metrics(context: SiteContext) -> Iterator[MetricReading]:
     progress = context.store.read_progress()
     lag = context.lag_seconds
     yield MetricReading("replication.fsm.last_remote_wal", progress.position.index)
-    # After a restart during an outage no pull has returned, and an alert must still fire: compare the clocks.
+    # After a restart during an outage, the lag is unknown because no pull has completed. An alert must still fire, so
+    # estimate the lag from the timestamp of the stored progress, or else from this node's start time.
     reference_time = progress.time or context.started_time
     yield MetricReading("replication.lag_seconds", lag if math.isfinite(lag) else context.now() - reference_time)

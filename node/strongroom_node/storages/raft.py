@@ -5,7 +5,7 @@ from functools import partial
 from strongroom_cluster.raft.store import open_raft_store
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.runtime.cluster.raft import RaftBackend
-from strongroom_node.storages.raft_settings import build_raft_settings, check_data_owner, record_data_owner
+from strongroom_node.storages.raft_settings import build_raft_settings, check_data_belongs_to_node, record_data_owner
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, StorageType
 
 
@@ -14,7 +14,7 @@ def _open(context: StorageContext) -> OpenedStorage:
     if storage is None or storage.raft is None or context.directory is None:
         raise ConfigInvalid('storage "raft" needs a path')
     settings = build_raft_settings(context.config, storage.raft)
-    check_data_owner(context.directory, settings.node_id)
+    check_data_belongs_to_node(context.directory, settings.node_id)
     store = open_raft_store(
         context.directory, settings, on_failure=context.on_failure, handle_forwarded=context.handle_forwarded
     )

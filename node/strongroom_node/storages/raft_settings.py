@@ -25,7 +25,10 @@ NODE_ID_FILE: Final = "node-id"
 CLUSTER_PORT: Final = 8201
 
 DATA_OWNER_FILE: Final = "ballot-of"
-"""The file with the node ID that owns the data directory. `node-id` holds only a generated default ID."""
+"""The file with the ID of the node that owns the data directory.
+
+`NODE_ID_FILE` cannot serve this purpose, because it holds only the ID that is generated when `node_id` is not set.
+"""
 
 
 def build_raft_settings(config: ServerConfig, raft: RaftConfig) -> RaftSettings:
@@ -62,7 +65,7 @@ def build_join_targets(raft: RaftConfig | None) -> tuple[JoinTarget, ...]:
             ca_certificate=_read_pem(join.leader_ca_cert, join.leader_ca_cert_file, CERTIFICATE),
             client_certificate=_read_pem(join.leader_client_cert, join.leader_client_cert_file, CERTIFICATE),
             client_key=SecretBytes(_read_pem(join.leader_client_key, join.leader_client_key_file, KEY).encode()),
-            discovery=join.auto_join,
+            auto_join=join.auto_join,
             scheme=join.auto_join_scheme or "https",
             port=join.auto_join_port or API_PORT,
         )
@@ -107,7 +110,7 @@ def load_or_create_node_id(directory: Path) -> str:
         raise ConfigInvalid(f"{file} cannot be read: {error}") from error
 
 
-def check_data_owner(directory: Path, node_id: str) -> None:
+def check_data_belongs_to_node(directory: Path, node_id: str) -> None:
     """Raise ConfigInvalid if the directory holds another node's data, as when two machines share a configuration.
 
     Two nodes with the same ID would both vote, possibly for different leaders in one term. A node may be renamed when

@@ -44,7 +44,7 @@ def _require_directory(config: ServerConfig) -> Path:
 
 
 def _require_source_directory(config: ServerConfig) -> Path:
-    """Return the source directory, which must exist: opening a store at a mistyped path would create it."""
+    """Return the source directory. It must exist, because opening a mistyped path would create an empty store."""
     if not (path := _require_directory(config)).is_dir():
         raise ConfigInvalid(f"the source {path} is not a directory")
     return path
@@ -96,7 +96,7 @@ async def _apply_remaining_entries(store: RaftStore) -> None:
             f" {store.applied_index} were acknowledged: use the directory of the last active node, or remove the"
             " other nodes first (operator raft remove-peer)"
         )
-    await store.enter(None)
+    await store.enter(None)  # start Raft without opening the cluster port
     if not store.log.is_active:
         await store.log.wait_for_change(SOLE_VOTER_TIMEOUT_SECONDS)
     if not store.log.is_active:

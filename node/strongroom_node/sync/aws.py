@@ -2,7 +2,8 @@
 
 The IAM policy in Vault's documentation allows no reads, so the ARN from `CreateSecret` proves ownership: its random
 suffix distinguishes a secret from a later one with the same name. If that response is lost, the call is repeated with
-the same idempotency token and value, and returns the ARN again.
+the same idempotency token and value, and returns the ARN again. The ARN, and the token and value of an unconfirmed
+call, are stored in the `Receipt`, which is our persistent proof that we created a remote secret.
 """
 
 import os
@@ -71,7 +72,10 @@ class SecretsManager:
         self._session: tuple[float, AWSKeys] | None = None
 
     async def put(self, name: str, value: str, receipt: Receipt) -> None:
-        """Create a secret or update it. `UpdateSecret` is used because Vault's policy lacks `PutSecretValue`."""
+        """Create a secret or update it.
+
+        Updates use `UpdateSecret`, because the IAM policy in Vault's documentation does not allow `PutSecretValue`.
+        """
         if receipt.get("arn"):
             try:
                 return await self._update(value, receipt)
@@ -121,7 +125,10 @@ class SecretsManager:
         return None if is_retry else value
 
     async def _find_own_arn(self, name: str) -> str:
-        """Return the ARN of a secret with our owner tag, as after a restore. Needs permission for `DescribeSecret`."""
+        """Return the ARN of an existing secret that has our owner tag. Needs permission for `DescribeSecret`.
+
+        This recovers an ARN that is no longer stored, for example after a snapshot was restored.
+        """
         try:
             description = await self._call("DescribeSecret", SecretId=name)
         except aws.AWSErrorResponse as error:

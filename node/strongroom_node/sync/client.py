@@ -1,4 +1,4 @@
-"""The interface of a destination's client, and the cache of one namespace's clients."""
+"""The client interface for secret sync destinations, and the per-namespace cache of those clients."""
 
 import sys
 from collections.abc import Awaitable, Callable, Mapping
@@ -28,7 +28,10 @@ class ForeignSecret(BadRequest):
 
 @dataclass(slots=True)
 class Receipt:
-    """A client's proof that it owns one remote secret, such as the ARN. `store` persists the values."""
+    """Stored metadata of one remote secret, such as its ARN, which proves that this destination created the secret.
+
+    `store` is the callback that persists `values`.
+    """
 
     values: dict[str, str] = field(repr=False)
     store: Callable[[dict[str, str]], Awaitable[None]]
@@ -38,7 +41,7 @@ class Receipt:
         return self.values.get(name, "")
 
     async def save(self, **changes: str) -> None:
-        """Change values durably. An empty value is removed."""
+        """Update the values and persist them. An empty value removes its key."""
         values = {name: value for name, value in (self.values | changes).items() if value}
         if values != self.values:
             await self.store(values)

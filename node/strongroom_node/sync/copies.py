@@ -14,7 +14,10 @@ from strongroom_node.sync.destination_types import DESTINATION_TYPES, Destinatio
 from strongroom_node.sync.records import SECRET_KEY, SECRET_PATH, Association, Destination
 
 KEYS_MAX: Final = 200
-"""Maximum keys in a secret with `secret-key` granularity. One transaction claims all their names, in about 10 ms."""
+"""Maximum keys in a secret with `secret-key` granularity.
+
+A single transaction reserves the remote secret names of all keys, which takes about 10 ms at this limit.
+"""
 KEY_CHARACTERS_MAX: Final = 512
 """Length limit of a secret's key, equal to the longest remote name that any destination allows."""
 

@@ -1,8 +1,11 @@
 """The client of GCP Secret Manager.
 
-With the permission `secretmanager.secrets.get`, the owner label proves that this destination created a secret. Vault's
-documentation does not list that permission. Without it, the proof is a conditional update with the secret's stored
-etag. If that etag is stale, the client destroys the last version that it wrote, conditional on that version's etag.
+The client changes only secrets that this sync destination created. It verifies this by reading a secret's owner label,
+which needs the permission `secretmanager.secrets.get`. Vault's documentation does not list that permission.
+
+Without the permission, the client relies on the secret's receipt: the etags and version numbers stored at the last
+write. An update that is conditional on the secret's stored etag proves ownership if it succeeds. If that etag is stale,
+the client proves ownership by destroying the last version that it wrote, conditional on that version's etag.
 """
 
 import base64
@@ -158,7 +161,8 @@ class SecretManager:
                 raise
             version, condition = receipt.get("version"), {"etag": receipt.get("version_etag")}
             if not version or not await self._destroy_version(name, version, condition):
-                # Not ForeignSecret, which would mark a deletion as complete: this secret may hold our value.
+                # This secret may still hold the synced value, so do not raise ForeignSecret. That error would mark a
+                # pending deletion as complete.
                 raise BadRequest(*ForeignSecret(name, _UNKNOWN_OWNER_HINT).messages) from error
             etag = await self._set_labels(name, "")
         await receipt.save(etag=etag)

@@ -1,7 +1,7 @@
-"""Strict networking: a destination's service must have a public address, unless its settings allow another.
+"""Strict networking: a sync destination must have a public IP address, unless its settings allow a private one.
 
-Each client accepts only its cloud's host names, over verified TLS, so a name that resolves differently after this check
-still cannot lead to another server.
+DNS rebinding after this check cannot redirect a request to another server, because each destination's client accepts
+only its cloud provider's host names and verifies the TLS certificate.
 """
 
 import asyncio

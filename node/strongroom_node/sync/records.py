@@ -41,7 +41,10 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     is_abandoned: bool = False
     """Whether the deletion leaves the remote secrets in place."""
     sweep_after: str | None = None
-    """The last secret ID queued by the sweep, a pass that queues all associations. None if no sweep is running."""
+    """The cursor of a sweep, which is a pass that queues all of the destination's associations for delivery.
+
+    It holds the last secret ID that was queued, or None if no sweep is running.
+    """
     is_sweep_forced: bool = False
     """Whether the sweep also sends the secrets that have not changed."""
 
@@ -73,7 +76,7 @@ class Association(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     updated_at: float = msgspec.field(name="updated", default=0.0)
     due_at: float = msgspec.field(name="due", default=0.0)
     change_count: int = msgspec.field(name="changes", default=0)
-    """Counts how often the association was queued, so that a delivery notices a change that it has missed."""
+    """How often the association was queued. A delivery uses the count to detect a change made while it was running."""
     failure_count: int = msgspec.field(name="failures", default=0)
     is_removed: bool = False
     is_forced: bool = False
@@ -98,8 +101,8 @@ class RemoteSecret(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     digest: str = ""
     """A hash of the value and tags that the cloud has acknowledged; "" if they are unknown."""
     receipt: dict[str, str] = {}
-    """The values with which the cloud's client proves ownership of the secret, such as its ARN."""
+    """Provider-specific state, such as the ARN, which proves that the remote secret belongs to this association."""
 
     def __repr__(self) -> str:
-        """Omit the receipt, which may hold the value."""
+        """Omit `receipt`, which may hold the secret's value."""
         return f"<RemoteSecret of {self.secret_id}>"

@@ -9,8 +9,9 @@
 | `secrets/<secret ID>` | `SyncedSecret` |
 | `remote/<type>/<name>/<hash of the remote name>` | `RemoteSecret` |
 
-A secret's ID is its mount's accessor and a hash of its path, so the longest path fits into every key.
-A method's `key` is a destination's `<type>/<name>`. Its `tx` may be a transaction of any view.
+A secret's ID is its mount's accessor and a hash of its path. The hash keeps storage keys short even for long paths.
+A remote name is the name that a secret has at a destination. Only one secret can claim each remote name.
+In the methods, `key` is a destination's `<type>/<name>`, and `tx` may be a transaction of any storage view.
 """
 
 import hashlib
@@ -144,7 +145,7 @@ class SyncStore:
             tx.delete(f"associations/{key}/{secret_id}")
             self._index_secret(tx, secret_id, before.path, key, is_associated=False)
             for name in before.names:
-                self.put_remote(tx, key, name, None)
+                self.put_remote_secret(tx, key, name, None)
 
     def get_secret(self, secret_id: str, tx: Transaction | None = None) -> SyncedSecret | None:
         """Return the destinations of a KV secret, or None if it has none."""
@@ -162,12 +163,12 @@ class SyncStore:
 
     # --- remote names
 
-    def get_remote(self, key: str, name: str, tx: Transaction | None = None) -> RemoteSecret | None:
+    def get_remote_secret(self, key: str, name: str, tx: Transaction | None = None) -> RemoteSecret | None:
         """Return the claim to a remote name, or None."""
         value = self._select_reader(tx).get(f"remote/{key}/{compute_digest(name)}")
         return None if value is None else _decode_remote(value)
 
-    def put_remote(self, tx: Transaction, key: str, name: str, remote: RemoteSecret | None) -> None:
+    def put_remote_secret(self, tx: Transaction, key: str, name: str, remote: RemoteSecret | None) -> None:
         """Write the claim to a remote name. None releases it."""
         path = f"remote/{key}/{compute_digest(name)}"
         if remote is None:
@@ -177,9 +178,9 @@ class SyncStore:
 
     def claim_name(self, tx: Transaction, key: str, name: str, secret_id: str) -> RemoteSecret:
         """Claim a remote name for a secret, idempotently. Raises BadRequest if another secret has claimed it."""
-        remote = self.get_remote(key, name, tx)
+        remote = self.get_remote_secret(key, name, tx)
         if remote is None:
-            self.put_remote(tx, key, name, remote := RemoteSecret(secret_id=secret_id))
+            self.put_remote_secret(tx, key, name, remote := RemoteSecret(secret_id=secret_id))
         elif remote.secret_id != secret_id:
             raise BadRequest(f'another secret is already synced as "{name}"; change secret_name_template')
         return remote
@@ -229,6 +230,7 @@ class SyncStore:
         task_key = build_task_key(self._get_system_accessor(), TASK_KIND, key)
         due_at = self._now()
         if (stored := self._tasks.get(task_key)) is not None:
-            # Always change the due time: a running task overwrites an unchanged record, which would lose this wake-up.
+            # Always change the due time. Otherwise a task that is running now would find its record unchanged when
+            # it completes and overwrite it, so that this wake-up would be lost.
             due_at = min(due_at, math.nextafter(stored.at, 0))
         self._tasks.put(tx, task_key, Task(at=due_at, system=key))

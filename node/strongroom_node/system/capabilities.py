@@ -60,14 +60,14 @@ async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list
     descendants = engine.components.descendants
     data: dict[str, Any] = {}
     async for path in pace(paths):
-        namespace_id, relative = descendants.locate(path.removeprefix("/"))
+        namespace_id, relative_path = descendants.locate(path.removeprefix("/"))
         with descendants.keep_open(namespace_id) as components:
             resolver = components.acl_resolver
             identity_policies = (
                 resolver.get_identity_store(entry).get_policies(entry.entity_id) if entry.entity_id else ()
             )
             acl = await resolver.load_acl(entry, identity_policies)
-            data[path] = await _lookup_capabilities(components, acl, relative)
+            data[path] = await _lookup_capabilities(components, acl, relative_path)
     if len(paths) == 1:
         data["capabilities"] = data[paths[0]]
     return Response(data=data, flat=True)

@@ -26,7 +26,7 @@ AUTHORIZATIONS_MAX: Final = 128
 """Maximum authorizations of one request. Each approval check looks up every approver's entity."""
 
 _LISTING_BATCH_SIZE: Final = 16
-"""How many requests a listing describes between yields to the event loop, which takes about a millisecond."""
+"""Number of requests that a listing processes before it yields to the event loop. A batch takes about 1 ms."""
 
 
 class _Reviewer:
@@ -131,7 +131,7 @@ def _find_pending(components: Components, request: Request, tx: Transaction | No
 
 
 async def read_request(engine: "SystemEngine", request: Request) -> Response:
-    """Return the state of a request. Its values are shown only if the caller may read its path without approval."""
+    """Return the state of a request. Redact its data unless the caller may read the request's path without approval."""
     components = engine.components
     acl = await _load_acl(components, request)
     pending = _find_pending(components, request)

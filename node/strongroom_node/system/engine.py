@@ -32,7 +32,10 @@ class SharedSystemState:
 
 
 class SystemEngine(Engine):
-    """The system backend: the only engine with access to all components of its namespace and, in root, the node."""
+    """The system backend, which is the only engine with access to all components of its namespace.
+
+    In the root namespace, it also has access to the node's core.
+    """
 
     def __init__(
         self, context: MountContext, runtime: NamespaceRuntime, core: "Core | None", shared: SharedSystemState

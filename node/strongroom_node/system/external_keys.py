@@ -103,7 +103,7 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     config = ProviderConfig(plugin=plugin, values=values)
     if before is not None:
         await _require_credentials_for_new_address(before, config, request)
-    await _check_config(engine, config, verifies_login=request.get("verify"))
+    await _check_config(engine, config, should_check_login=request.get("verify"))
     with view.transaction() as tx:
         stored = CONFIGS.get(tx, name)
         if before is not None and stored != before:
@@ -126,12 +126,12 @@ async def _require_credentials_for_new_address(before: ProviderConfig, after: Pr
             )
 
 
-async def _check_config(engine: "SystemEngine", config: ProviderConfig, *, verifies_login: bool) -> None:
+async def _check_config(engine: "SystemEngine", config: ProviderConfig, *, should_check_login: bool) -> None:
     client = await engine.components.external_keys.create_client(config, engine.system)
-    from strongroom_node.external_keys.backend import check_login  # noqa: PLC0415 -- loaded by now
+    from strongroom_node.external_keys.backend import check_login  # noqa: PLC0415 -- create_client imported it
 
     try:
-        if verifies_login:
+        if should_check_login:
             with _translate_verification_errors():
                 await check_login(client)
     finally:
@@ -165,7 +165,7 @@ async def write_key(engine: "SystemEngine", request: Request) -> None:
     before = _require_key(view, request) if request.operation is Operation.PATCH else None
     values = _merge_values(before.values if before else {}, request, "verify")
     provider = await load_provider(config.plugin)
-    from strongroom_node.external_keys.provider import parse_settings  # noqa: PLC0415 -- loaded by now
+    from strongroom_node.external_keys.provider import parse_settings  # noqa: PLC0415 -- load_provider imported it
 
     parse_settings(provider.key_fields, values)
     if request.get("verify"):
@@ -225,7 +225,7 @@ async def remove_grant(engine: "SystemEngine", request: Request) -> None:
 
 
 async def probe_configs(engine: "SystemEngine") -> None:
-    """Refresh the health of the root namespace's HSMs, so that an outage is reported before a CRL is due."""
+    """Probe the root namespace's HSMs, so that an outage is reported before a key is needed, such as to sign a CRL."""
     service = engine.components.external_keys
     if engine.components.namespace.is_root:
         await asyncio.gather(*(service.probe(name, engine.system) for name in CONFIGS.names(service.view)))

@@ -56,7 +56,10 @@ async def list_leases(engine: "SystemEngine", request: Request) -> Response | No
 
 
 def _require_list_permission(engine: "SystemEngine", request: Request, path: str) -> None:
-    """Authorize the path that is equivalent to a prefix passed in the query. Raises PolicyDenied."""
+    """Raise PolicyDenied unless the caller has the list and sudo capabilities on `path`.
+
+    A prefix in the query string needs this check, because the ACL has so far been checked only for the URL's path.
+    """
     if request.auth is None:
         raise PolicyDenied
     decision = engine.components.acl_resolver.get_acl(request.auth, request.identity_policies).check(
@@ -145,7 +148,7 @@ async def list_irrevocable(engine: "SystemEngine", request: Request) -> Response
 
 
 async def _iter_lease_stores(engine: "SystemEngine", request: Request) -> AsyncIterator[LeaseStore]:
-    """Yield the namespace's leases and, if requested, those of each descendant that has irrevocable ones."""
+    """Yield the namespace's lease store and, if requested, that of each descendant with irrevocable leases."""
     yield engine.components.leases
     descendants = engine.descendants
     if request.get("include_child_namespaces", False):

@@ -16,10 +16,12 @@ if TYPE_CHECKING:
 async def list_locked_users(engine: "SystemEngine", request: Request) -> Response:
     """List the locked users of this namespace and its descendants, by mount accessor."""
     components = engine.components
-    locked_namespaces = (
+    namespaces_with_lockouts = (
         components.descendants.find_within(namespace_id) for namespace_id in components.lockout.list_namespace_ids()
     )
-    namespaces = sorted({components.namespace, *filter(None, locked_namespaces)}, key=lambda namespace: namespace.path)
+    namespaces = sorted(
+        {components.namespace, *filter(None, namespaces_with_lockouts)}, key=lambda namespace: namespace.path
+    )
     descriptions = [
         _describe_namespace(components, namespace, request.get("mount_accessor", "")) for namespace in namespaces
     ]
@@ -49,6 +51,7 @@ async def unlock_user(engine: "SystemEngine", request: Request) -> None:
     """Unlock a user."""
     components = engine.components
     accessor, alias = request.get("mount_accessor"), request.get("alias_identifier")
+    # A lockout that was imported from a Vault or OpenBao backup is also in storage, not only in memory.
     await components.carried_lockouts.delete(components.namespace.id, accessor, alias)
     components.lockout.unlock(accessor, alias)
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-_TEXT_CHARACTERS_MAX: Final = 8192
+_PAYLOAD_CHARACTERS_MAX: Final = 8192
 
 
 class _MFAPayload(Map):
@@ -23,8 +23,8 @@ class _MFAPayload(Map):
 
     def coerce(self, value: Any) -> Any:
         """Convert the value to a dict. Raises FieldInvalid if it is a string over the limit."""
-        if isinstance(value, str) and len(value) > _TEXT_CHARACTERS_MAX:
-            raise FieldInvalid(f"the text is longer than {_TEXT_CHARACTERS_MAX} characters")
+        if isinstance(value, str) and len(value) > _PAYLOAD_CHARACTERS_MAX:
+            raise FieldInvalid(f"the text is longer than {_PAYLOAD_CHARACTERS_MAX} characters")
         return Map.coerce(self, value)
 
 

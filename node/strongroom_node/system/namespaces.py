@@ -151,7 +151,7 @@ async def unlock_namespace(engine: "SystemEngine", request: Request) -> None:
 
 
 def _find_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo: bool) -> int | None:
-    """Return the depth of the highest namespace whose policies allow the request (0 for root), or None."""
+    """Return the nesting depth of the outermost namespace whose policies allow the request (0 for root), or None."""
     if request.auth is None:
         return None
     acl = engine.components.acl_resolver.get_acl(request.auth, request.identity_policies)

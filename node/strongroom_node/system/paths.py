@@ -116,7 +116,10 @@ async def _run_periodic_work(engine: SystemEngine) -> float:
 
 
 def declare_system_type(runtime: NamespaceRuntime, core: "Core | None", shared: SharedSystemState) -> EngineType:
-    """Declare the `sys/` engine type for one namespace. `core` is None in a worker, and only root's engine gets it."""
+    """Declare the `sys/` engine type for one namespace.
+
+    Only the root namespace's engine receives `core`. In a worker process, `core` is None.
+    """
     is_root = runtime.components.namespace.is_root
     return EngineType(
         name="system",

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 _NAMES_CHECKED_MAX: Final = 100
-"""Limit on the group lookups, and on the warnings of each kind, for the unknown names in one policy."""
+"""When a policy is written, at most this many of its groups are looked up and unknown MFA methods are reported."""
 
 _ENTROPY_SOURCE_NOTE = "passwords are always generated from the kernel's CSPRNG."
 

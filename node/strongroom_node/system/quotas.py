@@ -72,23 +72,23 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
     await engine.components.quotas.put(rule)
 
 
-def supports_role_quotas(root: Components, path: str) -> bool:
+def supports_role_quotas(root_components: Components, path: str) -> bool:
     """Return whether a quota on this path can be limited to a login role."""
-    namespace_id, relative = root.descendants.locate(path)
-    with root.descendants.keep_open(namespace_id) as components:
+    namespace_id, relative = root_components.descendants.locate(path)
+    with root_components.descendants.keep_open(namespace_id) as components:
         route = components.router.find(relative) if relative else None
     return route is not None and route.type.get_login_role is not None
 
 
-def normalize_quota_path(root: Components, path: str) -> str:
+def normalize_quota_path(root_components: Components, path: str) -> str:
     """Return a quota's canonical path, with a trailing slash if it names a mount or namespace. Raises BadRequest."""
     if not path:
         return ""
     normalized = path if path.endswith(("/", "*")) else path + "/"
-    namespace_id, relative_path = root.descendants.locate(normalized)
+    namespace_id, relative_path = root_components.descendants.locate(normalized)
     if not relative_path:
         return normalized
-    with root.descendants.keep_open(namespace_id) as components:
+    with root_components.descendants.keep_open(namespace_id) as components:
         relative = path.removeprefix(components.namespace.path)
         route = components.router.find(relative)
         if route is None:

@@ -99,7 +99,8 @@ _FIELDS = {
 }
 
 PATHS = (
-    # This path has no field for the key: the ACL checks the request path, so a field would bypass deny rules.
+    # The storage key is not accepted as a parameter here. The ACL checks only the request path, so a key in a
+    # parameter would bypass deny rules.
     Path(
         "raw",
         fields=_QUERY,

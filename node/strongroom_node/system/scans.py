@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 SLICE_SECONDS: Final = 0.002
+"""Length of a time slice: how long a scan runs before it yields to the event loop."""
 
 CACHED_TABLE_ENTRIES_MAX: Final = 250_000
 """Maximum entries of the one lookup table that a process caches: about 50 MB, or 150 MB with the longest names."""

@@ -8,9 +8,10 @@ from strongroom_node.sdk.request import Operation, Request
 
 
 async def authorize_self_service(components: Components, request: Request, *, ignores_conditions: bool = False) -> ACL:
-    """Return the caller's ACL. Raises PolicyDenied if a rule has `deny` or conditions for the request's path.
+    """Return the caller's ACL. Raises PolicyDenied if a policy rule for the request's path has `deny`.
 
-    A use-limited token is rejected: these paths do not decrement `num_uses`, so the token could call them forever.
+    A rule that requires MFA or a control group also denies the request, unless `ignores_conditions` is set.
+    A use-limited token is rejected because these paths do not decrement `num_uses`, so it could call them forever.
     """
     if request.auth is None:
         raise PermissionDenied

@@ -1,4 +1,7 @@
-"""`sys/settings`: a bulk export of the configuration at all paths that are declared as settings."""
+"""`sys/settings`: a bulk export of the configuration.
+
+A *setting* is a configuration record, such as a role, at a `Path` that is declared with `setting=True`.
+"""
 
 from collections.abc import AsyncIterator, Collection
 from contextlib import suppress
@@ -25,7 +28,10 @@ SETTINGS_MAX: Final = 1000
 """Maximum number of settings per response. A full response has a few hundred KiB."""
 
 _SETTING_COST: Final = 3
-"""The work that `Pacer` counts for reading a setting through its handler, where reading one record counts as 1."""
+"""The cost of reading a setting through its handler, relative to reading one stored record.
+
+`Pacer` adds up these costs to decide when to yield to the event loop.
+"""
 
 
 class SettingPosition(NamedTuple):
@@ -183,6 +189,9 @@ PATHS = allow_in_namespaces(
             "after": Text("Cursor of the next page; absent on the last page."),
         },
         help="Read all settings that the token may read.",
-        description="A setting can be written to its path. Secret fields are omitted, and a write preserves them.",
+        description=(
+            "Each exported setting can be written back to its path. Secret fields are omitted from the export, and "
+            "keep their stored values when the setting is written back."
+        ),
     ),
 )

@@ -1,6 +1,7 @@
 """`sys/takeover`: the report of `operator takeover`, and activation of the cluster.
 
-Until it is activated, the cluster is on hold: it does not modify external systems.
+A takeover creates a cluster from a Vault or OpenBao backup. Until that cluster is activated, it is on hold, which means
+that it does not modify external systems.
 """
 
 from typing import TYPE_CHECKING

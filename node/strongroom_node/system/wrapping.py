@@ -24,7 +24,10 @@ async def echo_data_for_wrapping(engine: "SystemEngine", request: Request) -> Re
 
 
 async def unwrap_response(engine: "SystemEngine", request: Request) -> Response | None:
-    """Return the wrapped response as it would originally have been sent, or run an approved request."""
+    """Return the wrapped response as it would originally have been sent.
+
+    If the token stands for a control group request, execute that request instead, provided that it has been approved.
+    """
     token = request.get("token", "") or request.token
     if engine.components.approvals.is_pending(token):
         return await engine.components.approvals.execute(request, token)

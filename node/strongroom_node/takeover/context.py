@@ -28,10 +28,10 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SourceLease:
-    """The lease of a secret. `internal` is its `internal_data`; the lease is omitted if that has unread fields.
+    """The lease of a secret. `internal` is its `internal_data`.
 
-    The field `secret_type` already counts as read. `data` is the response that the client received. It holds the
-    secret itself, so copy only names from it.
+    The converter must read every field of `internal` except `secret_type`; otherwise the lease is omitted. `data` is
+    the response that the client received. It holds the secret itself, so copy only names from it.
     """
 
     id: str
@@ -46,7 +46,11 @@ class SourceLease:
 
 @dataclass(frozen=True, slots=True)
 class ConvertedLease:
-    """The fields of our `Lease` that its engine defines."""
+    """The engine-specific fields of a Strongroom `Lease`.
+
+    `kind` is the secret type. `system` names the external system that holds the credential, such as a database
+    connection.
+    """
 
     kind: str
     internal: dict[str, Any] = field(repr=False)
@@ -72,8 +76,9 @@ class MountConverter:
     """The converter of a mount type: `CONVERTER` in the module that `registry.py` names.
 
     `convert` converts the mount's records. The hooks run later, inside the item of a lease or token, and may raise
-    Omitted or Obsolete. `convert_lease` writes companion records with `item.tx.at(mount.view)`. `convert_login` returns
-    the internal data that our auth method needs to renew the token.
+    Omitted or Obsolete. If the engine stores its own records for a lease, `convert_lease` writes them with
+    `item.tx.at(mount.view)`. `convert_login` returns the internal data that our auth method needs to renew the
+    token.
     """
 
     convert: Callable[["SourceMount"], None]
@@ -147,7 +152,7 @@ class SourceMount(Section):
 
     @cached_property
     def engine(self) -> Engine:
-        """Return an instance of our engine over the target. It must not contact an external system."""
+        """Return a Strongroom engine that uses the target storage. The engine must not contact an external system."""
         return self.namespace.components.plugins.create_engine(self.entry)[1]
 
     def report_expired_lease(self) -> None:

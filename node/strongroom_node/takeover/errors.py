@@ -1,4 +1,7 @@
-"""The errors of a takeover. Their messages reach the operator, so they contain names but never a stored value."""
+"""The errors of a takeover, which converts a Vault or OpenBao backup into our storage.
+
+The operator sees their messages, so a message may name an item but never contains a stored value.
+"""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -37,7 +40,10 @@ def is_item_error(error: BaseException) -> bool:
 
 
 def describe_item_error(error: BaseException) -> str:
-    """Return the reason for an omission. Decoders and validators quote values, so report only where they failed."""
+    """Return the reason why an item was omitted, for the report.
+
+    Messages from decoders and validators may quote stored values, so only their error type, file and line are reported.
+    """
     if isinstance(error, Omitted | InputRefused):
         return str(error)
     frames = extract_tb(error.__traceback__)
@@ -50,7 +56,7 @@ def describe_item_error(error: BaseException) -> str:
 
 @contextmanager
 def omit_on_error(reason: str) -> Iterator[None]:
-    """Replace the error of a parser or validator by an omission with a reason that the operator can act on."""
+    """Convert a parser's or validator's error to `Omitted`, with a reason that the operator can act on."""
     try:
         yield
     except (Omitted, Obsolete):

@@ -1,7 +1,7 @@
 """Typed access to a source record that tracks which fields were read.
 
-A field that no converter reads may restrict access, so an item is carried only if all such fields have their zero
-value. Each getter returns Go's zero value for an absent field, and raises FormatInvalid for one of another type.
+A field that no converter reads may restrict access, so an item is migrated only if every unread field has its zero
+value. Each getter returns Go's zero value for an absent field, and raises FormatInvalid for a field of the wrong type.
 """
 
 import binascii
@@ -136,11 +136,11 @@ class JSONFields:
         return {key: self._track(f"{names[0]}.{key}", value) for key, value in (self._get(names, dict) or {}).items()}
 
     def ignore(self, *names: str) -> None:
-        """Accept any value in fields that restrict nothing and that no client can observe."""
+        """Mark fields as read. Use this only for fields that do not restrict access and that no client can observe."""
         self._read_fields.update(names)
 
     def ignore_default(self, name: str, *defaults: Any) -> None:
-        """Accept a field if it has one of these values, which describe what this server always does."""
+        """Mark a field as read if its value is in `defaults`, the values that match this server's fixed behavior."""
         if self._values.get(name) in defaults:
             self._read_fields.add(name)
 
@@ -242,7 +242,7 @@ class ProtobufFields:
         return self._children[number]
 
     def ignore(self, *numbers: int) -> None:
-        """Accept any value in fields that restrict nothing and that no client can observe."""
+        """Mark fields as read. Use this only for fields that do not restrict access and that no client can observe."""
         self._read_fields.update(numbers)
 
     def iter_unread(self) -> Iterator[str]:

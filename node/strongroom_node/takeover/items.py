@@ -1,4 +1,8 @@
-"""Items, the unit of a conversion: a role, a secret or a token is carried completely or not at all."""
+"""Items, the unit of converting a Vault backup: a role, a secret or a token is converted completely or not at all.
+
+Each record of the backup is *pending* until it has an *outcome*: *carried* (converted and stored), *obsolete* (not
+needed) or *omitted* (not converted, and listed in the report). An item *claims* the records that share its outcome.
+"""
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -103,7 +107,7 @@ class Item:
         self._deferred_writes: list[Callable[[Transaction], None]] = []
 
     @property
-    def is_carried(self) -> bool:
+    def is_converted(self) -> bool:
         """Return whether the block has ended and its writes are stored."""
         return self.outcome is Outcome.CARRIED
 
@@ -137,15 +141,15 @@ class Item:
         return fields
 
     def count(self, kind: str, count: int = 1) -> None:
-        """Add to the report's `items` if the item is carried."""
+        """Add `count` to the report's total for `kind` if the item is carried."""
         self._counts[kind] = self._counts.get(kind, 0) + count
 
     def report_change(self, reason: str) -> None:
-        """Add to the report's `changed` if the item is carried."""
+        """Report that the item behaves differently from now on. The report lists this only if the item is carried."""
         self._changes.append(reason)
 
     def report_rotation(self, time: float) -> None:
-        """Add a scheduled rotation, in Unix seconds, to the report's `due` if the item is carried."""
+        """Add the time of a scheduled rotation, in Unix seconds, to the report if the item is carried."""
         self._rotations.append(time)
 
     def report_write_time(self, time: float) -> None:
@@ -154,9 +158,10 @@ class Item:
         report.latest_write_time = max(report.latest_write_time, time)
 
     def defer(self, write: Callable[[Transaction], None]) -> None:
-        """Call `write` in a transaction of its own if the item is carried, for data beyond one transaction's 8 MiB.
+        """Call `write` in a transaction of its own if the item is carried.
 
-        Validate that data first: an exception in `write` omits the whole mount.
+        Use this for data that exceeds the 8 MiB limit of one transaction. Validate that data first, because an
+        exception in `write` omits the whole mount.
         """
         self._deferred_writes.append(write)
 

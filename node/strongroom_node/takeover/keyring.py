@@ -24,7 +24,7 @@ _UNREADABLE_MESSAGE: Final = "the record cannot be decrypted"
 
 
 class SourceKeyring:
-    """The keys of the source's barrier. `terms` has each key by its term, and `rotation_config` is a JSON object."""
+    """The barrier keys of the source Vault. `terms` maps key terms to keys. `rotation_config` is a JSON object."""
 
     def __init__(self, terms: Mapping[int, bytes], rotation_config: object = None) -> None:
         if not terms or any(len(key) not in _KEY_SIZES or not 0 <= term < 1 << 32 for term, key in terms.items()):

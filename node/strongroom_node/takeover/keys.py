@@ -1,11 +1,14 @@
-"""Unseal the source, and protect the target's new root key so that the key holders keep their shares."""
+"""Unseal the source (a Vault or OpenBao backup), and initialize the target (our storage) with a new root key.
+
+The existing unseal or recovery key shares remain valid for the target.
+"""
 
 import base64
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from strongroom_node.core.ceremonies.root_key_store import (
-    NO_PLAN,
+    NO_KEY_SHARES,
     RECOVERY_CONFIG_PATH,
     RECOVERY_KEY_PATH,
     ROOT_KEY_PATH,
@@ -38,7 +41,10 @@ class SourceSeal:
 
 @dataclass(frozen=True, slots=True)
 class SourceKeys:
-    """The source's seal and share plan. `combined_key` is the unseal or recovery key that the shares reconstruct."""
+    """The source's seal, and its number of key shares and threshold (`plan`).
+
+    `combined_key` is the unseal or recovery key that the shares reconstruct.
+    """
 
     seal: SourceSeal
     plan: SharePlan
@@ -104,7 +110,7 @@ def _read_recovery_keys(store: SourceStore, seal: SourceSeal) -> SourceKeys:
     if wrapped is None:
         if config is not None and JSONFields.decode(config).integer("secret_shares"):
             raise FormatInvalid("the recovery key is missing")
-        return SourceKeys(seal, NO_PLAN, b"")
+        return SourceKeys(seal, NO_KEY_SHARES, b"")
     key = seal.unwrap(wrapped)
     if config is None or len(key) != KEY_BYTES:
         raise FormatInvalid("the recovery key has no configuration, or an unsupported size")
@@ -132,7 +138,7 @@ def _decode_root_key(plaintext: bytes) -> bytes:
 async def initialize_target(key_store: RootKeyStore, keys: SourceKeys) -> bytes:
     """Create a keyring under a new root key, unseal, and return that key. Raises TakeoverFailed or SealError."""
     seal = key_store.seal
-    if keys.plan == NO_PLAN and not seal.stores_keys:
+    if keys.plan == NO_KEY_SHARES and not seal.stores_keys:
         raise TakeoverFailed("the source has no recovery keys that could become unseal keys: configure a seal")
     root_key = key_store.generate_key()
     await key_store.initialize(root_key, keys.combined_key, keys.plan)

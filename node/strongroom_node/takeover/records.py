@@ -1,4 +1,4 @@
-"""The copy of the source's records, and the outcome of each."""
+"""A copy of the records of the source (a Vault or OpenBao backup), and the outcome of converting each record."""
 
 import hashlib
 from collections.abc import Callable, Iterator
@@ -18,7 +18,10 @@ _KEY_HEAD_BYTES: Final = 479
 """A longer key is stored as this many leading bytes and its SHA-256, which together fill LMDB's limit of 511 bytes."""
 
 _HEADER: Final = Struct(">IH")
-"""The record's number and the length of its key's tail. That tail and the ciphertext follow the header."""
+"""The record's number and the length of its key's tail, which is the part after the first `_KEY_HEAD_BYTES` bytes.
+
+The tail and the ciphertext follow the header.
+"""
 
 _PROGRESS_INTERVAL_RECORDS: Final = 2048
 
@@ -54,7 +57,7 @@ class Record:
         return Outcome(self._store.outcomes[self.number])
 
     def peek(self) -> bytes:
-        """Decrypt the record without claiming it. On failure, reports it as omitted and raises FormatInvalid."""
+        """Decrypt the record without setting its outcome. On failure, report it as omitted and raise FormatInvalid."""
         return self._store.decrypt(self)
 
     def __repr__(self) -> str:
@@ -93,7 +96,7 @@ class SourceStore:
     def get(self, key: str, name: str = "") -> Record | None:
         """Return a record regardless of its outcome, or None."""
         packed = self._store.get(_shorten_key(key.encode(errors="surrogateescape"))) if key else None
-        if packed is None and key.endswith("/"):  # `file` storage drops the slash, which is still associated data
+        if packed is None and key.endswith("/"):  # `file` storage drops the slash from the key, but not from the AAD
             packed = self._store.get(_shorten_key(key[:-1].encode(errors="surrogateescape")))
         if packed is None:
             return None

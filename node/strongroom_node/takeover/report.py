@@ -25,7 +25,7 @@ class Report:
     items: Counter[str] = field(default_factory=Counter)
     omitted: dict[str, str] = field(default_factory=dict)
     changed: dict[tuple[str, str], None] = field(default_factory=dict)
-    """An ordered set of paths with their reasons."""
+    """An ordered set of (path, reason) for the items that were converted but behave differently than on the source."""
     expired_leases: Counter[str] = field(default_factory=Counter)
     next_rotation: float = 0.0
     latest_write_time: float = 0.0
@@ -35,7 +35,7 @@ class Report:
         self.omitted.setdefault(escape_path(path), escape_path(reason))
 
     def add_change(self, path: str, reason: str) -> None:
-        """Report that something is carried but behaves differently."""
+        """Report an item that was converted but behaves differently than on the source."""
         self.changed[escape_path(path), escape_path(reason)] = None
 
     def add_rotation(self, time: float) -> None:
@@ -77,7 +77,7 @@ def escape_path(path: str) -> str:
     """Escape unprintable characters and invalid UTF-8, so that a path fits on one line of an `-omit-file`."""
     if path.isprintable():
         return path
-    return "".join(letter if letter.isprintable() else letter.encode("unicode_escape").decode() for letter in path)
+    return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in path)
 
 
 def _format_time(seconds: float) -> str | None:

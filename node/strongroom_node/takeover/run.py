@@ -45,7 +45,10 @@ from strongroom_storage.seal.shares import SharePlan
 
 _PROGRESS_INTERVAL_RECORDS: Final = 2048
 _LOG_INDEX_MIN: Final = 1000
-"""Minimum log index of the converted state. It must exceed an empty database's, which grows with each attempt."""
+"""Minimum log index of the converted state.
+
+It must exceed the log index of an empty target database, which grows with each takeover attempt.
+"""
 
 
 class ProgressCallback(Protocol):
@@ -57,7 +60,10 @@ class ProgressCallback(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TakeoverOptions:
-    """The command's input. Without `write_target`, this is a dry run. `consents` are the paths that may be omitted."""
+    """The command's input. Without `write_target`, this is a dry run.
+
+    `accepted_omissions` are the paths that may be omitted.
+    """
 
     config_paths: Sequence[str]
     environ: Mapping[str, str]
@@ -65,7 +71,7 @@ class TakeoverOptions:
     snapshot_path: str = ""
     source_config_paths: Sequence[str] = ()
     write_target: bool = False
-    consents: Container[str] = ()
+    accepted_omissions: Container[str] = ()
     on_progress: ProgressCallback = lambda _phase, _count, _total: None
     now: Callable[[], float] = time.time
 
@@ -81,10 +87,10 @@ class DiskSpace:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TakeoverResult:
-    """The report, the omissions that lack consent, the disk space of the run, and the source's and the new seal."""
+    """The report, the omissions not yet accepted, the disk space of the run, and the source's and the new seal."""
 
     report: dict[str, Any]
-    missing_consents: list[str]
+    unaccepted_omissions: list[str]
     scratch_space: DiskSpace
     storage_space: DiskSpace
     source_seal: str
@@ -93,7 +99,10 @@ class TakeoverResult:
 
 
 def take_over(options: TakeoverOptions) -> TakeoverResult:
-    """Convert the source, and write the target unless this is a dry run or lacks consent. Raises TakeoverFailed."""
+    """Convert the source, and write the target unless this is a dry run or an omission was not accepted.
+
+    Raises TakeoverFailed.
+    """
     try:
         config, storage_type = _load_target_config(options)
         with ExitStack() as stack:
@@ -147,7 +156,7 @@ def _run_steps(
         document = _convert(conversion)
         target.finish()
     scratch.close()
-    missing_consents = sorted(path for path in report.omitted if path not in options.consents)
+    unaccepted_omissions = sorted(path for path in report.omitted if path not in options.accepted_omissions)
     with closing(ScratchStore(target.store.path, FREE_BYTES_MIN)) as state:
         state.record_count = total = state.backend.count_records()
         state.barrier.unseal(root_key)
@@ -157,7 +166,7 @@ def _run_steps(
         storage_bytes = 2 * state.backend.size_bytes() + SEGMENT_BYTES  # the store, its checkpoint and the journal
         result = TakeoverResult(
             report=document,
-            missing_consents=missing_consents,
+            unaccepted_omissions=unaccepted_omissions,
             scratch_space=DiskSpace(
                 str(scratch.path.parent), scratch.measure_bytes() + FREE_BYTES_MIN, scratch_free_bytes
             ),
@@ -166,7 +175,7 @@ def _run_steps(
             target_seal=seal.kind,
             shares=keys.plan,
         )
-        if options.write_target and not missing_consents:
+        if options.write_target and not unaccepted_omissions:
             options.on_progress("Writing", 0, total)
             exported = ExportedState(_StateView(state, options.on_progress), max(target.index, _LOG_INDEX_MIN), 1)
             runner.run(transfer.import_state(config, exported))
@@ -180,7 +189,10 @@ def _measure_free_bytes(directory: str) -> int:
 
 
 def _convert(conversion: Conversion) -> dict[str, Any]:
-    """Run all converters, put the result on hold, and return the report."""
+    """Run all converters and return the report.
+
+    The new cluster is put on hold, so that it changes no external system until it is activated.
+    """
     try:
         convert_namespaces(conversion)
         for step in map(registry.load_attribute, registry.STEPS):

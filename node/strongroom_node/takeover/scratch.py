@@ -1,4 +1,7 @@
-"""The temporary stores of a takeover. They hold only ciphertext, and keep the resident memory bounded."""
+"""The temporary stores of a takeover, which is the offline conversion of a Vault or OpenBao backup.
+
+The stores hold only ciphertext, and keep the resident memory bounded.
+"""
 
 import hashlib
 import shutil
@@ -21,7 +24,10 @@ _BATCH_BYTES: Final = 4 << 20
 """Limits of one LMDB transaction. With a page for each record, it holds at most 12 MiB of dirty pages."""
 
 _ACCESSES_PER_RELEASE: Final = 256
-"""Accesses between two releases of mapped pages. An access maps up to 64 KiB per B-tree level: 16 to 32 MiB in all."""
+"""Number of store accesses after which memory-mapped pages are released.
+
+An access maps up to 64 KiB per B-tree level, so 16 to 32 MiB are mapped between two releases.
+"""
 
 _SCAN_BATCH_RECORDS: Final = 16
 _LARGE_READ_BYTES: Final = 64 << 10
@@ -156,7 +162,7 @@ class JoinIndex:
         self._cipher = AEAD(random_bytes(KEY_BYTES))
 
     def put(self, key: str, value: bytes = b"") -> None:
-        """Set a key's value. This is not undone if the current item is omitted."""
+        """Set a key's value. The value remains even if the takeover omits the item that it is converting."""
         digest = self._hash(key)
         self._store.apply([(digest, self._cipher.seal(value, digest))])
 

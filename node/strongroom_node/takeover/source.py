@@ -1,4 +1,4 @@
-"""Copy and unseal the source, and identify the cluster that wrote it."""
+"""Copy and unseal the Vault or OpenBao data to convert (the source), and identify the cluster that wrote it."""
 
 from asyncio import Runner
 from collections.abc import Callable, Generator, Mapping, Sequence
@@ -88,7 +88,7 @@ def _reject_unsupported(store: SourceStore) -> None:
 
 
 def _identify_source(store: SourceStore, raft_index: int) -> SourceInfo:
-    """Describe the source. A corrupt record is reported by the conversion."""
+    """Describe the source. Corrupt records are ignored here, because the conversion reports them later."""
     name = ""
     versions = [(0.0, "")]
     with suppress(FormatInvalid):

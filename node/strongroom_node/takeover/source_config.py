@@ -16,7 +16,7 @@ from strongroom_node.takeover.sources.storages import READERS, RecordStream
 
 
 def load_source_config(paths: Sequence[str], environ: Mapping[str, str], *, needs_storage: bool) -> ServerConfig:
-    """Load the `seal` stanzas and, if needed, `storage`. All other settings may be unknown. Raises ConfigInvalid."""
+    """Load the `seal` stanzas and, if needed, `storage`. All other settings are ignored. Raises ConfigInvalid."""
     seals: list[SealConfig] = []
     storage = None
     for source in read_sources(paths, {}):

@@ -1,6 +1,7 @@
-"""The old server's auto-unseal seal: our client of the same service, with the blob format of Vault and OpenBao.
+"""Decrypt the keys that a Vault or OpenBao server encrypted with its auto-unseal seal, to take over its data.
 
-Their blobs have a different envelope format than ours, and no encryption context or associated data.
+Our seal of the same type calls the KMS or HSM. The blobs of Vault and OpenBao have a different envelope format than
+ours, and no encryption context or associated data.
 """
 
 import re
@@ -71,7 +72,7 @@ async def _decrypt_envelope(seal: Any, blob: SealBlob) -> bytes:
 
 async def _decrypt_azure(seal: Any, blob: SealBlob) -> bytes:
     wrapped_key = blob.wrapped_key
-    if _BASE64URL.fullmatch(wrapped_key):  # older versions stored the API's text
+    if _BASE64URL.fullmatch(wrapped_key):  # older versions stored the key in base64url, as Azure returns it
         try:
             wrapped_key = decode_base64url(wrapped_key.decode())
         except Base64Invalid:
@@ -80,7 +81,7 @@ async def _decrypt_azure(seal: Any, blob: SealBlob) -> bytes:
 
 
 async def _decrypt_pkcs11(seal: Any, blob: SealBlob) -> bytes:
-    """Decrypt OpenBao's blob. Its key ID is `label:hex ID`, and its nonce is the IV or starts the ciphertext."""
+    """Decrypt OpenBao's blob. Its key ID is `label:hex ID`. Its nonce is in `iv` or at the start of `ciphertext`."""
     label, _, hex_id = blob.key_id.rpartition(":")
     try:
         key_id = bytes.fromhex(hex_id)

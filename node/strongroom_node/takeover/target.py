@@ -1,4 +1,7 @@
-"""The converted state: a temporary store behind our barrier, without a journal, and the components that use it."""
+"""The target of a takeover (an offline migration from Vault), and the components that write to it.
+
+The target is a temporary store behind Strongroom's barrier. It has no Raft log.
+"""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -54,7 +57,7 @@ async def _reject_external_change(*_arguments: object) -> NoReturn:
 
 
 class TargetStore:
-    """The new cluster's state. No background task runs on it, and a write is visible as soon as its block ends."""
+    """The new cluster's state. No background task runs on it, and each transaction is applied immediately."""
 
     def __init__(
         self, store: BufferedStore, config: CoreConfig, now: Callable[[], float], runner: asyncio.Runner

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
-from strongroom_node.telemetry.series import WatchedCounter, WatchedSummary
+from strongroom_node.telemetry.series import CallbackCounter, DelegatingSummary
 
 if TYPE_CHECKING:
     from strongroom_node.audit.manager import AuditManager
@@ -16,11 +16,11 @@ def register_audit_metrics(audit_manager: "AuditManager", metrics: Metrics) -> N
     """Register a node's audit metrics."""
     broker = audit_manager.broker
     metrics.watched += [
-        ("audit.log_request_failure", WatchedCounter(lambda: broker.request_failures)),
-        ("audit.log_response_failure", WatchedCounter(lambda: broker.response_failures)),
-        ("audit.spool.write", WatchedSummary(audit_manager.writer.write_seconds, _MILLISECONDS_PER_SECOND)),
+        ("audit.log_request_failure", CallbackCounter(lambda: broker.request_failures)),
+        ("audit.log_response_failure", CallbackCounter(lambda: broker.response_failures)),
+        ("audit.spool.write", DelegatingSummary(audit_manager.writer.write_seconds, _MILLISECONDS_PER_SECOND)),
     ]
-    metrics.readings.append(lambda: _collect_readings(audit_manager))
+    metrics.collectors.append(lambda: _collect_readings(audit_manager))
 
 
 def _collect_readings(audit_manager: "AuditManager") -> Iterator[MetricReading]:

@@ -1,4 +1,4 @@
-"""Raft metrics: consensus, the journal, peer connections and request forwarding."""
+"""Raft metrics: consensus, the journal (the Raft log on disk), peer connections and request forwarding."""
 
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
@@ -8,7 +8,7 @@ from strongroom_cluster.stats import ObservationRing
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.snapshots.automated import AutoSnapshots
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
-from strongroom_node.telemetry.series import Labels, WatchedCounter, WatchedSummary
+from strongroom_node.telemetry.series import CallbackCounter, DelegatingSummary, Labels
 
 _MILLISECONDS_PER_SECOND: Final = 1000.0
 
@@ -44,10 +44,10 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
         "raft.transition.leader_lease_timeout": lambda: stats.quorums_lost,
         "raft.verify_leader": lambda: stats.read_rounds,
     }
-    metrics.watched += [(name, WatchedSummary(ring, _MILLISECONDS_PER_SECOND)) for name, ring in durations.items()]
-    metrics.watched.append(("raft.apply.writes", WatchedSummary(store.group_commit.batch_sizes)))
-    metrics.watched += [(name, WatchedCounter(read)) for name, read in counts.items()]
-    metrics.readings.append(lambda: _collect_readings(cluster, store, is_active()))
+    metrics.watched += [(name, DelegatingSummary(ring, _MILLISECONDS_PER_SECOND)) for name, ring in durations.items()]
+    metrics.watched.append(("raft.apply.writes", DelegatingSummary(store.group_commit.batch_sizes)))
+    metrics.watched += [(name, CallbackCounter(read)) for name, read in counts.items()]
+    metrics.collectors.append(lambda: _collect_readings(cluster, store, is_active()))
 
 
 def _collect_readings(cluster: RaftCluster, store: RaftStore, is_active: bool) -> Iterator[MetricReading]:
@@ -56,9 +56,9 @@ def _collect_readings(cluster: RaftCluster, store: RaftStore, is_active: bool) -
     yield MetricReading("ha.rpc.client.forward.in_flight", store.peer_connections.outgoing_forward_count)
     yield MetricReading("ha.rpc.server.forward.in_flight", store.peer_connections.incoming_forward_count)
     yield MetricReading("raft.apply.waiting", store.group_commit.queued_count)
-    yield MetricReading("raft.commitNumLogs", _get_latest_value(log.stats.apply_entries))
+    yield MetricReading("raft.commitNumLogs", _get_latest_value(log.stats.entries_per_apply))
     yield MetricReading("raft.disk.full", 1.0 if log.core.space.disk_status else 0.0)
-    yield MetricReading("raft.leader.dispatchNumLogs", _get_latest_value(log.stats.sync_entries))
+    yield MetricReading("raft.leader.dispatchNumLogs", _get_latest_value(log.stats.entries_per_sync))
     yield MetricReading("raft.peers", len(log.members.addresses))
     yield MetricReading("raft_storage.stats.commit_index", log.core.raft.commit_index)
     yield MetricReading("raft_storage.stats.fsm_pending", max(0, log.core.raft.commit_index - log.applied_index))

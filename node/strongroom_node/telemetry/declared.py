@@ -14,13 +14,13 @@ class MetricDeclaration:
     labels: tuple[str, ...] = ()
 
 
-_DEVICE: Final = "device"
-_SCHEDULE: Final = "snapshot_config_name"
-_SYSTEM: Final = "connection", "mount"
+_DEVICE_LABEL: Final = "device"
+_SNAPSHOT_CONFIG_LABEL: Final = "snapshot_config_name"
+_EXTERNAL_SYSTEM_LABELS: Final = "connection", "mount"
 
 DECLARED: Final = (
     MetricDeclaration(
-        "audit.device.lag", "gauge", "Seconds for which an audit device has had undelivered records", (_DEVICE,)
+        "audit.device.lag", "gauge", "Seconds for which an audit device has had undelivered records", (_DEVICE_LABEL,)
     ),
     MetricDeclaration(
         "audit.log_request_failure", "counter", "Requests rejected because their audit record could not be written"
@@ -38,59 +38,83 @@ DECLARED: Final = (
     MetricDeclaration("autopilot.healthy", "gauge", "1 if every member is healthy, on the active node"),
     MetricDeclaration("autopilot.node.healthy", "gauge", "1 if a member is healthy, on the active node", ("node_id",)),
     MetricDeclaration(
-        "autosnapshots.last.success.time", "gauge", "Unix time of the last automatic snapshot", (_SCHEDULE,)
+        "autosnapshots.last.success.time",
+        "gauge",
+        "Unix time of the last automatic snapshot",
+        (_SNAPSHOT_CONFIG_LABEL,),
     ),
     MetricDeclaration(
         "autosnapshots.last.verified.time",
         "gauge",
-        "Unix time at which an automatic snapshot last passed verification; 0 if none has, absent before the first",
-        (_SCHEDULE,),
+        "Unix time at which an automatic snapshot last passed verification; 0 if none has, absent until one is saved",
+        (_SNAPSHOT_CONFIG_LABEL,),
     ),
     MetricDeclaration(
-        "autosnapshots.percent.maxspace.used", "gauge", "Percentage of local_max_space in use", (_SCHEDULE,)
-    ),
-    MetricDeclaration("autosnapshots.rotate.duration", "summary", "Milliseconds to delete old snapshots", (_SCHEDULE,)),
-    MetricDeclaration(
-        "autosnapshots.save.duration", "summary", "Milliseconds to save an automatic snapshot", (_SCHEDULE,)
-    ),
-    MetricDeclaration("autosnapshots.save.errors", "counter", "Automatic snapshots that failed", (_SCHEDULE,)),
-    MetricDeclaration("autosnapshots.snapshot.size", "gauge", "Bytes of the last automatic snapshot", (_SCHEDULE,)),
-    MetricDeclaration(
-        "autosnapshots.snapshots.in.storage", "gauge", "Automatic snapshots that are retained", (_SCHEDULE,)
+        "autosnapshots.percent.maxspace.used",
+        "gauge",
+        "Percentage of local_max_space in use",
+        (_SNAPSHOT_CONFIG_LABEL,),
     ),
     MetricDeclaration(
-        "autosnapshots.total.snapshot.size", "gauge", "Total bytes of the retained snapshots", (_SCHEDULE,)
+        "autosnapshots.rotate.duration", "summary", "Milliseconds to delete old snapshots", (_SNAPSHOT_CONFIG_LABEL,)
+    ),
+    MetricDeclaration(
+        "autosnapshots.save.duration",
+        "summary",
+        "Milliseconds to save an automatic snapshot",
+        (_SNAPSHOT_CONFIG_LABEL,),
+    ),
+    MetricDeclaration(
+        "autosnapshots.save.errors", "counter", "Automatic snapshots that failed", (_SNAPSHOT_CONFIG_LABEL,)
+    ),
+    MetricDeclaration(
+        "autosnapshots.snapshot.size", "gauge", "Bytes of the last automatic snapshot", (_SNAPSHOT_CONFIG_LABEL,)
+    ),
+    MetricDeclaration(
+        "autosnapshots.snapshots.in.storage",
+        "gauge",
+        "Automatic snapshots that are retained",
+        (_SNAPSHOT_CONFIG_LABEL,),
+    ),
+    MetricDeclaration(
+        "autosnapshots.total.snapshot.size", "gauge", "Total bytes of the retained snapshots", (_SNAPSHOT_CONFIG_LABEL,)
     ),
     MetricDeclaration(
         "autosnapshots.verifications",
         "counter",
         "Verifications of automatic snapshots: good, bad or not_verified",
-        ("result", _SCHEDULE),
+        ("result", _SNAPSHOT_CONFIG_LABEL),
     ),
     MetricDeclaration("barrier.estimated_encryptions", "counter", "Encryptions under the active key term", ("term",)),
     MetricDeclaration(
         "connections.change",
         "summary",
         "Milliseconds per operation on an external system",
-        (*_SYSTEM, "operation"),
+        (*_EXTERNAL_SYSTEM_LABELS, "operation"),
     ),
     MetricDeclaration(
-        "connections.held_leases", "gauge", "Expired leases whose revocation is waiting for an external system", _SYSTEM
+        "connections.held_leases",
+        "gauge",
+        "Expired leases whose revocation is waiting for an external system",
+        _EXTERNAL_SYSTEM_LABELS,
     ),
     MetricDeclaration(
         "connections.refused",
         "counter",
         "Requests rejected because their external system is unreachable or busy",
-        _SYSTEM,
+        _EXTERNAL_SYSTEM_LABELS,
     ),
     MetricDeclaration(
         "connections.up",
         "gauge",
         "1 if the last call to an external system got a response, on the active node",
-        _SYSTEM,
+        _EXTERNAL_SYSTEM_LABELS,
     ),
     MetricDeclaration(
-        "connections.wait", "summary", "Milliseconds a request is queued for an external system", _SYSTEM
+        "connections.wait",
+        "summary",
+        "Milliseconds a request is queued for an external system",
+        _EXTERNAL_SYSTEM_LABELS,
     ),
     MetricDeclaration("core.active", "gauge", "1 on the active node", ("cluster",)),
     MetricDeclaration("core.handle_login_request", "summary", "Milliseconds to handle a login"),
@@ -144,7 +168,9 @@ DECLARED: Final = (
     MetricDeclaration("raft.commitTime", "summary", "Milliseconds from proposing a command to its acknowledgement"),
     MetricDeclaration("raft.connections.refused", "counter", "Rejected connections to the cluster port"),
     MetricDeclaration(
-        "raft.disk.full", "gauge", "1 while the journal or store cannot grow, or free space is below the reserve"
+        "raft.disk.full",
+        "gauge",
+        "1 while the journal or store cannot grow, or free disk space is below the reserved minimum",
     ),
     MetricDeclaration("raft.fsm.apply", "summary", "Milliseconds to apply a batch of entries"),
     MetricDeclaration("raft.leader.dispatchLog", "summary", "Milliseconds to write and sync the journal"),
@@ -237,7 +263,7 @@ DECLARED: Final = (
     MetricDeclaration(
         "webhooks.lost",
         "counter",
-        "Events that a webhook dropped, and gaps in which it may have missed some",
+        "Events that a webhook dropped, plus one for each period in which it may have missed events",
         ("reason", "webhook"),
     ),
     MetricDeclaration("webhooks.queued", "gauge", "Events that await delivery, on the active node", ("webhook",)),

@@ -16,7 +16,7 @@ from strongroom_node.telemetry.log_format import FORMATS, LogMessage, format_exc
 LEVELS: Final[Mapping[str, int]] = {"trace": 0, "debug": 10, "info": 20, "warn": 30, "error": 40}
 _LEVEL_ALIASES: Final = {"warning": "warn", "err": "error", "notice": "info"}
 
-NAMES: Final = (
+PREREGISTERED_LOGGER_NAMES: Final = (
     "audit", "core", "expiration", "http", "identity", "policy", "quotas", "seals", "server", "storage", "telemetry",
     "token",
 )  # fmt: skip
@@ -40,7 +40,7 @@ class LogSettings:
     format: str = "standard"
     file: str = ""
     rotate_bytes: int = 0
-    rotate_seconds: float = 86_400.0
+    rotate_interval_seconds: float = 86_400.0
     rotate_files_max: int = 0
 
 
@@ -128,7 +128,7 @@ class ServerLog:
         self._now = now
         self._default_level = settings.level
         self._logger_levels: dict[str, str] = {}
-        self._logger_names: dict[str, None] = dict.fromkeys(NAMES)
+        self._logger_names: dict[str, None] = dict.fromkeys(PREREGISTERED_LOGGER_NAMES)
         self._thresholds: dict[str, int] = {}
         self._format = FORMATS[settings.format]
         self._subscribers: dict[Callable[[LogMessage], None], int] = {}
@@ -138,7 +138,7 @@ class ServerLog:
             self._file = LogFile(
                 resolve_log_path(settings.file),
                 settings.rotate_bytes,
-                settings.rotate_seconds,
+                settings.rotate_interval_seconds,
                 settings.rotate_files_max,
                 now,
             )

@@ -1,7 +1,7 @@
 """The metrics registry of a node, and its output for scrapers.
 
 A component either gets a series by its declared name, as in `metrics.counter("seal.encrypt").add()`, or registers a
-function that reads its own counters (`watched`, `readings`). `declared.py` lists all names.
+function that reads its own counters (`watched`, `reading_callbacks`). `declared.py` lists all names.
 """
 
 import json
@@ -24,7 +24,7 @@ from strongroom_node.telemetry.exposition import (
     to_prometheus_name,
 )
 from strongroom_node.telemetry.processes import render_process_metrics
-from strongroom_node.telemetry.series import BoundedSeries, Counter, Labels, Summary, WatchedCounter, WatchedSummary
+from strongroom_node.telemetry.series import BoundedSeries, CallbackCounter, Counter, DelegatingSummary, Labels, Summary
 
 PROMETHEUS_CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _DECLARATIONS_BY_NAME: Final = {declaration.name: declaration for declaration in DECLARED}
@@ -56,7 +56,7 @@ class MetricsSettings:
     series_max: int = 500
     prometheus_retention_seconds: float = 86_400.0
     """0 disables the Prometheus format."""
-    usage_period_seconds: float = 600.0
+    usage_gauge_interval_seconds: float = 600.0
     """0 disables the usage gauges."""
     lease_bucket_seconds: float = 3600.0
     lease_bucket_count: int = 168
@@ -72,7 +72,7 @@ class MetricReading:
 
 
 class Metrics:
-    """All metrics of one node. The `readings` callbacks run on every scrape, so they must be fast."""
+    """All metrics of one node. The `reading_callbacks` run on every scrape, so they must be fast."""
 
     def __init__(
         self,
@@ -87,10 +87,10 @@ class Metrics:
         self._now = now
         self._get_cluster_name = get_cluster_name
         self._pids = pids
-        self.readings: list[Callable[[], Iterable[MetricReading]]] = []
+        self.collectors: list[Callable[[], Iterable[MetricReading]]] = []
         self.usage: list[MetricReading] = []
         """Cached results of the latest count of tokens, leases and entities, which is slow."""
-        self.watched: list[tuple[str, WatchedCounter | WatchedSummary]] = []
+        self.watched: list[tuple[str, CallbackCounter | DelegatingSummary]] = []
         """Series that other components maintain, with their declared names."""
         self._requests = Summary()
         self._logins = Summary()
@@ -111,7 +111,7 @@ class Metrics:
         return self._summaries[name].get(_normalize_labels(name, labels)) or Summary()
 
     def gauge(self, name: str, value: float, **labels: str) -> None:
-        """Set a gauge. Prefer `readings` for a value that can be read at any time."""
+        """Set a gauge. Prefer `reading_callbacks` for a value that can be read at any time."""
         self._gauges[name][_normalize_labels(name, labels)] = value
 
     def record_completed_request(self, request: Request, response: Response | None, duration_seconds: float) -> None:
@@ -141,7 +141,7 @@ class Metrics:
                 route.observe(milliseconds)
 
     @property
-    def handled_count(self) -> int:
+    def handled_request_count(self) -> int:
         """Return the number of requests handled so far, excluding logins."""
         return self._requests.count
 
@@ -264,7 +264,7 @@ class Metrics:
         for name, watched_series in self.watched:
             point = (
                 _build_summary_point(watched_series)
-                if isinstance(watched_series, WatchedSummary)
+                if isinstance(watched_series, DelegatingSummary)
                 else _build_counter_point(watched_series)
             )
             yield self._build_family(name, [point])
@@ -275,7 +275,7 @@ class Metrics:
             yield self._build_family(name, points)
 
     def _collect_readings(self) -> Iterator[MetricReading]:
-        for read in self.readings:
+        for read in self.collectors:
             yield from read()
         yield from self.usage
 
@@ -286,7 +286,7 @@ class Metrics:
             points = [replace(point, labels=tuple(sorted((*point.labels, cluster)))) for point in points]
         return MetricFamily(name, declaration.kind, declaration.help, points)
 
-    def _build_summary_family(self, name: str, series: Summary | WatchedSummary) -> MetricFamily:
+    def _build_summary_family(self, name: str, series: Summary | DelegatingSummary) -> MetricFamily:
         return self._build_family(name, [_build_summary_point(series)])
 
     def _add_host_label(self, point: MetricPoint) -> MetricPoint:
@@ -324,9 +324,9 @@ def _normalize_labels(name: str, labels: dict[str, str]) -> Labels:
     return tuple(sorted(labels.items()))
 
 
-def _build_summary_point(series: Summary | WatchedSummary, labels: Labels = ()) -> MetricPoint:
+def _build_summary_point(series: Summary | DelegatingSummary, labels: Labels = ()) -> MetricPoint:
     return MetricPoint(labels, series.total, series.count, series.quantiles(), series.interval)
 
 
-def _build_counter_point(series: Counter | WatchedCounter, labels: Labels = ()) -> MetricPoint:
+def _build_counter_point(series: Counter | CallbackCounter, labels: Labels = ()) -> MetricPoint:
     return MetricPoint(labels, series.value, interval=series.interval)

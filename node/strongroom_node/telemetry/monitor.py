@@ -15,7 +15,7 @@ LINES_MAX: Final = 4096
 Further lines are dropped.
 """
 
-IDLE_SECONDS: Final = 1.0
+KEEPALIVE_INTERVAL_SECONDS: Final = 1.0
 """Idle time after which an empty chunk is yielded, so that the connection can be checked."""
 
 
@@ -44,7 +44,7 @@ class LogStream:
         while True:
             with suppress(TimeoutError):
                 # In Python 3.11, `wait_for` loses a cancellation that coincides with a new line.
-                async with asyncio.timeout(IDLE_SECONDS):
+                async with asyncio.timeout(KEEPALIVE_INTERVAL_SECONDS):
                     await self._line_available.wait()
             self._line_available.clear()
             yield self._drain_buffer()
@@ -64,7 +64,11 @@ class LogStream:
             return
         if self._dropped_lines:
             drop_notice = LogMessage(
-                entry.timestamp, "warn", "server", "lines dropped, their reader is slow", {"count": self._dropped_lines}
+                entry.timestamp,
+                "warn",
+                "server",
+                "log lines dropped because the monitor client is too slow",
+                {"count": self._dropped_lines},
             )
             self._lines.append(self._render(drop_notice))
             self._dropped_lines = 0

@@ -61,17 +61,17 @@ def encode_pprof(profile: Profile, time_nanoseconds: int) -> bytes:
     for stack, values in profile.stacks.items():
         location_ids = [frame_ids.setdefault(frame, len(frame_ids) + 1) for frame in stack]
         parts.append(_encode_bytes_field(2, _encode_packed_field(1, location_ids) + _encode_packed_field(2, values)))
-    for frame, number in frame_ids.items():
-        function = function_ids.setdefault(frame[:2], len(function_ids) + 1)
-        line = _encode_int_field(1, function) + _encode_int_field(2, frame.line)
-        parts.append(_encode_bytes_field(4, _encode_int_field(1, number) + _encode_bytes_field(4, line)))
-    for (name, file), number in function_ids.items():
+    for frame, location_id in frame_ids.items():
+        function_id = function_ids.setdefault(frame[:2], len(function_ids) + 1)
+        line = _encode_int_field(1, function_id) + _encode_int_field(2, frame.line)
+        parts.append(_encode_bytes_field(4, _encode_int_field(1, location_id) + _encode_bytes_field(4, line)))
+    for (name, file), function_id in function_ids.items():
         function_fields = (
             _encode_int_field(2, intern_string(name))
             + _encode_int_field(3, intern_string(name))
             + _encode_int_field(4, intern_string(file))
         )
-        parts.append(_encode_bytes_field(5, _encode_int_field(1, number) + function_fields))
+        parts.append(_encode_bytes_field(5, _encode_int_field(1, function_id) + function_fields))
     period = (
         _encode_bytes_field(11, encode_value_type(profile.sample_types[-1])) + _encode_int_field(12, profile.period)
         if profile.period

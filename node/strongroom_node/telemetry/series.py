@@ -82,7 +82,7 @@ class Counter(_BaseCounter):
         self.value += amount
 
 
-class WatchedCounter(_BaseCounter):
+class CallbackCounter(_BaseCounter):
     """A counter that reads a monotonic value maintained by another component."""
 
     __slots__ = ("_read",)
@@ -178,7 +178,7 @@ class ObservationSource(Protocol):
         ...
 
 
-class WatchedSummary(_BaseSummary):
+class DelegatingSummary(_BaseSummary):
     """A summary of another component's observations, each multiplied by `scale`."""
 
     __slots__ = ("_scale", "_source")

@@ -20,21 +20,24 @@ from strongroom_node.telemetry.thread_frames import get_thread_frames
 
 STALL_METRIC: Final = "runtime.loop.stall"
 
-STALL_SECONDS: Final = 0.1
+STALL_THRESHOLD_SECONDS: Final = 0.1
 """A longer gap between two heartbeats is a stall."""
 
 HEARTBEAT_INTERVAL_SECONDS: Final = 0.025
 """The reported duration of a stall exceeds the real one by at most this interval."""
 
-STUCK_SECONDS: Final = 5.0
+STUCK_THRESHOLD_SECONDS: Final = 5.0
 """After this time the thread logs a stall that is still in progress, because it may never end."""
 
 LINES_PER_WINDOW_MAX: Final = 10
 WINDOW_SECONDS: Final = 60.0
 """The window of the rate limit on stall log lines. An overloaded machine stalls several times a second."""
 
-FIRST_SAMPLE_SECONDS: Final = 0.07
-"""Time from a heartbeat to the first stack sample. It is below `STALL_SECONDS` because the thread waits for the GIL."""
+FIRST_SAMPLE_DELAY_SECONDS: Final = 0.07
+"""Time from a heartbeat to the first stack sample.
+
+It is shorter than `STALL_THRESHOLD_SECONDS`, because the sampling thread must also wait for the GIL.
+"""
 
 _FRAMES_MAX: Final = 20
 
@@ -91,7 +94,7 @@ class StallWatchdog:
                 await asyncio.sleep(HEARTBEAT_INTERVAL_SECONDS)
                 previous = self._heartbeat
                 self._heartbeat = time.monotonic()
-                if self._heartbeat - previous > STALL_SECONDS:
+                if self._heartbeat - previous > STALL_THRESHOLD_SECONDS:
                     self._report_stall(previous, time.thread_time() - cpu_start)
         finally:
             stopped.set()
@@ -112,9 +115,9 @@ class StallWatchdog:
         """Sample a stall whenever its duration has doubled, so that the last sample is from its second half."""
         while not stopped.is_set():
             heartbeat = self._heartbeat
-            delay = FIRST_SAMPLE_SECONDS
+            delay = FIRST_SAMPLE_DELAY_SECONDS
             is_logged = False
-            while not stopped.wait(min(heartbeat + delay - time.monotonic(), FIRST_SAMPLE_SECONDS)):
+            while not stopped.wait(min(heartbeat + delay - time.monotonic(), FIRST_SAMPLE_DELAY_SECONDS)):
                 stall_seconds = time.monotonic() - heartbeat
                 if self._heartbeat != heartbeat:
                     break
@@ -122,10 +125,10 @@ class StallWatchdog:
                     continue
                 sample = _describe_activity(loop, thread_id)
                 self._sample = heartbeat, sample
-                if stall_seconds >= STUCK_SECONDS and not is_logged:
+                if stall_seconds >= STUCK_THRESHOLD_SECONDS and not is_logged:
                     is_logged = True
                     _log.error("event loop is stuck", duration_ms=round(stall_seconds * 1000), **sample)
-                delay = 2 * stall_seconds if is_logged else min(2 * stall_seconds, STUCK_SECONDS)
+                delay = 2 * stall_seconds if is_logged else min(2 * stall_seconds, STUCK_THRESHOLD_SECONDS)
 
 
 def _describe_activity(loop: asyncio.AbstractEventLoop, thread_id: int) -> dict[str, Any]:

@@ -80,7 +80,8 @@ def encrypt_token(key: bytes, entry: TokenEntry, suffix: str = "") -> str:
 def decrypt_token(key: bytes, token: str, token_key: str, namespace_id: str = "") -> TokenEntry | None:
     """Decrypt a batch token, or return None if this cluster did not issue it. The caller must check for expiry.
 
-    `token_key` becomes the entry's key. `namespace_id` identifies the namespace of `key`, and is "" for root.
+    `key` is the batch key. `token_key` is the token's salted ID, which becomes the `key` field of the entry.
+    `namespace_id` identifies the namespace that owns the batch key, and is "" for the root namespace.
     """
     if len(token) > TOKEN_CHARACTERS_MAX or not token.startswith(BATCH_PREFIX):
         return None
@@ -98,14 +99,15 @@ def decrypt_token(key: bytes, token: str, token_key: str, namespace_id: str = ""
         claims = _DECODER.decode(packed)
     except (InvalidTag, msgspec.DecodeError):
         return None
-    # Root batch tokens are never issued, so this one would have been forged with a stolen key.
+    # Batch tokens are never issued with the root policy, so a token that has it was forged with a stolen key.
     return None if ROOT in claims.policies else _build_entry(claims, token_key, namespace_id)
 
 
 def decode_canonical_base64url(text: str) -> bytes:
     """Decode a batch token's base64url, or return empty bytes if the encoding is invalid or not canonical.
 
-    A batch token has no accessor. The audit log and limits would treat a second encoding as a different token.
+    A batch token has no accessor, so it is identified by its text. If a second encoding were accepted, the audit log
+    and per-token limits would treat it as a different token.
     """
     try:
         blob = decode_base64url(text)

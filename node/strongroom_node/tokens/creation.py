@@ -107,7 +107,8 @@ def restrict_to_namespace(
 ) -> TokenEntry:
     """Return the parent, reduced to what a token in the given namespace may inherit. Raises BadRequest.
 
-    A parent from an ancestor namespace passes on neither its entity nor its policies, whose names are per namespace.
+    If the parent is from an ancestor namespace, the new token inherits neither its entity nor its policies. A policy
+    name is only meaningful in its own namespace.
     """
     if token_request.id:
         raise BadRequest("token IDs can only be manually specified in the root namespace")
@@ -185,7 +186,7 @@ def _apply_lifetime(
         return TokenDraft(replace(entry, creation_ttl=ttl, expire_time=expire_time), warnings)
     if parent.creation_ttl:
         raise BadRequest("expiring root tokens cannot create non-expiring root tokens")
-    # A non-expiring root token is not renewable and has no bound CIDRs: it is the access of last resort.
+    # A non-expiring root token is not renewable and has no bound CIDRs, because it is for emergency access.
     return TokenDraft(replace(entry, renewable=False, bound_cidrs=()), warnings)
 
 

@@ -70,7 +70,7 @@ async def _create_token(
         entity_id=await support.resolve_entity_alias(alias) if alias else "",
     )
     draft = creation.draft_token(token_request, parent, role, context)
-    await support.require_conditions_inherited(request, draft.entry)
+    await support.require_approval_and_mfa_inherited(request, draft.entry)
     token, entry = await engine.store.create(draft.entry, token=token_request.id)
     auth = responses.build_auth(entry, token, support.get_identity_policies(entry.entity_id) if entry.entity_id else ())
     policy_warnings = [f'Policy "{name}" does not exist' for name in entry.policies if not support.policy_exists(name)]
@@ -266,9 +266,10 @@ async def tidy_tokens(engine: TokenEngine, request: Request) -> Response:  # noq
 
 
 async def delete_expired_vault_batch_keys(engine: TokenEngine) -> float:
-    """Delete the old cluster's batch token keys after a takeover, once they have expired.
+    """Delete the batch token keys that a takeover imported from Vault, once all of Vault's batch tokens have expired.
 
-    No next run is requested: only the root namespace has these keys, and its periodic hooks always run.
+    Returns infinity, which schedules no further run. None is needed, because only the root namespace has these keys,
+    and its periodic hooks run whether or not they are scheduled.
     """
     await engine.store.delete_expired_vault_batch_keys()
     return math.inf

@@ -27,7 +27,10 @@ def generate_service_token() -> str:
 
 
 def generate_inline_token() -> str:
-    """Generate the token of an inline login. It is looked up as a batch token, but carries no data."""
+    """Generate the token for inline authentication, in which a request carries its login in its headers.
+
+    The token has the prefix of a batch token and is looked up as one, but carries no data.
+    """
     return f"{BATCH_PREFIX}inline{random_base62(SERVICE_TOKEN_CHARACTERS_MAX)}"
 
 

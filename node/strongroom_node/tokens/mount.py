@@ -17,7 +17,7 @@ class TokenSupport(Protocol):
     def is_sudo(self, request: Request) -> bool:
         """Return whether the request's token has the sudo capability on the request's path."""
 
-    async def require_conditions_inherited(self, request: Request, draft: TokenEntry) -> None:
+    async def require_approval_and_mfa_inherited(self, request: Request, draft: TokenEntry) -> None:
         """Raise BadRequest if a new token would bypass an approval or MFA requirement of the request's token."""
 
     def policy_exists(self, name: str) -> bool:

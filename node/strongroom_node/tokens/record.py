@@ -52,5 +52,5 @@ def is_alive_or_in_last_use(entry: TokenEntry, now: float) -> bool:
 
 
 def build_expiration_index_name(entry: TokenEntry) -> str:
-    """Return a token's name in the expiration index, whether or not the token has a lease."""
+    """Return a token's ID in the expiration index: its lease ID or, without a lease, its path and salted ID."""
     return entry.lease_id or f"{entry.path}/{entry.key}"

@@ -24,7 +24,7 @@ from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 
 TRANSACTION_COST_MAX: Final = 64
-"""Approximate number of records that one transaction touches. It blocks other requests for about a millisecond.
+"""Approximate number of records that one transaction touches, so that it blocks other requests for only about 1 ms.
 
 The *cost* that the methods below return, and the *budget* that they receive, are in the same unit.
 """

@@ -44,7 +44,8 @@ OMITTED_EXPIRED_TOKENS_MAX: Final = 256
 class TokenStore:
     """All tokens of a namespace. Reads are synchronous; `now` returns Unix seconds.
 
-    The salt is the only value cached without validation by `get_checked`. It changes only on a snapshot restore.
+    Cached values are checked against storage on each use (`get_checked`). The salt is the exception, because it changes
+    only on a snapshot restore.
     """
 
     def __init__(
@@ -58,14 +59,14 @@ class TokenStore:
         self.now = now
         self.namespace = namespace
         self._suffix = namespace.suffix
-        self._home = namespace.token_namespace_id
+        self._token_namespace_id = namespace.token_namespace_id
         """The `namespace` field of the tokens issued here: the namespace's ID, or "" for root."""
         self._inline_entries: dict[str, TokenEntry] = {}
         self._index = index
         self._view = scope.view("token/")
         self._entries = self._view.within("id/")
         self._tree = TokenTree(scope, index, now, find_tree)
-        self._lineage: Sequence[StorageView] = (self._view,)
+        self._views_from_root: Sequence[StorageView] = (self._view,)
         """The `token/` views from the root namespace's down to this one."""
         self._salt = b""
 
@@ -95,14 +96,17 @@ class TokenStore:
 
     def build_rotation_records(self) -> dict[str, bytes | None]:
         """Return a new batch key, to be written together with a new root key. It invalidates all batch tokens."""
-        return {self._view.prefix + "batch-key": batch.generate_key(), self._view.prefix + vault_tokens.KEYS_PATH: None}
+        return {
+            self._view.prefix + "batch-key": batch.generate_key(),
+            self._view.prefix + vault_tokens.VAULT_BATCH_KEYS_PATH: None,
+        }
 
     async def delete_expired_vault_batch_keys(self) -> None:
         """Delete the keys of the cluster that was taken over, if all of its batch tokens have expired."""
-        keys = self._view.get_checked(vault_tokens.KEYS_PATH, vault_tokens.decode_keys)
+        keys = self._view.get_checked(vault_tokens.VAULT_BATCH_KEYS_PATH, vault_tokens.decode_keys)
         if keys is not None and keys.expire_time <= self.now():
             with self._view.transaction() as tx:
-                tx.delete(vault_tokens.KEYS_PATH)
+                tx.delete(vault_tokens.VAULT_BATCH_KEYS_PATH)
             await tx.commit()
 
     # --- looking up
@@ -179,7 +183,7 @@ class TokenStore:
         key = self._get_batch_key()
         if key is None or not (self._salt or self._reload_salt()):
             return None
-        entry = batch.decrypt_token(key, token, ids.hash_token(self._salt, token), self._home)
+        entry = batch.decrypt_token(key, token, ids.hash_token(self._salt, token), self._token_namespace_id)
         if entry is None or not is_alive(entry, self.now()):
             return None
         if entry.parent and self._lookup_parent(entry.parent) is None:
@@ -187,9 +191,9 @@ class TokenStore:
         return entry
 
     def _lookup_signed(self, stored_token: str) -> TokenEntry | None:
-        """Look up the token inside a signed token, but only if the old cluster issued it in signed form.
+        """Look up the ID embedded in a signed `hvs.` token, but only if Vault issued that token in signed form.
 
-        Otherwise any token could be presented in many forms, each with another hash in the audit log.
+        Otherwise any token could be presented in many forms, each with a different hash in the audit log.
         """
         entry = self.lookup_key(self.compute_key(stored_token))
         return entry if entry is not None and entry.has_signed_form else None
@@ -206,7 +210,7 @@ class TokenStore:
         entry = replace(claims.entry, key=self.compute_key(token))
         if not claims.parent_token:
             return entry
-        for view in self._lineage:  # the parent may be from an ancestor namespace, which has its own salt
+        for view in self._views_from_root:  # the parent may be from an ancestor namespace with its own salt
             parent = ids.hash_token(view.get_checked("salt", bytes) or b"", claims.parent_token)
             if self._lookup_parent(parent) is not None:
                 return replace(entry, parent=parent)
@@ -214,13 +218,13 @@ class TokenStore:
 
     def _decrypt_vault_batch(self, token: str) -> vault_tokens.VaultBatchToken | None:
         """Return the contents of a batch token that the old cluster issued in this namespace, unless it has expired."""
-        keys = self._lineage[0].get_checked(vault_tokens.KEYS_PATH, vault_tokens.decode_keys)
+        keys = self._views_from_root[0].get_checked(vault_tokens.VAULT_BATCH_KEYS_PATH, vault_tokens.decode_keys)
         if keys is None or keys.expire_time <= self.now():
             return None
         claims = vault_tokens.decrypt_batch_token(keys.keys_by_term, token)
         if (
             claims is None
-            or claims.entry.namespace != self._home
+            or claims.entry.namespace != self._token_namespace_id
             or token.split(".")[2:] != self._suffix.split(".")[1:]
         ):
             return None
@@ -283,7 +287,7 @@ class TokenStore:
             expire_time=expire_time,
             ttl=draft.ttl or draft.creation_ttl,
             lease_id=f"{draft.path}/{key}{self._suffix}" if has_lease else "",
-            namespace=self._home,
+            namespace=self._token_namespace_id,
             due=expire_time,
         )
         if entry.parent:
@@ -298,7 +302,10 @@ class TokenStore:
         self._put_records(tx.at(self._view), entry)
 
     def link_owner(self, tx: Transaction, key: str) -> None:
-        """Let a stored token of this namespace or an ancestor own child tokens or leases here, even if expired."""
+        """Allow a token to own child tokens or leases in this namespace. Raises PermissionDenied if it is not stored.
+
+        The token may belong to this namespace or to an ancestor, and it may have expired.
+        """
         if self._prepare_owning_token(tx.at(self._view), key) is None:
             raise PermissionDenied
 
@@ -327,12 +334,19 @@ class TokenStore:
         token = ids.generate_inline_token() + self._suffix
         expire_time = draft.creation_time + draft.creation_ttl
         return token, replace(
-            draft, key=self.compute_key(token), expire_time=expire_time, ttl=draft.creation_ttl, namespace=self._home
+            draft,
+            key=self.compute_key(token),
+            expire_time=expire_time,
+            ttl=draft.creation_ttl,
+            namespace=self._token_namespace_id,
         )
 
     @contextmanager
     def accept_inline(self, token: str, entry: TokenEntry) -> Iterator[None]:
-        """Accept an inline token only in this process and until the block ends, so a response may safely reveal it."""
+        """Accept an inline token in this process for the duration of the `with` block.
+
+        The token is valid nowhere else, so a response may safely reveal it.
+        """
         self._inline_entries[token] = entry
         try:
             yield
@@ -346,7 +360,7 @@ class TokenStore:
         if draft.parent and self._lookup_parent(draft.parent) is None:
             raise BadRequest("parent token lookup failed: no parent found")
         token = batch.encrypt_token(key, draft, self._suffix)
-        entry = batch.decrypt_token(key, token, ids.hash_token(self._salt, token), self._home)
+        entry = batch.decrypt_token(key, token, ids.hash_token(self._salt, token), self._token_namespace_id)
         if entry is None:
             raise Unavailable("the batch key changed concurrently")
         return token, entry
@@ -390,7 +404,10 @@ class TokenStore:
         await self.revoke(entry.key)
 
     def require_existing(self, tx: Transaction, key: str) -> None:
-        """Raise PermissionDenied unless the token is valid in the caller's transaction. Accept one in its last use."""
+        """Raise PermissionDenied unless the token is valid in the caller's transaction.
+
+        A use-limited token still counts as valid during the request that consumes its last use.
+        """
         entry = self._prepare_owning_token(tx.at(self._view), key)
         if entry is None or not is_alive_or_in_last_use(entry, self.now()):
             raise PermissionDenied

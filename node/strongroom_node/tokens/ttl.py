@@ -41,7 +41,7 @@ def compute_ttl(requested: RequestedTTL, limits: TTLLimits, start: float, now: f
     """Compute the TTL at `now` of a token or lease issued at `start` (both Unix seconds).
 
     Both times are rounded down to whole seconds, so that a lease renewed immediately reports its full TTL. The expiry
-    itself never exceeds the exact limit. Raises BadRequest if the max TTL has already been reached.
+    is still capped using the unrounded `start`. Raises BadRequest if the max TTL has already been reached.
     """
     effective_max_ttl = min(
         [limits.max, *(limit for limit in (requested.max_ttl, requested.explicit_max_ttl) if limit > 0)]

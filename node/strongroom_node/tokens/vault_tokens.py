@@ -1,7 +1,8 @@
 """Parse the Vault and OpenBao tokens that clients still hold after a takeover (an offline migration). No I/O.
 
 A service token in its signed form is `hvs.` and the base64url of a protobuf message, in which field 1 of field 3 is the
-stored token. A batch token is `hvb.` or `b.`, the base64url of a frame of the old barrier, and its namespace's suffix.
+stored token. A batch token consists of `hvb.` or `b.`, the base64url of a ciphertext from the old cluster's barrier,
+and its namespace's suffix.
 """
 
 import re
@@ -30,11 +31,11 @@ BATCH_PREFIXES: Final = ("hvb.AA", _LEGACY_BATCH_PREFIX)
 `AA` encodes the first 12 bits of the key term, which are zero. Our batch tokens start with the byte 1 instead.
 """
 
-KEYS_PATH: Final = "vault-batch-keys"
+VAULT_BATCH_KEYS_PATH: Final = "vault-batch-keys"
 """The path of `VaultBatchKeys` below the root namespace's `token/`."""
 
 _SIGNED_CHARACTERS_MAX: Final = 256
-"""With the largest numbers and a namespace's suffix, a signed token has about 130 characters."""
+"""A signed token has about 130 characters if its integer fields are at their maximum and it has a namespace suffix."""
 
 _VERSION_OFFSET: Final = 4
 _NONCE_OFFSET: Final = 5
@@ -50,7 +51,7 @@ _Message = dict[int, list[WireValue]]
 
 
 class VaultBatchKeys(msgspec.Struct, frozen=True):
-    """The keys of the old barrier by their terms, and when the last batch token expires, in Unix seconds."""
+    """The old cluster's barrier keys by key term, and the expiry of its last batch token, in Unix seconds."""
 
     keys_by_term: dict[int, bytes] = msgspec.field(name="terms")
     expire_time: float
@@ -80,7 +81,7 @@ class VaultBatchToken:
     parent_token: str
     inline_policy: str
     internal_meta: dict[str, str]
-    has_identity_policies: bool
+    inherits_identity_policies: bool
 
     def __repr__(self) -> str:
         """Omit the parent token."""
@@ -93,7 +94,7 @@ class VaultBatchToken:
         Vault issues no batch token with the root policy, so such a token was forged with the keys in an old backup.
         """
         is_assignable = ROOT not in self.entry.policies and NOT_ASSIGNABLE.isdisjoint(self.entry.policies)
-        return is_assignable and self.has_identity_policies and not self.inline_policy
+        return is_assignable and self.inherits_identity_policies and not self.inline_policy
 
     @property
     def access_grant(self) -> AccessGrant | None:
@@ -147,7 +148,7 @@ def _parse_claims(claims: _Message) -> VaultBatchToken | None:
     namespace_id = _get_string(claims, 16) or ROOT_ID
     creation_time = _get_integer(claims, 9)
     ttl = _get_integer(claims, 10) / _NANOSECONDS_PER_SECOND
-    if not creation_time:  # an entry without an expiry would never expire
+    if not creation_time:  # `expire_time` could then be 0, which means that the token never expires
         return None
     entry = TokenEntry(
         key="",
@@ -170,7 +171,7 @@ def _parse_claims(claims: _Message) -> VaultBatchToken | None:
         parent_token=extract_stored_token(_get_string(claims, 3)),
         inline_policy=_get_string(claims, 20),
         internal_meta=_get_map(claims, 19),
-        has_identity_policies=not _get_integer(claims, 21),
+        inherits_identity_policies=not _get_integer(claims, 21),
     )
 
 

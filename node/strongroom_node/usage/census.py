@@ -10,10 +10,10 @@ from strongroom_node.usage.rollup import HOUR, RETENTION_SECONDS
 from strongroom_storage.view import StorageView
 
 INTERVAL_SECONDS: Final = 6 * HOUR
-"""Time between two censuses. Each scans every lease, which takes minutes for a million at a tenth of a core."""
+"""Time between two censuses. A census scans every lease; a million leases take minutes at 10% of one CPU core."""
 
 GROUPS_MAX: Final = 1000
-"""A stored census has only this many of the largest groups. With the longest paths, they fit into one record."""
+"""A census stores only this many of the largest groups, so that it fits into one record even with the longest paths."""
 
 KINDS: Final = ("tokens", "leases", "secrets", "entities")
 

@@ -30,7 +30,7 @@ from strongroom_node.usage.totals import (
 from strongroom_storage.errors import StorageError
 
 COUNTERS_MAX: Final = 20_000
-"""Counters of one process between two flushes, in all namespaces: about 5 MB, or 20 MB with the longest paths."""
+"""Maximum counters per process between flushes, across namespaces: about 5 MB, or 20 MB with the longest paths."""
 
 PATH_CHARACTERS_MAX: Final = 700
 """The longest path that is counted in full: 500 for the longest storage key, and 200 for the mount path."""
@@ -38,7 +38,7 @@ PATH_CHARACTERS_MAX: Final = 700
 CALLER_BYTES_MAX: Final = 4096
 """Maximum size of an encoded `Caller`, enough for over a hundred policy names. A larger one counts as anonymous.
 
-The limit keeps a chunk of different callers within its size limit.
+Counters are encoded in chunks. This limit keeps a chunk small enough even if each counter has a different caller.
 """
 
 CACHED_TOKENS_MAX: Final = 4096
@@ -71,7 +71,7 @@ class ProcessCounters:
         self.is_enabled = is_enabled
         self._half_full_listeners: list[Callable[[], None]] = []
         self.flush_cluster = flush_cluster
-        """Stores the counters of all nodes; None in a worker."""
+        """A callback that flushes the counters of all nodes to storage; None in a worker."""
         self.by_token: dict[int, tuple[_Counts, str, TokenEntry]] = {}
         """A token's counts and namespace ID, by `id` of its entry. The entry is retained so its `id` is not reused."""
         self._now = now
@@ -80,11 +80,11 @@ class ProcessCounters:
         self._first_request_time = 0
 
     def add_half_full_listener(self, listener: Callable[[], None]) -> None:
-        """Call `listener` whenever the table reaches half of its limit."""
+        """Call `listener` whenever the number of counters reaches half of `COUNTERS_MAX`."""
         self._half_full_listeners.append(listener)
 
     def get_counts(self, namespace_id: str, caller: Caller) -> _Counts:
-        """Return a caller's counts. In a full table, new callers are counted as the anonymous caller."""
+        """Return a caller's counts. Once there are `COUNTERS_MAX` counters, new callers count as anonymous."""
         if self._size >= COUNTERS_MAX and (namespace_id, caller) not in self._by_caller:
             caller = ANONYMOUS
         return self._by_caller.setdefault((namespace_id, caller), {})

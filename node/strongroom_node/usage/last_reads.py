@@ -1,4 +1,4 @@
-"""The day on which each KV secret was last read. Unlike the counters, it is retained as long as the secret exists."""
+"""The day on which each KV secret was last read. Unlike usage counters, this date is kept while the secret exists."""
 
 import asyncio
 import hashlib
@@ -13,7 +13,7 @@ from strongroom_node.usage.totals import WATCH, Counter, PathKind
 from strongroom_storage.view import StorageView
 
 TRANSACTION_RECORDS_MAX: Final = 128
-"""Records checked and written without yielding: about 3 ms."""
+"""Maximum number of records per transaction. Checking and writing them blocks the event loop for about 3 ms."""
 
 _READ_OPERATIONS: Final = frozenset({"read", WATCH})
 
@@ -45,7 +45,7 @@ class _LastRead(msgspec.Struct, array_like=True):
 _decode: Final = msgspec.msgpack.Decoder(_LastRead).decode
 
 OVERFLOW: Final = SecretID("", "")
-"""Represents the reads whose paths were dropped because a limit was reached."""
+"""A placeholder for the reads whose exact paths were not recorded because there were too many usage counters."""
 
 
 class LastReads:
@@ -63,7 +63,7 @@ class LastReads:
         return 0 if record is None else _decode(record).time
 
     def iter_reads(self, counters: list[Counter]) -> Iterator[tuple[SecretID, int]]:
-        """Yield the secret and the time of each counter of permitted reads."""
+        """Yield the secret and its last read time for each usage counter that counts permitted reads."""
         for key, total in counters:
             if key.is_allowed and key.operation in _READ_OPERATIONS:
                 if key.kind is PathKind.OVERFLOW:
@@ -72,7 +72,10 @@ class LastReads:
                     yield secret, total.last_time
 
     async def record(self, counters: list[Counter]) -> None:
-        """Store the reads among these counters. Missing secrets are skipped, or callers could fill the store."""
+        """Store the last read times from these usage counters.
+
+        Secrets that do not exist are skipped, so that clients cannot fill the store by reading arbitrary paths.
+        """
         reads = sorted(self.iter_reads(counters), key=lambda read: read[1])
         for start in range(0, len(reads), TRANSACTION_RECORDS_MAX):
             with self._view.transaction() as tx:

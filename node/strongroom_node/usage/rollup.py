@@ -14,7 +14,10 @@ _NEXT_RESOLUTION: Final = {MINUTE: HOUR, HOUR: DAY}
 
 
 class RecordName(NamedTuple):
-    """The name of a record of counters stored in the `resolution` seconds from `start`. `id` is never reused."""
+    """The parsed storage key of a record of usage counters.
+
+    The record covers the period that begins at `start` and lasts `resolution` seconds. `id` is never reused.
+    """
 
     resolution: int
     start: int
@@ -27,7 +30,7 @@ class RecordName(NamedTuple):
 
     @property
     def end(self) -> int:
-        """Return the end of the record's period, in Unix seconds. None of its requests is later."""
+        """Return the end of the record's period, in Unix seconds. It counts no request made after that time."""
         return self.start + self.resolution
 
 
@@ -40,8 +43,9 @@ def parse_record_name(key: str) -> RecordName:
 def plan_merges(names: Iterable[RecordName], now: float) -> dict[tuple[int, int], list[RecordName]]:
     """Group the records that are due for merging by the resolution and start of their target.
 
-    Minutes are merged an hour after their hour has ended, and hours a day after their day. A query for the last hour is
-    thus exact to the minute, and one for the last day to the hour.
+    Minute records are merged into an hourly record one hour after that hour has ended. Hourly records are merged into a
+    daily record one day after that day has ended. A query for the last hour is thus exact to the minute, and a query
+    for the last day is exact to the hour.
     """
     merges = defaultdict(list)
     for name in names:
@@ -54,5 +58,5 @@ def plan_merges(names: Iterable[RecordName], now: float) -> dict[tuple[int, int]
 
 
 def list_expired(names: Iterable[RecordName], now: float) -> list[RecordName]:
-    """Return the merged days that are past the retention period."""
+    """Return the daily records that are past the retention period."""
     return [name for name in names if name.resolution == DAY and name.end <= now - RETENTION_SECONDS]

@@ -1,4 +1,4 @@
-"""The stored counters of one namespace. Only the active node writes them."""
+"""The stored usage counters of one namespace. Only the active node writes them."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
@@ -22,10 +22,16 @@ from strongroom_storage.view import StorageView
 T = TypeVar("T")
 
 PERIOD_COUNTERS_MAX: Final = 200_000
-"""Counters of a merged hour or day, and of a query: 5,000 callers with 40 paths each, in about 50 MB of memory."""
+"""The most counters in a merged hour or day, or in a query result.
+
+This allows 5,000 callers with 40 paths each, and takes about 50 MB of memory.
+"""
 
 PERIOD_BYTES_MAX: Final = 4 << 20
-"""Stored size of an hour or day, which one transaction must hold. Typical counters take 10 to 20 bytes each."""
+"""The size limit of the records of an hour or day, which must fit in one transaction.
+
+Typical counters take 10 to 20 bytes each.
+"""
 
 
 class CounterStore:
@@ -41,7 +47,7 @@ class CounterStore:
         start = int(self._now()) // MINUTE * MINUTE
         with self._view.transaction() as tx:
             for record in _encode_records(counters):
-                tx.put(_create_name(MINUTE, start).key, record)
+                tx.put(_create_record_name(MINUTE, start).key, record)
         await tx.commit()
 
     async def reduce(
@@ -67,7 +73,7 @@ class CounterStore:
                 return result
 
     async def load(self, since: float, select: Callable[[list[Counter]], Iterable[Counter]]) -> CounterTable:
-        """Merge the counters since a time that `select` returns for each chunk."""
+        """Merge the counters last used at or after `since` into one table. `select` filters each chunk first."""
         since = max(since, self._now() - RETENTION_SECONDS)
         return await self.reduce(
             since, lambda: CounterTable(PERIOD_COUNTERS_MAX), lambda table, chunk: table.add(select(chunk))
@@ -91,7 +97,7 @@ class CounterStore:
                     await on_hourly_chunk(chunk)
                     await asyncio.sleep(0)
             records = [record async for record in _encode_period(table)]
-            await self._replace(sources, {_create_name(resolution, start): record for record in records})
+            await self._replace(sources, {_create_record_name(resolution, start): record for record in records})
         if expired_names := list_expired(await self._list_names(), self._now()):
             await self._replace(expired_names, {})
 
@@ -109,7 +115,7 @@ class CounterStore:
         return [parse_record_name(key) async for keys in pages for key in keys]
 
 
-def _create_name(resolution: int, start: int) -> RecordName:
+def _create_record_name(resolution: int, start: int) -> RecordName:
     return RecordName(resolution, start, random_bytes(8).hex())
 
 

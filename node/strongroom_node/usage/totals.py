@@ -1,6 +1,6 @@
-"""Counter keys, bounded tables of totals, and their encoding. No I/O.
+"""Usage counters: their keys, bounded tables of request totals, and their encoding. No I/O.
 
-A key never holds a token, a parameter, a value or an address.
+A counter's key never contains a token, a request parameter, a secret value or a client address.
 """
 
 import zlib
@@ -26,7 +26,7 @@ CHUNK_BYTES_MAX: Final = 8 << 20
 """Limit of a decompressed chunk: several times what its counters take with the longest paths."""
 
 OVERFLOW_COUNTERS_MAX: Final = 2000
-"""How many overflow counters of a full table still name their caller. Further ones count as anonymous."""
+"""How many per-mount counters with a caller a full table may add. Beyond this limit, new ones use `ANONYMOUS`."""
 
 
 class Caller(msgspec.Struct, frozen=True, array_like=True, cache_hash=True, gc=False):
@@ -47,6 +47,7 @@ class Caller(msgspec.Struct, frozen=True, array_like=True, cache_hash=True, gc=F
 ANONYMOUS: Final = Caller()
 
 GUEST: Final = Caller(*GUEST_ORIGIN)
+"""The placeholder caller for all tokens of ancestor namespaces."""
 
 
 class PathKind(IntEnum):

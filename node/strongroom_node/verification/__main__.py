@@ -23,11 +23,11 @@ from strongroom_node.verification.export import export_secrets
 from strongroom_storage import process_memory
 from strongroom_storage.errors import RootKeyInvalid
 
-_NICENESS: Final = 5  # the node's requests come first
+_NICENESS: Final = 5  # a lower CPU priority than the node, so that verification does not delay requests
 
 
 def _request_root_key(channel: BufferedRWPair, scratch: Path, stored_root_key: StoredRootKey) -> bytes:
-    with suppress(process_memory.MemoryLockFailed):  # locking fails only where it fails for the node too
+    with suppress(process_memory.MemoryLockFailed):  # if this fails, the node cannot lock its memory either
         process_memory.lock_memory()
         hardening.unlock_file_mappings(scratch)
     channel.write(
@@ -37,7 +37,7 @@ def _request_root_key(channel: BufferedRWPair, scratch: Path, stored_root_key: S
     response = msgspec.json.decode(channel.readline(), type=KeyResponse)
     if response.reason is not None:
         raise VerificationFailed(response.reason, response.error)
-    if response.is_assumed:
+    if response.is_assumed:  # the node sent its own root key, which may not be the snapshot's
         try:
             stored_root_key.barrier.unseal(response.root_key)
         except RootKeyInvalid as error:
@@ -47,7 +47,7 @@ def _request_root_key(channel: BufferedRWPair, scratch: Path, stored_root_key: S
 
 
 def main(scratch: Path, free_bytes_min: int) -> None:
-    """Verify the archive on standard input or export from it, and send the verdict to the node."""
+    """Verify the archive on standard input or export secrets from it, and send the verdict to the node."""
     process_memory.disable_core_dumps()
     hardening.exit_with_parent()
     os.nice(_NICENESS)

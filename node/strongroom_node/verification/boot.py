@@ -1,4 +1,4 @@
-"""The boot check: start every mount over the scratch store, and read a sample through the engines' own handlers.
+"""The boot check: start every mount on a temporary copy of a snapshot, and read a sample through its handlers.
 
 This is deliberately not a server. A server would revoke the snapshot's expired leases and rotate its passwords in the
 real databases, and write to the real audit devices. Here no background task runs, and nothing can be written.
@@ -76,7 +76,7 @@ async def _boot_namespace(components: Components, verdict: Verdict, on_progress:
             subject = f'a mount of type "{mount.type}"'
             verdict.boot_reads += await _sample_mount(components, mount)
             verdict.booted_mounts += 1
-    except Exception as error:  # engines may raise anything, and their messages may hold names
+    except Exception as error:  # engines may raise anything; the message is omitted because it may reveal names
         raise VerificationFailed(
             FailureReason.BOOT_FAILED, f"{subject} cannot be read: {type(error).__name__}"
         ) from error
@@ -117,16 +117,16 @@ async def _sample_collection(route: Route, collection: str) -> int:
     return reads
 
 
-async def _send_request(route: Route, operation: Operation, relative: str) -> dict[str, Any] | None:
+async def _send_request(route: Route, operation: Operation, relative_path: str) -> dict[str, Any] | None:
     """Call a path's handler, unless it has side effects. Return its data, or None if there is nothing to read."""
-    route_match = route.match(relative, operation)
+    route_match = route.match(relative_path, operation)
     if route_match is None:
         return None
     declaration, captures = route_match
     handler = declaration.handlers.get(operation)
     if handler is None or declaration.side_effects:
         return None
-    request = Request(operation, route.mount.path + relative, {}, id="verify", query={})
+    request = Request(operation, route.mount.path + relative_path, {}, id="verify", query={})
     request.declaration = declaration
     request.fields = dict(captures)
     request.page_limit = SAMPLE_ENTRIES

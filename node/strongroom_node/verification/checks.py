@@ -1,4 +1,8 @@
-"""The checks of a snapshot, in order: checksums, keys, MAC, records, KV versions, mount types and, optionally, boot."""
+"""The checks that verify a snapshot.
+
+They run in this order: checksums, keys, MAC, records, KV versions and mount types. With the `boot` option, a last
+check starts the snapshot's mounts.
+"""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -44,8 +48,9 @@ class StoredRootKey:
 class VerificationOptions:
     """Where and how to verify a snapshot.
 
-    `scratch` is a directory that does not exist yet, on a disk where `free_bytes_min` must stay free. `unwrap` returns
-    the root key or raises VerificationFailed. `on_progress` receives a phase and its completed fraction.
+    `scratch` is a temporary directory that does not exist yet. At least `free_bytes_min` must stay free on its disk.
+    `unwrap` returns the root key or raises VerificationFailed. `on_progress` receives the name of the current phase
+    and the fraction of it that is complete.
     """
 
     scratch: Path

@@ -40,7 +40,10 @@ def export_secrets(
 
 
 def _find_namespace_id(store: ScratchStore, path: str) -> str:
-    """Return the ID that a namespace has in the snapshot, or "". A recreated namespace has another ID now."""
+    """Return the ID that a namespace has in the snapshot, or "" if the snapshot lacks the namespace.
+
+    The ID differs from the current one if the namespace was deleted and recreated after the snapshot.
+    """
     try:
         return NamespaceStore(store.barrier).resolve(path.removesuffix("/"), "")[0].namespace.id
     except NotFound:

@@ -42,7 +42,10 @@ def verify_file(
     on_progress: Callable[[str, float], None],
     boot: bool,
 ) -> dict[str, Any]:
-    """Verify an open snapshot file, and return the verdict's fields. Raises ValueError for an invalid configuration."""
+    """Verify an open snapshot file, and return the result's fields. Raises ValueError for an invalid configuration.
+
+    With `boot`, also start the engine of every mount on a temporary store, and read a sample of its data.
+    """
     process_memory.disable_core_dumps()
     with redirect_stdout(sys.stderr):  # seals and engines log to standard output, which is reserved for the verdict
         seals = _create_configured_seals(config_paths, environ) if config_paths else None

@@ -21,7 +21,7 @@ from strongroom_storage.log import Operation
 _BATCH_RECORDS: Final = 64
 _BATCH_BYTES: Final = 2 << 20
 _BYTES_PER_TRIM: Final = 256 << 10
-"""Bytes scanned per call of `trim`. A call releases 1/64 of the memory map, so 16 MiB of scanning release all."""
+"""Bytes scanned per call of `trim`. Each call releases 1/64 of the memory map, so a full pass takes 16 MiB."""
 
 
 class _ReadOnlyLog:
@@ -41,7 +41,7 @@ class ScratchStore:
 
     def __init__(self, directory: Path, free_bytes_min: int) -> None:
         self._directory = directory
-        self._spare_bytes = free_bytes_min
+        self._free_bytes_min = free_bytes_min
         self._require_space()
         self.backend = LMDBBackend(directory)
         self.barrier = Barrier(self.backend, _ReadOnlyLog())
@@ -79,15 +79,15 @@ class ScratchStore:
         self.record_count += len(records)
 
     def _require_space(self) -> None:
-        if shutil.disk_usage(self._directory).free < self._spare_bytes:
-            raise StoreFull(f"less than {self._spare_bytes >> 20} MiB of disk space is free")
+        if shutil.disk_usage(self._directory).free < self._free_bytes_min:
+            raise StoreFull(f"less than {self._free_bytes_min >> 20} MiB of disk space is free")
 
 
 @contextmanager
 def open_scratch_store(directory: Path, free_bytes_min: int) -> Iterator[ScratchStore]:
     """Create a scratch store in a new directory, and delete it afterwards.
 
-    Raises VerificationFailed if the disk is full or fails, which says nothing about the snapshot.
+    Raises VerificationFailed if the disk is full or fails. That error does not mean that the snapshot is corrupt.
     """
     try:
         directory.mkdir(mode=0o700)

@@ -9,13 +9,13 @@ from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.path import Path
 
 KEYS_MAX: Final = 4096
-"""Names and records that one check of one watch may read, which takes about two milliseconds."""
+"""Maximum number of storage keys that one check of a watch may read or list. That many take about two milliseconds."""
 
 LISTING_NAMES_MAX: Final = 1000
 CACHED_PATHS_MAX: Final = 4096
 
 _FINGERPRINT_BYTES: Final = 6
-"""The size of a listing's fingerprint. It stays below 2**53, because some clients parse JSON numbers as floats."""
+"""The size of a listing's fingerprint. A fingerprint must be below 2**53, because some clients parse it as a float."""
 
 _INDEX_BITS: Final = 40
 _SITES_MAX: Final = (1 << (53 - _INDEX_BITS)) - 1
@@ -55,7 +55,10 @@ def compute_listing_index(engine: Engine, declaration: Path, captures: Mapping[s
 
 
 class IndexCache:
-    """The indexes of paths in one epoch of the store, so that watchers of the same path share the work."""
+    """Caches the index of each watched path, so that watchers of the same path share the work.
+
+    The cache is valid for one epoch. The epoch is a counter that changes with every change to this node's store.
+    """
 
     def __init__(self) -> None:
         self._epoch = -1

@@ -23,7 +23,7 @@ STATE_UNREADABLE: Final = "this node cannot read its state; retry on another nod
 RESTORED: Final = "a snapshot was restored; log in again if the token is rejected, then retry"
 POLICIES_CHANGED: Final = "the policies of this token have changed; retry"
 LOCKED: Final = "the namespace is locked; retry later"
-DEPOSED: Final = "this node is no longer the active node; retry"
+NO_LONGER_ACTIVE: Final = "this node is no longer the active node; retry"
 NO_QUORUM: Final = "this node cannot reach a quorum; retry on another node"
 
 

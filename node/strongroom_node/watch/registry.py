@@ -29,16 +29,22 @@ SUBSCRIPTIONS_PER_TOKEN_MAX: Final = 1024
 """Vault Secrets Operator subscribes once for each secret, and shares a token between them."""
 
 PATH_CHARACTERS_MAX: Final = 64 << 20
-"""Total length of the paths that are watched at one node: 64 characters each if every watch has the most paths."""
+"""Maximum total length of all watched paths on one node.
+
+It allows 64 characters per path if there are `WATCHES_MAX` watches, each with the maximum number of paths.
+"""
 
 TENANT_SHARE: Final = 0.25
 """The fraction of `WATCHES_MAX` and `PATH_CHARACTERS_MAX` that one top-level namespace may use.
 
-Its descendants are included, because the tenant can create them itself.
+A tenant is a top-level namespace with its descendants. They share one limit because a tenant can create descendants.
 """
 
 ALL_TENANTS_SHARE: Final = 0.75
-"""The fraction of `WATCHES_MAX` and `PATH_CHARACTERS_MAX` for all tenants together, so they cannot lock out root."""
+"""The fraction of `WATCHES_MAX` and `PATH_CHARACTERS_MAX` that all tenants together may use.
+
+The rest is reserved for the root namespace.
+"""
 
 _ALL_TENANTS: Final = "/"
 """The key under which all tenants are counted together. No namespace has this name."""
@@ -65,17 +71,17 @@ class Watch:
         check: Callable[[Pacer], Awaitable[Result | None]],
         encode: Callable[[Result], bytes],
         *,
-        size: int = 0,
+        path_characters: int = 0,
         tenant: str = "",
     ) -> None:
         """Create the watch. It is registered only when the first chunk is requested.
 
-        `token` is the caller's salted ID, which is the same for all token encodings. `size` is the total length of the
-        watched paths. `tenant` is the top-level namespace's name, or "" for root.
+        `token` is the salted ID of the caller's token, which is the same for all token encodings. `path_characters` is
+        the total length of the watched paths. `tenant` is the top-level namespace's name, or "" for root.
         """
         self.token = token
         self.check = check
-        self.size = size
+        self.path_characters = path_characters
         self.tenant = tenant
         self.result: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
         self.task: asyncio.Task[Any] | None = None
@@ -126,7 +132,7 @@ class WatchRegistry:
         self._path_characters_by_tenant: Counter[str] = Counter()
         self.indexes = IndexCache()
         self.site_offset = 0
-        """Added to the record indexes that clients see; 0 without replication."""
+        """Added to the record indexes that clients see, so that they differ between replicated clusters; else 0."""
         self.last_write_index = 0
         """The index of the latest write."""
         self._has_new_writes = asyncio.Event()
@@ -147,17 +153,17 @@ class WatchRegistry:
             raise TooManyRequests(
                 f"this token has reached its limit of {WATCHES_PER_TOKEN_MAX} watches; combine paths into fewer watches"
             )
-        if self._path_characters + watch.size > PATH_CHARACTERS_MAX:
+        if self._path_characters + watch.path_characters > PATH_CHARACTERS_MAX:
             raise TooManyRequests("this node has reached its size limit for watched paths; poll the paths instead")
-        self._require_tenant_capacity(watch.tenant, watch.size)
+        self._require_tenant_capacity(watch.tenant, watch.path_characters)
         watch.task = asyncio.current_task()
         if watch.task is None:
             raise Unavailable("a watch must run in an asyncio task")
         watch.node_state = self._get_node_state()
         self._watches[watch.task] = watch
         self._count_by_token[watch.token] += 1
-        self._path_characters += watch.size
-        self._update_tenant_usage(watch.tenant, watch.size, 1)
+        self._path_characters += watch.path_characters
+        self._update_tenant_usage(watch.tenant, watch.path_characters, 1)
 
     @contextmanager
     def reserve_subscription(self, token: str, tenant: str) -> Iterator[None]:
@@ -184,20 +190,24 @@ class WatchRegistry:
         if not self._subscriptions_by_token[token]:
             del self._subscriptions_by_token[token]
 
-    def _require_tenant_capacity(self, tenant: str, size: int) -> None:
+    def _require_tenant_capacity(self, tenant: str, path_characters: int) -> None:
         if tenant:
-            self._require_capacity_in_share(size, tenant, TENANT_SHARE, "this top-level namespace and its descendants")
-            self._require_capacity_in_share(size, _ALL_TENANTS, ALL_TENANTS_SHARE, "the namespaces other than root")
+            self._require_capacity_in_share(
+                path_characters, tenant, TENANT_SHARE, "this top-level namespace and its descendants"
+            )
+            self._require_capacity_in_share(
+                path_characters, _ALL_TENANTS, ALL_TENANTS_SHARE, "the namespaces other than root"
+            )
 
-    def _require_capacity_in_share(self, size: int, tenant: str, share: float, subject: str) -> None:
+    def _require_capacity_in_share(self, path_characters: int, tenant: str, share: float, subject: str) -> None:
         has_slot = self._count_by_tenant[tenant] < WATCHES_MAX * share
-        if not has_slot or self._path_characters_by_tenant[tenant] + size > PATH_CHARACTERS_MAX * share:
+        if not has_slot or self._path_characters_by_tenant[tenant] + path_characters > PATH_CHARACTERS_MAX * share:
             raise TooManyRequests(f"{subject} have reached their watch quota on this node; poll the paths instead")
 
-    def _update_tenant_usage(self, top_level_namespace: str, size: int, change: int) -> None:
+    def _update_tenant_usage(self, top_level_namespace: str, path_characters: int, change: int) -> None:
         for tenant in (top_level_namespace, _ALL_TENANTS) if top_level_namespace else ():
             self._count_by_tenant[tenant] += change
-            self._path_characters_by_tenant[tenant] += change * size
+            self._path_characters_by_tenant[tenant] += change * path_characters
             if not self._count_by_tenant[tenant]:
                 del self._count_by_tenant[tenant], self._path_characters_by_tenant[tenant]
 
@@ -207,8 +217,8 @@ class WatchRegistry:
         if watch is None:
             return
         watch.complete(build_empty_result())
-        self._path_characters -= watch.size
-        self._update_tenant_usage(watch.tenant, watch.size, -1)
+        self._path_characters -= watch.path_characters
+        self._update_tenant_usage(watch.tenant, watch.path_characters, -1)
         self._count_by_token[watch.token] -= 1
         if not self._count_by_token[watch.token]:
             del self._count_by_token[watch.token]
@@ -249,7 +259,7 @@ class WatchRegistry:
             watch.complete(build_empty_result(reason))
 
     def _terminate_outdated_watches(self, current_state: NodeState) -> None:
-        """Terminate the watches that a change of cluster state invalidates, but not those registered after it."""
+        """Terminate each watch that is invalid because the node's cluster state changed after it was registered."""
         for watch in self._watches.values():
             if watch.node_state is not None and (reason := find_end_reason(watch.node_state, current_state)):
                 watch.complete(build_empty_result(reason))

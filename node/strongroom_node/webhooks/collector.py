@@ -17,9 +17,15 @@ BATCH_EVENTS: Final = 256
 BATCH_DELAY_SECONDS: Final = 0.05
 """Delay in which new events accumulate, so that a collector adds at most 20 writes per second to a busy cluster."""
 SKIPPED_EVENTS_MAX: Final = 1024
-"""The position is stored after this many events that were not selected, long before the event log wraps around."""
+"""The collector stores its position in the event log after it has skipped this many events.
+
+The limit is low enough that the log does not wrap around and overwrite the stored position.
+"""
 POSITION_STORE_DELAY_SECONDS: Final = 10.0
-"""The position is also stored after this time: a new active node applies the current selector to all later events."""
+"""The position in the event log is also stored after this delay.
+
+A new active node resumes at the stored position. If the selector has changed, it could otherwise select old events.
+"""
 
 _log = structlog.get_logger("webhooks")
 

@@ -48,7 +48,7 @@ def parse_secret(secret: str) -> bytes:
 
 
 def build_headers(message_id: str, timestamp: int, body: bytes, keys: Sequence[bytes]) -> dict[str, str]:
-    """Return the headers of one attempt, with a signature for each key."""
+    """Return the headers of one delivery attempt, with a signature for each key."""
     signed_content = f"{message_id}.{timestamp}.".encode() + body
     return {
         "Content-Type": "application/json",
@@ -61,7 +61,10 @@ def build_headers(message_id: str, timestamp: int, body: bytes, keys: Sequence[b
 
 
 def encode_body(logged: LoggedEvent, body_format: str, cluster_name: str, cluster_id: str) -> bytes:
-    """Encode an event in one of `FORMATS`. `text` has no other field, because some chat systems reject unknown ones."""
+    """Encode an event in one of `FORMATS`.
+
+    In the `text` format, the body has only the field `text`, because some chat systems reject unknown fields.
+    """
     event = logged.event
     if body_format == "text":
         return msgspec.json.encode({"text": format_text(event, cluster_name)})
@@ -87,8 +90,9 @@ def format_text(event: Event, cluster_name: str) -> str:
 
 
 def _format_code(text: str) -> str:
-    """Format a text as inline code. Tenants choose names and reasons, which must not mention a channel or forge a line.
+    """Format a text as inline code on a single line.
 
+    Tenants control event metadata such as names and reasons. They must not be able to inject an @-mention or a line.
     Slack interprets `<!channel>` and `<url|label>` even inside code, so angle brackets are replaced too.
     """
     shortened = text if len(text) <= _LINE_CHARACTERS_MAX else text[:_LINE_CHARACTERS_MAX] + _ELLIPSIS

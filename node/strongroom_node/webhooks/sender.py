@@ -20,7 +20,7 @@ HOLD_POLL_SECONDS: Final = 1.0
 """Poll interval while the cluster is on hold: after a takeover, nothing is sent until an operator activates it."""
 
 REJECTIONS_MAX: Final = 3
-"""A message whose content the receiver has rejected this often is dropped, so that it does not block the later ones."""
+"""An event whose content the receiver has rejected this often is dropped, so that it does not block the later ones."""
 _CONTENT_REJECTED_STATUSES: Final = frozenset({400, 413, 422})
 
 _log = structlog.get_logger("webhooks")
@@ -35,14 +35,17 @@ class DeliveryAttempt(NamedTuple):
 
 
 async def post_event(
-    node: NodeServices, client: WebClient, webhook: LoadedWebhook, logged: LoggedEvent
+    node: NodeServices, client: WebClient, webhook: LoadedWebhook, logged_event: LoggedEvent
 ) -> DeliveryAttempt:
-    """Send one event. Raises like `require_primary`. The result omits the response, which may echo the URL."""
+    """Send one event. Raises NotActive, WriteFenced or ClusterOnHold if this node may not change external systems.
+
+    The result omits the response body, because the body may contain the webhook's URL.
+    """
     await node.require_primary()
     settings, now = webhook.settings, node.now()
     cluster = node.settings.read("cluster")
-    body = encode_body(logged, settings.format, cluster.get("name", ""), cluster.get("id", ""))
-    headers = build_headers(logged.event.id, int(now), body, settings.list_keys(now))
+    body = encode_body(logged_event, settings.format, cluster.get("name", ""), cluster.get("id", ""))
+    headers = build_headers(logged_event.event.id, int(now), body, settings.list_keys(now))
     try:
         response = await client.send_request("POST", settings.url, headers=headers, body=body, tls=webhook.tls)
     except WebRequestFailed as error:
@@ -83,14 +86,14 @@ class WebhookSender:
         webhook, state = self._store.get_webhook(self._name), STATES.get(self._store.view, self._id)
         if webhook is None or state is None:
             return False
-        logged = self._store.get_oldest_event(self._id, state)
-        if logged is None:
+        logged_event = self._store.get_oldest_event(self._id, state)
+        if logged_event is None:
             await self.wake.wait()
             return True
-        attempt = await post_event(self._node, client, webhook, logged)
+        attempt = await post_event(self._node, client, webhook, logged_event)
         outcome = "failure" if attempt.error else "success"
         self._node.metrics.counter("webhooks.attempts", webhook=self._name, outcome=outcome).add()
-        if failures := await self._store_attempt(state.head, logged, attempt):
+        if failures := await self._store_attempt(state.head, logged_event, attempt):
             delay = BACKOFF.compute_delay(failures)
             await self._wait_for_retry(webhook, max(delay, attempt.retry_after_seconds))
         return True
@@ -103,8 +106,8 @@ class WebhookSender:
                     self.wake.clear()
                     await self.wake.wait()
 
-    async def _store_attempt(self, queue_number: int, logged: LoggedEvent, attempt: DeliveryAttempt) -> int:
-        """Store the result. Return the consecutive failures of the message, or 0 if it has left the queue."""
+    async def _store_attempt(self, queue_number: int, logged_event: LoggedEvent, attempt: DeliveryAttempt) -> int:
+        """Store the result. Return the event's number of consecutive failures, or 0 if it has left the queue."""
         now = self._node.now()
         with self._store.view.transaction() as tx:
             before = STATES.get(tx, self._id)
@@ -121,7 +124,9 @@ class WebhookSender:
             STATES.put(tx, self._id, before, after)
         await tx.commit()
         if is_dropped:
-            _log.error("webhook event dropped", webhook=self._name, event_id=logged.event.id, reason=attempt.error)
+            _log.error(
+                "webhook event dropped", webhook=self._name, event_id=logged_event.event.id, reason=attempt.error
+            )
             self._node.metrics.counter("webhooks.lost", webhook=self._name, reason="rejected").add()
         elif attempt.error and (after.failures == 1 or attempt.error != before.last_error):
             _log.warning("webhook delivery failed; retrying", webhook=self._name, reason=attempt.error)

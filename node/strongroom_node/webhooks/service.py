@@ -1,4 +1,7 @@
-"""The background service that runs a collector and a sender for every webhook, on the primary site's active node."""
+"""The background service that runs two tasks for every webhook, on the primary site's active node.
+
+The collector copies matching events from the event log to the webhook's queue. The sender delivers the queued events.
+"""
 
 import asyncio
 from collections.abc import Iterator
@@ -13,7 +16,7 @@ from strongroom_node.webhooks.sender import WebhookSender
 from strongroom_node.webhooks.store import STATES, WebhookStore
 
 RECONCILE_INTERVAL_SECONDS: Final = 30.0
-"""Poll interval for changes that `notify_change` missed, because their request was cancelled during its write."""
+"""Poll interval for webhook changes. A request that is cancelled during its write never calls `notify_change`."""
 
 
 class _RunningWebhook(NamedTuple):
@@ -30,10 +33,10 @@ class WebhookService:
         self._node = node
         self._changed = asyncio.Event()
         self._running: dict[str, _RunningWebhook] = {}
-        node.metrics.readings.append(self._collect_readings)
+        node.metrics.collectors.append(self._collect_readings)
 
     def notify_change(self) -> None:
-        """Apply the committed creation, change or deletion of a webhook."""
+        """Wake the reconcile loop, because the creation, change or deletion of a webhook has been committed."""
         self._changed.set()
 
     async def run(self) -> None:

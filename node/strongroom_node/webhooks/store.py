@@ -1,7 +1,7 @@
 """The records of webhooks: `config/<name>`, `state/<id>` and `queue/<id>/<number>`. All sites share them.
 
-A webhook has its own queue because the event log is a ring that every write advances. On a busy cluster, an approval
-request would be overwritten within minutes while a receiver is unreachable.
+A webhook has its own queue because the event log is a ring buffer that every write advances. On a busy cluster, an
+event such as an approval request would be overwritten within minutes while a receiver is unreachable.
 """
 
 import ssl
@@ -24,11 +24,14 @@ from strongroom_storage.transaction import Transaction
 QUEUE_EVENTS_MAX: Final = 5000
 """Maximum events in a queue: 20 MB of the largest events, and few enough keys to delete in one transaction."""
 QUEUE_RESUME_FRACTION: Final = 0.9
-"""A full queue accepts events again at this level. Otherwise every second message could be `EVENTS_LOST`."""
+"""A full queue accepts events again once it has drained below this fraction of `QUEUE_EVENTS_MAX`.
+
+Without this hysteresis, every second message could be an `EVENTS_LOST` notice.
+"""
 
 EVENTS_LOST: Final = "webhook/events-lost"
 NO_POSITION: Final = "00000000-0000-0000-0000-000000000000"
-"""The position while the event log is not recording. Reading the events after it raises EventsLost."""
+"""Placeholder for a position in the event log while the log is not recording. Reading from it raises EventsLost."""
 
 
 class Webhook(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -55,7 +58,7 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class WebhookState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The progress of a webhook. The queue holds the numbers from `head` up to but excluding `tail`."""
+    """The delivery progress of a webhook. Queued events have sequence numbers from `head` to `tail - 1`."""
 
     position: str
     """The last event of the log that was queued or skipped."""
@@ -65,7 +68,7 @@ class WebhookState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     delivered: int = 0
     dropped: int = 0
     gaps: int = 0
-    """How often an unknown number of events had left the log before they were read."""
+    """How often events were overwritten in the event log, or cleared from it, before the webhook had read them."""
     failures: int = 0
     rejections: int = 0
     """How often the receiver has rejected the content of the message at the head of the queue."""
@@ -92,7 +95,7 @@ _QUEUES: Final = Records("queue/", QueuedEvent)
 
 
 class LoadedWebhook:
-    """A webhook with its compiled selection and TLS context, cached until it changes."""
+    """A webhook with its compiled event selector and TLS context, cached until the webhook changes."""
 
     def __init__(self, packed: bytes) -> None:
         self.settings = CONFIGS.decode(packed)
@@ -109,7 +112,7 @@ class LoadedWebhook:
 
 
 def build_selector(webhook: Webhook) -> EventSelector:
-    """Compile a webhook's selection, which always includes the root namespace. Raises BadRequest."""
+    """Compile a webhook's event selector, which always includes the root namespace. Raises BadRequest."""
     return EventSelector(webhook.event_types, ("", *(path.strip("/") for path in webhook.namespaces)), webhook.filter)
 
 

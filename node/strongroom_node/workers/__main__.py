@@ -11,7 +11,7 @@ import socket
 import sys
 
 
-def main(channel_descriptor: int, requests_descriptor: int, memory_descriptor: int, version: str) -> None:
+def main(channel_descriptor: int, forwarding_descriptor: int, memory_descriptor: int, version: str) -> None:
     """Run a worker on its three file descriptors. Exit if `version` differs from the worker's own."""
     gc.disable()  # during imports, as in the `server` command; `tuning.tune_interpreter` enables it again
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
@@ -34,7 +34,7 @@ def main(channel_descriptor: int, requests_descriptor: int, memory_descriptor: i
     async def serve() -> None:
         await WorkerService(
             socket.socket(fileno=channel_descriptor),
-            socket.socket(fileno=requests_descriptor),
+            socket.socket(fileno=forwarding_descriptor),
             NodeSharedMemory(memory_descriptor),
         ).run()
 
@@ -44,6 +44,6 @@ def main(channel_descriptor: int, requests_descriptor: int, memory_descriptor: i
 
 
 if __name__ == "__main__":
-    channel_fd, requests_fd, memory_fd, *version_arguments = sys.argv[1:]
+    channel_fd, forwarding_fd, memory_fd, *version_arguments = sys.argv[1:]
     # The first release passes no version.
-    main(int(channel_fd), int(requests_fd), int(memory_fd), "".join(version_arguments))
+    main(int(channel_fd), int(forwarding_fd), int(memory_fd), "".join(version_arguments))

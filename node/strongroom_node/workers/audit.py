@@ -13,8 +13,8 @@ from strongroom_storage.write_future import WriteFuture
 
 _log = structlog.get_logger("audit")
 
-MESSAGE_BYTES: Final = 4 << 20
-"""Maximum bytes of records per message. The records of a few large requests could otherwise exceed its size limit."""
+MESSAGE_BYTES_MAX: Final = 4 << 20
+"""Maximum bytes of records per message, so that a few large requests cannot exceed the message size limit."""
 
 AuditBatch = Sequence[tuple[str, bytes]]
 
@@ -58,10 +58,10 @@ class AuditForwarder:
 
 
 def _split_into_messages(records: AuditBatch) -> Iterator[AuditBatch]:
-    """Split records into messages, in order. A record larger than `MESSAGE_BYTES` gets its own message."""
+    """Split records into messages, in order. A record larger than `MESSAGE_BYTES_MAX` gets its own message."""
     start = size = 0
     for position, (_, record) in enumerate(records):
-        if size and size + len(record) > MESSAGE_BYTES:
+        if size and size + len(record) > MESSAGE_BYTES_MAX:
             yield records[start:position]
             start, size = position, 0
         size += len(record)

@@ -1,4 +1,4 @@
-"""Short, ordered messages between two processes of a node. A message can pass a socket."""
+"""Short, ordered messages between two processes of a node. A message can carry a socket's file descriptor."""
 
 import asyncio
 import os
@@ -38,7 +38,7 @@ class Channel:
                 self._socket.send(message)
             else:
                 socket.send_fds(self._socket, [message], [attached_socket.fileno()])
-        except OSError:  # the peer has exited, which `on_close` reports, or is not reading
+        except OSError:  # the peer is not reading, or it has exited; `on_close` reports an exit
             return False
         return True
 

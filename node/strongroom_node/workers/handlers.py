@@ -25,11 +25,11 @@ from strongroom_node.workers.messages import (
     AUDIT_RECORDS,
     LOCAL_ENDPOINT_REQUEST,
     LOG_MESSAGE,
+    NEXT_ROOT_KEY_REQUEST,
     RECORDS_LOST_FIELD,
     REPORT,
-    ROOT_KEY,
-    SETTINGS,
-    STARTUP,
+    SETTINGS_REQUEST,
+    STARTUP_REQUEST,
     StartupSettings,
     WorkerLogMessage,
     WorkerReport,
@@ -56,23 +56,23 @@ class WorkerHandlers:
         listeners: Sequence[Listener],
         log: ServerLog,
         store_directory: str,
-        locks_memory: Callable[[], bool],
+        is_memory_locked: Callable[[], bool],
     ) -> None:
         """Register the handlers.
 
-        `store_directory` holds the live store. `locks_memory` returns whether this process locked its memory.
+        `store_directory` holds the live store. `is_memory_locked` returns whether this process locked its memory.
         """
         self._core = core
         self._listeners = listeners
         self._log = log
         self._store_directory = store_directory
-        self._locks_memory = locks_memory
+        self._is_memory_locked = is_memory_locked
         self._handlers_by_kind: dict[str, Callable[[WorkerProcess, bytes], Awaitable[ForwardedResponse]]] = {
             REQUEST[KIND]: self._handle_request,
             LOCAL_ENDPOINT_REQUEST[KIND]: self._handle_local_request,
-            STARTUP[KIND]: self._build_startup_settings,
-            ROOT_KEY[KIND]: self._export_root_key,
-            SETTINGS[KIND]: self._build_settings_response,
+            STARTUP_REQUEST[KIND]: self._build_startup_settings,
+            NEXT_ROOT_KEY_REQUEST[KIND]: self._export_root_key,
+            SETTINGS_REQUEST[KIND]: self._build_settings_response,
             REPORT[KIND]: self._record_report,
             AUDIT_RECORDS[KIND]: self._store_audit_records,
         }
@@ -127,7 +127,7 @@ class WorkerHandlers:
             self._store_directory,
             build_worker_config(core.config),
             self._collect_settings(),
-            self._locks_memory(),
+            self._is_memory_locked(),
         )
         return ForwardedResponse({}, msgpack.encode(startup_settings))
 
@@ -144,7 +144,7 @@ class WorkerHandlers:
         )
 
     async def _store_audit_records(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
-        """Store a worker's audit records in the node's spool."""
+        """Store a worker's audit records in the spool, the node's durable queue of audit records."""
         try:
             await self._core.components.audit.writer.record(msgpack.decode(payload, type=list[tuple[str, bytes]]))
         except RecordLost as error:

@@ -13,7 +13,7 @@ from strongroom_node.workers.messages import LOG_MESSAGE, WorkerLogMessage
 
 
 class ForwardedLog(ServerLog):
-    """Sends messages at or above the lowest level of any logger. The core process applies each logger's own level."""
+    """Sends the messages that the most verbose logger would accept. The core process filters them per logger."""
 
     def __init__(self, send: Callable[[bytes], bool]) -> None:
         """Initialize the log with the channel's `send` method."""
@@ -27,7 +27,7 @@ class ForwardedLog(ServerLog):
 
     def write(self, level: str, name: str, event: str, fields: Mapping[str, Any]) -> None:
         """Send a log message, dropping its fields if it is too large. Never raises."""
-        # Encoding loses the types by which the core process would withhold an exception's message or a hidden field.
+        # Redact exception messages and hidden fields here. The core process cannot, because encoding loses their types.
         safe_fields = {key: sanitize_field(value) for key, value in fields.items()}
         message = LOG_MESSAGE + msgpack.encode(WorkerLogMessage(level, name, event, safe_fields), enc_hook=str)
         if len(message) > MESSAGE_BYTES_MAX:

@@ -12,13 +12,13 @@ from strongroom_node.ha.gateway import KIND
 from strongroom_node.http.server.acceptor import ClientAddress
 from strongroom_node.http.settings import ForwardedFor, ListenerSettings
 
-STARTUP: Final = {KIND: "orders"}
+STARTUP_REQUEST: Final = {KIND: "orders"}
 """A worker's first request; the response is its `StartupSettings`."""
 
-SETTINGS: Final = {KIND: "settings"}
+SETTINGS_REQUEST: Final = {KIND: "settings"}
 """An empty request for the current `WorkerSettings`, sent after `SETTINGS_CHANGED`."""
 
-ROOT_KEY: Final = {KIND: "root-key"}
+NEXT_ROOT_KEY_REQUEST: Final = {KIND: "root-key"}
 """An empty request for the next root key after a rotation. The key is encrypted as it is for another node."""
 
 REPORT: Final = {KIND: "report"}
@@ -28,7 +28,10 @@ REPORT_INTERVAL_SECONDS: Final = 1.0
 """Interval between a worker's reports."""
 
 AUDIT_RECORDS: Final = {KIND: "records"}
-"""Audit records with their device IDs. The response follows once they are stored, or has `RECORDS_LOST_FIELD`."""
+"""Audit records with their device IDs. The response is sent once the records are stored.
+
+If they could not be stored, the response has `RECORDS_LOST_FIELD`.
+"""
 
 RECORDS_LOST_FIELD: Final = "lost"
 
@@ -39,9 +42,9 @@ READY: Final = b"r"
 """From a worker: it accepts connections, so the core process starts assigning them."""
 
 READ_INDEX_REQUEST: Final = b"q"
-"""From a worker: a read index request. Only one is in flight at a time; the response is `ERA`."""
+"""From a worker: a read index request. Only one is in flight at a time; the response is `READ_INDEX_RESPONSE`."""
 
-ERA: Final = Struct(">cq")
+READ_INDEX_RESPONSE: Final = Struct(">cq")
 """To a worker: `a` and the store's era (how often it was replaced), or -1 if the read index could not be confirmed."""
 
 CONNECTION: Final = Struct(">cBH")
@@ -101,7 +104,7 @@ class WorkerReport(msgspec.Struct, array_like=True):
     usage: list[tuple[str, bytes]] = []
     """Encoded usage counters, with their namespace IDs."""
     stalls: list[float] = []
-    """The milliseconds of each stall of the worker's event loop."""
+    """The duration, in milliseconds, of each period in which the worker's event loop was blocked."""
 
 
 def build_worker_config(config: CoreConfig) -> CoreConfig:

@@ -60,7 +60,7 @@ _TENANT_STREAMING_SUFFIXES: Final = tuple(f"/sys/{path.pattern}" for path in TEN
 """The text before the placeholder in the only streaming URL that has one. Every request's path is searched for it."""
 
 AUDIT_TIMEOUT_SECONDS: Final = 30.0
-"""Timeout for the core process to store audit records. A slower disk could not acknowledge writes either."""
+"""Timeout for the core process to store audit records. A node whose disk takes longer cannot serve writes either."""
 
 
 class WorkerGateway(Gateway):
@@ -79,7 +79,11 @@ class WorkerGateway(Gateway):
         return True
 
     def _should_forward(self, request: Request, required_index: RequiredIndex) -> bool:
-        """Decide as a standby does, but forward at once a request that cannot complete here, so it is counted once."""
+        """Return whether to forward a request to the core process, by the same rules as a standby.
+
+        A request that cannot complete in a worker is forwarded without a local attempt, so that it is not counted
+        twice.
+        """
         route = (None if request.namespace else self._router.find(request.path)) or self._find_route(request)[0]
         if route is not None and (route.type.secrets or route.type.name == "system"):
             return self._select_node(request) is not Where.ANY
@@ -92,7 +96,7 @@ class WorkerMetrics(Metrics):
     def __init__(self) -> None:
         """Start with no recorded requests."""
         super().__init__()
-        self._handled: dict[tuple[str, str, bool], list[float]] = {}
+        self._durations_by_request_kind: dict[tuple[str, str, bool], list[float]] = {}
         self._stalls: list[float] = []
 
     def record_completed_request(self, request: Request, response: Response | None, duration_seconds: float) -> None:
@@ -104,7 +108,7 @@ class WorkerMetrics(Metrics):
         self, duration_seconds: float, mount_path: str, operation: Operation | str, is_login: bool = False
     ) -> None:
         """Record a request's duration for the next report."""
-        self._handled.setdefault((mount_path, operation, is_login), []).append(duration_seconds)
+        self._durations_by_request_kind.setdefault((mount_path, operation, is_login), []).append(duration_seconds)
 
     def record_stall(self, milliseconds: float) -> None:
         """Record a stall of the event loop for the next report."""
@@ -112,7 +116,7 @@ class WorkerMetrics(Metrics):
 
     def take_report(self, in_flight: dict[str, Any]) -> WorkerReport:
         """Return and reset the metrics collected since the last report."""
-        handled, self._handled = self._handled, {}
+        handled, self._durations_by_request_kind = self._durations_by_request_kind, {}
         stalls, self._stalls = self._stalls, []
         return WorkerReport([(*key, durations) for key, durations in handled.items()], in_flight, stalls=stalls)
 
@@ -182,18 +186,18 @@ class WorkerResponder(Responder):
         pipeline: WorkerPipeline,
         settings: ListenerSettings,
         listener_index: int,
-        return_connection: DispatchConnection,
+        send_socket_to_core: DispatchConnection,
     ) -> None:
         """Initialize the responder for the node's listener with index `listener_index`.
 
-        `return_connection` hands a connection to the core process.
+        `send_socket_to_core` hands a connection to the core process.
         """
         super().__init__(pipeline.dispatcher.handle, pipeline.components, settings)
         self._gateway = cast("Gateway", pipeline.dispatcher.gateway)  # a worker always has one
         self._poll_changes = pipeline.poll_changes
         self._namespaces = pipeline.namespaces.store
         self._listener_index = listener_index
-        self._return_connection = return_connection
+        self._send_socket_to_core = send_socket_to_core
 
     def start_response(
         self, head: RequestHead, body: bytes, connection: HTTPConnection, upload: IncomingUpload | None = None
@@ -202,7 +206,7 @@ class WorkerResponder(Responder):
         path = head.target.partition("?")[0]
         if path in _STREAMING_TARGETS or (
             (path.endswith(_TENANT_STREAMING_SUFFIXES) or _STREAMING_INFIX in path)
-            and self._is_tenant_stream(head, path)
+            and self._is_namespace_streaming_path(head, path)
         ):
             if not head.supports_chunked:  # without chunking, a truncated response would look complete
                 raise WireError(505, "this path requires HTTP/1.1")
@@ -212,7 +216,7 @@ class WorkerResponder(Responder):
             self._poll_changes()
         return super().start_response(head, body, connection, upload)
 
-    def _is_tenant_stream(self, head: RequestHead, path: str) -> bool:
+    def _is_namespace_streaming_path(self, head: RequestHead, path: str) -> bool:
         """Return whether the segments before `sys/` are namespaces, rather than a mount and a path in it."""
         self._poll_changes()
         requested_namespace = normalize_header(head.headers.get(NAMESPACE_HEADER, ""))
@@ -226,8 +230,8 @@ class WorkerResponder(Responder):
     async def _relay_to_core_process(self, connection: HTTPConnection, received: bytes) -> EncodedResponse:
         own_socket, core_socket = create_socket_pair(socket.SOCK_STREAM)
         with core_socket:
-            is_returned = self._return_connection(core_socket, connection.peer)
-        if is_returned:
+            is_socket_sent = self._send_socket_to_core(core_socket, connection.peer)
+        if is_socket_sent:
             await relay_connection(connection, received, own_socket)
         else:
             own_socket.close()

@@ -18,10 +18,16 @@ if TYPE_CHECKING:
     from strongroom_node.runtime.core import Core
 
 START_DELAY_SECONDS: Final = 0.25
-"""Delay after unsealing. Waiting requests are served first, and a node that was just initialized seals again."""
+"""Delay between unsealing and starting the workers, so that waiting requests are served first.
+
+The delay also avoids starting workers on a node that was just initialized and is about to seal again.
+"""
 
 RESTART_BACKOFF: Final = Backoff(1.0, 60.0)
-"""Delay before replacing a worker. It grows while workers exit before they serve: each start costs 0.5 s of CPU."""
+"""Delay before replacing a worker.
+
+The delay grows each time a worker exits before it is ready, because each start costs 0.5 s of CPU.
+"""
 
 MISSED_REPORTS_MAX: Final = 30
 """A worker that misses this many reports is considered hung, and is killed because its clients are blocked."""
@@ -134,7 +140,11 @@ class WorkerPool:
         self._backend.clear_stale_readers()
 
     def _publish_standalone_era(self) -> None:
-        """Tell the workers whether they can skip the read index: a single node's store has every acknowledged write."""
+        """Publish the store's era if the workers can skip the read index, and otherwise -1.
+
+        The era counts replacements of the entire store, as by a snapshot restore. The workers of an unsealed
+        single-node cluster can skip the read index, because the node's store has every acknowledged write.
+        """
         core = self._core
         is_sole_writer = core.cluster.is_single_node and not core.components.barrier.is_sealed
         self._shared_memory.standalone_era = core.store.log.era if is_sole_writer else -1

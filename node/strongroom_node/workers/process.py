@@ -18,7 +18,14 @@ from strongroom_cluster.tls.rejections import RejectionLog
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.workers.channel import Channel, create_socket_pair
 from strongroom_node.workers.handlers import WorkerHandlers
-from strongroom_node.workers.messages import ERA, READ_INDEX_REQUEST, READY, SEAL, SETTINGS_CHANGED, SHUTDOWN
+from strongroom_node.workers.messages import (
+    READ_INDEX_REQUEST,
+    READ_INDEX_RESPONSE,
+    READY,
+    SEAL,
+    SETTINGS_CHANGED,
+    SHUTDOWN,
+)
 
 SEAL_TIMEOUT_SECONDS: Final = 1.0
 """Timeout for a worker to discard its keys. A slower worker is killed."""
@@ -32,7 +39,8 @@ _log = structlog.get_logger("server.workers")
 class WorkerProcess:
     """A running worker.
 
-    `missed_reports` counts the monitor's checks since the last report, and `in_flight` holds that report's requests.
+    The worker sends periodic reports to the core process. `missed_reports` counts the report intervals since the latest
+    report. `in_flight` holds the requests that were in flight at the time of that report.
     """
 
     def __init__(self, memory_descriptor: int, handlers: WorkerHandlers, log: OrderedLog) -> None:
@@ -49,7 +57,7 @@ class WorkerProcess:
         self._request_socket, worker_request_socket = create_socket_pair(socket.SOCK_STREAM)
         inherited = (worker_socket.fileno(), worker_request_socket.fileno(), memory_descriptor)
         try:
-            self._process = subprocess.Popen(  # noqa: S603  -- this interpreter, numbers and a constant
+            self._process = subprocess.Popen(  # noqa: S603  -- no argument comes from user input
                 (sys.executable, "-P", "-m", "strongroom_node.workers", *map(str, inherited), PRODUCT_VERSION),
                 stdin=subprocess.DEVNULL,
                 pass_fds=inherited,
@@ -129,11 +137,14 @@ class WorkerProcess:
             self._handlers.write_log_message(self, message)
 
     async def _confirm_read_index(self) -> None:
-        """Confirm a read index for all requests that are waiting in the worker."""
+        """Confirm a read index for all requests that are waiting in the worker.
+
+        The response holds the store's era (how often the whole store was replaced), or -1 if the confirmation failed.
+        """
         try:
             await self._log.read_index()
             era = self._log.era
         except ProposalRejected:
             era = -1
-        if not self._channel.send(ERA.pack(b"a", era)):
+        if not self._channel.send(READ_INDEX_RESPONSE.pack(b"a", era)):
             self.kill()  # a worker that does not read its channel is unusable

@@ -20,7 +20,10 @@ class WorkerReadIndex:
         self._is_scheduled = False
 
     async def request_read_index(self) -> int:
-        """Wait for a read index and return the store's era. Raises ProposalRejected if it cannot be confirmed."""
+        """Wait for a read index, and return the store's era, which increases whenever the whole store is replaced.
+
+        Raises ProposalRejected if the core process cannot get a read index.
+        """
         loop = asyncio.get_running_loop()
         future: asyncio.Future[int] = loop.create_future()
         self._queued.append(future)

@@ -23,17 +23,17 @@ from strongroom_node.telemetry.watchdog import StallWatchdog
 from strongroom_node.workers.channel import Channel
 from strongroom_node.workers.log import ForwardedLog
 from strongroom_node.workers.messages import (
-    ERA,
+    NEXT_ROOT_KEY_REQUEST,
     READ_INDEX_REQUEST,
+    READ_INDEX_RESPONSE,
     READY,
     REPORT,
     REPORT_INTERVAL_SECONDS,
-    ROOT_KEY,
     SEAL,
-    SETTINGS,
     SETTINGS_CHANGED,
+    SETTINGS_REQUEST,
     SHUTDOWN,
-    STARTUP,
+    STARTUP_REQUEST,
     StartupSettings,
     WorkerSettings,
     decode_connection,
@@ -54,7 +54,7 @@ POLL_INTERVAL_SECONDS: Final = 0.25
 """Interval for refreshing the store view, even when idle: the core process cannot free pages that a worker still sees.
 """
 
-SEALED_DRAIN_SECONDS: Final = 5.0
+SEALED_DRAIN_TIMEOUT_SECONDS: Final = 5.0
 """Drain timeout for a sealed worker to send its pending responses."""
 
 _log = structlog.get_logger("server.workers")
@@ -94,7 +94,7 @@ class WorkerService:
 
         Afterward, only the barrier holds keys.
         """
-        response = await self._sender.forward("", "", STARTUP, b"", REQUEST_TIMEOUT_SECONDS)
+        response = await self._sender.forward("", "", STARTUP_REQUEST, b"", REQUEST_TIMEOUT_SECONDS)
         if response.header:
             return False
         startup = msgpack.decode(response.payload, type=StartupSettings)
@@ -142,7 +142,7 @@ class WorkerService:
         except process_memory.MemoryLockFailed as error:
             _log.warning("memory is not locked, keys may be swapped out", reason=str(error))
         else:
-            self._background.start("unlock", partial(hardening.keep_file_mappings_unlocked, store))
+            self._background.start("munlock", partial(hardening.keep_file_mappings_unlocked, store))
 
     # --- background tasks
 
@@ -155,9 +155,12 @@ class WorkerService:
             await asyncio.sleep(min(POLL_INTERVAL_SECONDS, next_trim_delay_seconds))
 
     async def _fetch_root_key(self, barrier: Barrier) -> None:
-        """Fetch the next root key. Until it arrives, the core process serves the data encrypted under it."""
+        """Fetch the new root key after a rotation.
+
+        Until the key arrives, the core process handles the requests for data that is encrypted under it.
+        """
         try:
-            response = await self._sender.forward("", "", ROOT_KEY, b"", REQUEST_TIMEOUT_SECONDS)
+            response = await self._sender.forward("", "", NEXT_ROOT_KEY_REQUEST, b"", REQUEST_TIMEOUT_SECONDS)
             if not response.header:
                 barrier.keys.import_root_key(response.payload)
         except (ClusterError, StorageError) as error:
@@ -170,7 +173,7 @@ class WorkerService:
         except RootKeyInvalid:
             return
         except StorageError as error:
-            _log.warning("worker cannot load the changed keys; sealing it", reason=str(error))
+            _log.warning("worker cannot load the changed barrier keys; sealing the worker", reason=str(error))
             self._seal()
 
     async def _report_periodically(self) -> None:
@@ -185,11 +188,11 @@ class WorkerService:
         try:
             await self._sender.forward("", "", REPORT, msgpack.encode(report), REQUEST_TIMEOUT_SECONDS)
         except ClusterError as error:
-            _log.debug("worker cannot send its report", error=type(error).__name__)
+            _log.debug("worker cannot send its metrics to the core process", error=type(error).__name__)
 
     async def _reload_settings(self) -> None:
         """Fetch and apply the current settings. Certificates are always reloaded."""
-        response = await self._sender.forward("", "", SETTINGS, b"", REQUEST_TIMEOUT_SECONDS)
+        response = await self._sender.forward("", "", SETTINGS_REQUEST, b"", REQUEST_TIMEOUT_SECONDS)
         settings = msgpack.decode(response.payload, type=WorkerSettings)
         self._log.verbosity = settings.verbosity
         for listener, encoded in zip(self._listeners, settings.listeners, strict=True):
@@ -211,14 +214,14 @@ class WorkerService:
             self._seal()
             self._channel.send(SEAL)
         elif message[:1] == b"a":
-            self._read_index.on_response(ERA.unpack(message)[1])
+            self._read_index.on_response(READ_INDEX_RESPONSE.unpack(message)[1])
         elif message[:1] == b"l":
             self._request_exit(*SHUTDOWN.unpack(message)[1:])
 
     def _seal(self) -> None:
         if self._mirror is not None:
             self._mirror.barrier.seal()
-        self._request_exit(SEALED_DRAIN_SECONDS, 0.0)
+        self._request_exit(SEALED_DRAIN_TIMEOUT_SECONDS, 0.0)
 
     def _request_exit(self, timeout_seconds: float, idle_seconds: float) -> None:
         if not self._exit_request.done():

@@ -9,7 +9,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.memory_file import create_memory_file
 
 _STANDALONE_ERA_INDEX: Final = 0
-_BUCKET_KEY: Final = slice(64, 96)
+_BUCKET_HASH_KEY: Final = slice(64, 96)
 _BUCKET_TABLE: Final = slice(mmap.PAGESIZE, mmap.PAGESIZE + TABLE_BYTES)
 
 
@@ -20,7 +20,7 @@ class NodeSharedMemory:
         """Map the memory of a file descriptor. The caller still owns the descriptor."""
         self.descriptor = descriptor
         self._memory = memoryview(mmap.mmap(descriptor, _BUCKET_TABLE.stop))
-        self._int64_view = self._memory[: _BUCKET_KEY.start].cast("q")  # aligned 8-byte values: access is atomic
+        self._int64_view = self._memory[: _BUCKET_HASH_KEY.start].cast("q")  # aligned 8-byte values: access is atomic
 
     @classmethod
     def create(cls) -> Self:
@@ -29,7 +29,7 @@ class NodeSharedMemory:
         os.truncate(descriptor, _BUCKET_TABLE.stop)
         memory = cls(descriptor)
         memory.standalone_era = -1
-        memory._memory[_BUCKET_KEY] = random_bytes(_BUCKET_KEY.stop - _BUCKET_KEY.start)
+        memory._memory[_BUCKET_HASH_KEY] = random_bytes(_BUCKET_HASH_KEY.stop - _BUCKET_HASH_KEY.start)
         return memory
 
     @property
@@ -47,4 +47,4 @@ class NodeSharedMemory:
     @property
     def buckets(self) -> RateLimitBuckets:
         """Return the node-wide rate limit buckets."""
-        return RateLimitBuckets(self._memory[_BUCKET_TABLE], bytes(self._memory[_BUCKET_KEY]))
+        return RateLimitBuckets(self._memory[_BUCKET_TABLE], bytes(self._memory[_BUCKET_HASH_KEY]))

@@ -31,8 +31,8 @@ _REPLACED_FILE_PREFIX: Final = "retired-"
 _READ_BATCH_RECORDS: Final = 64
 _READ_BATCH_BYTES: Final = 64 << 10
 
-# More than any one transaction writes. With less free space, an I/O error on commit is treated as a full disk, because
-# that is how LMDB reports a partial write.
+# With less free space than this, an I/O error on commit is treated as a full disk, because LMDB reports a partial write
+# as an I/O error. The value exceeds what any one transaction writes.
 _FREE_BYTES_MIN: Final = 64 << 20
 
 # Free space that a new store needs for its lock file and first pages. LMDB maps the lock file, so a full disk would
@@ -74,7 +74,7 @@ class LMDBBackend:
             for old_file in directory.glob(_REPLACED_FILE_PREFIX + "*"):
                 old_file.unlink()
         self._snapshot: LMDBSnapshot | None = None
-        self._resident = ResidentLimit(self.file)
+        self._resident_limit = ResidentLimit(self.file)
         self._page_bytes = int(self._env.stat()["psize"])
         self._map_bytes_min = map_bytes_min
         self._read_views: set[LMDBReadView] = set()
@@ -179,7 +179,7 @@ class LMDBBackend:
         if self._snapshot is not None:
             self._snapshot.invalidate()  # LMDB invalidates all read transactions when it remaps
         self._close_read_views()
-        self._resident.invalidate_mapping()
+        self._resident_limit.invalidate_mapping()
         self._env.set_mapsize(self._env.info()["map_size"] * 2)
 
     def refresh(self) -> None:
@@ -188,7 +188,7 @@ class LMDBBackend:
         try:
             self._renew_reader()
         except lmdb.MapResizedError:
-            self._resident.invalidate_mapping()
+            self._resident_limit.invalidate_mapping()
             self._env.set_mapsize(0)  # use the size that the writer has set
             self._renew_reader()
 
@@ -222,7 +222,7 @@ class LMDBBackend:
 
     def trim(self) -> float:
         """Release some mapped pages if too many are resident, and return the seconds until the next call."""
-        return self._resident.enforce()
+        return self._resident_limit.enforce()
 
     def open_read_view(self) -> "LMDBReadView":
         """Return a point-in-time view for any one thread to read. No page is reused until it is closed."""
@@ -265,7 +265,7 @@ class LMDBBackend:
         """Release the store, without syncing."""
         self._close_read_views()
         self._reader.abort()
-        self._resident.invalidate_mapping()
+        self._resident_limit.invalidate_mapping()
         self._env.close()
 
 
@@ -348,7 +348,7 @@ def _open_environment(directory: Path, read_only: bool, map_bytes_min: int, *, i
             sync=is_durable,
             metasync=is_durable,
             readahead=False,  # a random read should load one page, not its neighbors
-            meminit=True,  # freed heap never reaches the file
+            meminit=True,  # zero new pages, so that freed heap memory is never written to the file
             max_dbs=0,
             max_readers=512,
         )

@@ -16,19 +16,23 @@ _FREE_ROOT_OFFSET: Final = 80
 _TRANSACTION_ID_OFFSET: Final = 144
 _NO_PAGE: Final = (1 << 64) - 1
 _PAGE: Final = Struct("<10xHH2x")  # flags, end of the list of nodes
-_NODE: Final = Struct("<HHHH")  # size or page (low, middle), flags or page (high), size of the key
-_NUMBER: Final = Struct("<Q")
+_NODE: Final = Struct("<HHHH")
+"""A node header: three 16-bit words, then the key size.
+
+In a branch page, the words are the child's page number. In a leaf page, two are the value size and the third is flags.
+"""
+_UINT64: Final = Struct("<Q")
 _IS_BRANCH: Final = 1
 _IS_OVERFLOW: Final = 1  # the value is stored in overflow pages
 
 
-def require_all_pages(file: Path, page_bytes: int, pages: int) -> None:
+def require_all_pages(file: Path, page_bytes: int, page_count: int) -> None:
     """Raise StoreCorrupt if a page in use is missing, since reading it would cause a bus error.
 
     The caller must hold a read transaction.
     """
     file_pages = file.stat().st_size // page_bytes
-    if file_pages >= pages:
+    if file_pages >= page_count:
         return
     with file.open("rb") as stream:
         try:
@@ -36,8 +40,8 @@ def require_all_pages(file: Path, page_bytes: int, pages: int) -> None:
         except (error, OSError, OverflowError):
             free_pages = set()
     file_pages = file.stat().st_size // page_bytes  # another process may have extended the file since
-    if not free_pages.issuperset(range(file_pages, pages)):
-        raise StoreCorrupt(f"{file} is truncated: {file_pages} of {pages} pages; move it aside to rebuild it")
+    if not free_pages.issuperset(range(file_pages, page_count)):
+        raise StoreCorrupt(f"{file} is truncated: {file_pages} of {page_count} pages; move it aside to rebuild it")
 
 
 def _read_free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:
@@ -47,8 +51,8 @@ def _read_free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:
         file.seek(number * page_bytes)
         return file.read(size)
 
-    latest = max((read(0), read(1)), key=lambda meta: _NUMBER.unpack_from(meta, _TRANSACTION_ID_OFFSET))
-    pending_pages, free_pages = [_NUMBER.unpack_from(latest, _FREE_ROOT_OFFSET)[0]], set[int]()
+    latest = max((read(0), read(1)), key=lambda meta: _UINT64.unpack_from(meta, _TRANSACTION_ID_OFFSET))
+    pending_pages, free_pages = [_UINT64.unpack_from(latest, _FREE_ROOT_OFFSET)[0]], set[int]()
     while pending_pages and pending_pages[-1] != _NO_PAGE:
         page = read(pending_pages.pop())
         flags, end = _PAGE.unpack_from(page)
@@ -59,6 +63,6 @@ def _read_free_pages(file: BinaryIO, page_bytes: int, first: int) -> set[int]:
                 continue
             numbers, start, size = page, offset + _NODE.size + key_bytes, low | middle << 16
             if high & _IS_OVERFLOW:
-                numbers, start = read(_NUMBER.unpack_from(page, start)[0], _PAGE.size + size), _PAGE.size
+                numbers, start = read(_UINT64.unpack_from(page, start)[0], _PAGE.size + size), _PAGE.size
             free_pages.update(number for number in unpack_from(f"<{size // 8}Q", numbers, start)[1:] if number >= first)
     return free_pages

@@ -56,8 +56,8 @@ class ResidentLimit:
         start, length = self._mapping
         part_bytes = -(-min(length, size) // (_PARTS * _PAGE_BYTES)) * _PAGE_BYTES
         self._part = (self._part + 1) % _PARTS
-        first = self._part * part_bytes
-        self._madvise(start + first, max(0, min(part_bytes, length - first)), _MADV_DONTNEED)
+        offset = self._part * part_bytes
+        self._madvise(start + offset, max(0, min(part_bytes, length - offset)), _MADV_DONTNEED)
         return RELEASE_INTERVAL_SECONDS
 
 

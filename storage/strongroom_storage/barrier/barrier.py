@@ -69,18 +69,19 @@ class Barrier:
         self._generations: dict[str, tuple[int, int]] = {}
         self._transaction_count = 0
         self._writes_in_flight = 0
-        self._has_dropped_overlay = False  # sealing dropped the plaintext of in-flight writes; wait until they complete
+        # Sealing discards the plaintext of in-flight writes, so new transactions are rejected until they complete.
+        self._has_writes_from_before_seal = False
 
     # Hooks of the layers above
 
-    def add_format_check(self, reads_format: Callable[[int], bool]) -> None:
-        """Register readers outside the cluster. `reads_format` returns whether all of them can read a record format."""
-        self._format_checks.append(reads_format)
+    def add_format_check(self, can_read_format: Callable[[int], bool]) -> None:
+        """Add a check of whether readers outside the cluster, such as replication sites, can read a record format."""
+        self._format_checks.append(can_read_format)
 
     def is_format_readable(self, number: int) -> bool:
         """Return whether every node of the cluster, and every reader outside it, can read a record format."""
         return self.cluster_supports_format(number) and all(
-            reads_format(number) for reads_format in self._format_checks
+            can_read_format(number) for can_read_format in self._format_checks
         )
 
     def add_tenant_write_hook(self, hook: Callable[[Transaction], None]) -> None:
@@ -110,7 +111,7 @@ class Barrier:
         self.keys.wipe()
         self.record_cache.clear()
         self.in_flight.clear()
-        self._has_dropped_overlay = self._writes_in_flight > 0
+        self._has_writes_from_before_seal = self._writes_in_flight > 0
 
     def on_store_replaced(self) -> None:
         """Clear all caches and load the new keyring after the entire store was replaced.
@@ -160,7 +161,7 @@ class Barrier:
         return StorageView(self, prefix)
 
     def generation(self, name: str) -> int:
-        """Return the change counter of a path class ("policy", "mounts", ...)."""
+        """Return the change counter of a class of records, such as "policy" or "mounts"."""
         epoch = self.backend.epoch
         cached = self._generations.get(name)
         if cached is not None and cached[0] == epoch:
@@ -180,7 +181,7 @@ class Barrier:
 
     def open(self, key: bytes, record: bytes) -> bytes:
         """Decrypt a record. Raises BarrierSealed, FrameInvalid or KeyTermUnknown."""
-        aead = self.keys.by_prefix.get(record[FLAGS_OFFSET:_FRAME_OFFSET])
+        aead = self.keys.ciphers_by_prefix.get(record[FLAGS_OFFSET:_FRAME_OFFSET])
         if aead is None:
             raise self._build_missing_key_error(record)
         return frame.open_frame(aead, key, record, BODY_OFFSET)
@@ -200,9 +201,9 @@ class Barrier:
         self.require_unsealed()
         if self.fence.prefixes is not None:
             self.fence.check_view(prefix)
-        if self._has_dropped_overlay:
+        if self._has_writes_from_before_seal:
             raise LogBusy("writes from before the barrier was sealed are still in flight")
-        self.keys.require_current()
+        self.keys.require_current_root_key()
         self._log.admit()
 
     def submit(
@@ -216,13 +217,13 @@ class Barrier:
         The objects in `decoded` update the cache once the transaction is applied, which saves decoding them again.
         `replicated` holds another site's operations, which are already encrypted and commit together with the writes.
         """
-        seal_record = self.keys.seal_record
-        if seal_record is None:
+        encrypt_record = self.keys.encrypt_record
+        if encrypt_record is None:
             raise BarrierSealed("the barrier is sealed")
         if self.fence.prefixes is not None:
             self.fence.check_keys(writes)
         operations: list[Operation] = [
-            (key, None if value is None else seal_record(key, value)) for key, value in writes.items()
+            (key, None if value is None else encrypt_record(key, value)) for key, value in writes.items()
         ]
         write_future = self._log.submit([*replicated, *operations] if replicated else operations)
         self._transaction_count += 1
@@ -239,9 +240,9 @@ class Barrier:
         self, write_future: WriteFuture, keys: list[bytes], transaction_number: int, decoded: Sequence[DecodedWrite]
     ) -> None:
         for path, value, decode, decoded_value in decoded:
-            # A later write in the same command has the same index, so cache the value only if it was not overwritten.
+            # A later write in the same log entry has the same index, so cache the value only if it was not overwritten.
             if write_future.error is None and self.in_flight.values.get(path.encode()) is value:
                 self.record_cache.update_if_cached(path, write_future.result(), decode, decoded_value, len(value))
         self.in_flight.remove_transaction_writes(keys, transaction_number)
         self._writes_in_flight -= 1
-        self._has_dropped_overlay = self._has_dropped_overlay and self._writes_in_flight > 0
+        self._has_writes_from_before_seal = self._has_writes_from_before_seal and self._writes_in_flight > 0

@@ -10,7 +10,7 @@ from strongroom_storage.errors import CodecInvalid, StoreCorrupt
 
 VERSION: Final = 1
 
-# Vault's default: 90 % of 2**32, so that encryptions uncounted after a crash cannot exceed AES-GCM's limit.
+# Vault's default, 90 % of AES-GCM's limit of 2**32. The margin covers encryptions whose count is lost in a crash.
 OPERATIONS_MAX_DEFAULT: Final = 3_865_470_566
 OPERATIONS_MAX_LOWER_BOUND: Final = 1_000_000  # the lowest `max_operations` that Vault accepts
 INTERVAL_SECONDS_MIN: Final = 24 * 3600  # the shortest rotation interval that Vault accepts, apart from 0

@@ -8,7 +8,7 @@ from typing import Final
 from strongroom_storage.backend import Backend
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.barrier.root_key_transfer import (
-    SUCCESSOR_KEY,
+    SUCCESSOR_RECORD_KEY,
     RootKeyCandidates,
     decrypt_successor_key,
     encrypt_successor_key,
@@ -16,7 +16,7 @@ from strongroom_storage.barrier.root_key_transfer import (
 from strongroom_storage.crypto import frame
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT, KEYRING_KEY
+from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT_KEY, KEYRING_KEY
 from strongroom_storage.errors import BarrierSealed, BarrierUninitialized, FrameInvalid, NotActive, RootKeyInvalid
 
 STALE_ROOT_KEY_MESSAGE: Final = "this node has not received the current root key yet"
@@ -32,11 +32,11 @@ class BarrierKeys:
         self.keyring: Keyring | None = None
         self.is_root_key_stale = False
         """True if this node has not received the stored keyring's root key. Other nodes must handle its requests."""
-        self.by_term: dict[int, AEAD] = {}
-        self.by_prefix: dict[bytes, AEAD] = {}
+        self.ciphers_by_term: dict[int, AEAD] = {}
+        self.ciphers_by_prefix: dict[bytes, AEAD] = {}
         """The ciphers by the result of `build_record_prefix`, so that a read need not parse a record's header."""
-        self.seal_record: Callable[[bytes, bytes], bytes] | None = None
-        """Encrypts a key's value under the active term, and returns the record without its index."""
+        self.encrypt_record: Callable[[bytes, bytes], bytes] | None = None
+        """Takes a storage key and a value, encrypts with the active term, and returns the record without its index."""
         self.store_replacement_count = 0
         """How many times the entire store has been replaced."""
         self._candidates = RootKeyCandidates()
@@ -62,9 +62,9 @@ class BarrierKeys:
         self._candidates.wipe()
         self.is_root_key_stale = False
         self.keyring = None
-        self.by_term = {}
-        self.by_prefix = {}
-        self.seal_record = None
+        self.ciphers_by_term = {}
+        self.ciphers_by_prefix = {}
+        self.encrypt_record = None
 
     # Tracking the stored keyring
 
@@ -97,7 +97,7 @@ class BarrierKeys:
         try:
             self.reload()
         except RootKeyInvalid:
-            self.by_prefix = {}  # the new store may use other keys for the same terms
+            self.ciphers_by_prefix = {}  # the new store may use other keys for the same terms
             raise
 
     def add_root_key_candidate(self, root_key: bytes) -> None:
@@ -109,7 +109,7 @@ class BarrierKeys:
     def root_key(self) -> bytes:
         """Return the root key, for a seal to rewrap. Raises BarrierSealed, or NotActive if the key is stale."""
         self.require_keyring()
-        self.require_current()
+        self.require_current_root_key()
         return self._root_key.reveal()
 
     def is_root_key(self, root_key: bytes) -> bool:
@@ -122,7 +122,7 @@ class BarrierKeys:
 
         Raises BarrierSealed, or NotActive if this node is itself waiting for the root key.
         """
-        return encrypt_successor_key(self.by_term, self.root_key() if root_key is None else root_key)
+        return encrypt_successor_key(self.ciphers_by_term, self.root_key() if root_key is None else root_key)
 
     def import_root_key(self, successor: bytes) -> None:
         """Accept the output of another member's `export_root_key`, for use now or when its keyring is replicated.
@@ -130,7 +130,7 @@ class BarrierKeys:
         Raises BarrierSealed, or RootKeyInvalid if that member shares no key term with this node.
         """
         self.require_keyring()
-        self._candidates.add(decrypt_successor_key(self.by_term, successor))
+        self._candidates.add(decrypt_successor_key(self.ciphers_by_term, successor))
         if self.is_root_key_stale:
             with suppress(RootKeyInvalid):
                 self.reload()
@@ -143,21 +143,24 @@ class BarrierKeys:
             raise BarrierSealed("the barrier is sealed")
         return self.keyring
 
-    def require_current(self) -> None:
-        """Raise NotActive if the keys are stale: the stored keyring might not decrypt records encrypted with them."""
+    def require_current_root_key(self) -> None:
+        """Raise NotActive if the root key is stale.
+
+        This node's keyring is then outdated too, so the stored keyring might not decrypt what this node encrypts.
+        """
         if self.is_root_key_stale:
             raise NotActive(STALE_ROOT_KEY_MESSAGE)
 
     def get_encryption_counts(self) -> dict[int, int]:
         """Return the number of records that each term has encrypted."""
-        return {term: aead.encryptions for term, aead in self.by_term.items()}
+        return {term: aead.encryptions for term, aead in self.ciphers_by_term.items()}
 
     def _decrypt_keyring(self, root_key: bytes) -> Keyring:
         """Read and decrypt the stored keyring. Raises RootKeyInvalid."""
         record = self._backend.get(KEYRING_KEY)
         if record is None:
             raise BarrierUninitialized("the barrier is not initialized")
-        if record[FLAGS_OFFSET] != FLAGS_ROOT:
+        if record[FLAGS_OFFSET] != FLAGS_ROOT_KEY:
             raise FrameInvalid("the keyring's record has the wrong type")
         if len(root_key) != KEY_BYTES:
             raise RootKeyInvalid("the root key has an invalid length")
@@ -168,7 +171,7 @@ class BarrierKeys:
 
     def _decrypt_with_successor(self) -> tuple[bytes, Keyring]:
         """Return the successor root key that decrypts the stored keyring, together with that keyring."""
-        for root_key in self._candidates.iter_keys(self.by_term, self._backend.get(SUCCESSOR_KEY)):
+        for root_key in self._candidates.iter_keys(self.ciphers_by_term, self._backend.get(SUCCESSOR_RECORD_KEY)):
             try:
                 return root_key, self._decrypt_keyring(root_key)
             except RootKeyInvalid:
@@ -177,27 +180,31 @@ class BarrierKeys:
 
     def _install_keyring(self, keyring: Keyring) -> None:
         unchanged_ciphers = self._find_unchanged_ciphers(keyring)
-        self.by_term = {
+        self.ciphers_by_term = {
             t.term: unchanged_ciphers.get(t.term) or AEAD(t.key.reveal(), t.encryptions) for t in keyring.terms
         }
         for term in keyring.terms:
-            self.by_term[term.term].encryptions = max(self.by_term[term.term].encryptions, term.encryptions)
-        self.by_prefix = {build_record_prefix(term): aead for term, aead in self.by_term.items()}
+            self.ciphers_by_term[term.term].encryptions = max(
+                self.ciphers_by_term[term.term].encryptions, term.encryptions
+            )
+        self.ciphers_by_prefix = {build_record_prefix(term): aead for term, aead in self.ciphers_by_term.items()}
         self.keyring = keyring
         self.is_root_key_stale = False
         self._loaded_generation = self._generation()
         active = keyring.active.term
-        record_prefix, seal = build_record_prefix(active), self.by_term[active].seal
-        self.seal_record = lambda key, value: record_prefix + seal(value, key)
+        record_prefix, seal = build_record_prefix(active), self.ciphers_by_term[active].seal
+        self.encrypt_record = lambda key, value: record_prefix + seal(value, key)
 
     def _find_unchanged_ciphers(self, keyring: Keyring) -> dict[int, AEAD]:
         """Return the ciphers whose keys are unchanged in `keyring`. A snapshot restore can change a term's key."""
         previous_keys = {} if self.keyring is None else {term.term: term.key for term in self.keyring.terms}
         return {
-            term.term: self.by_term[term.term] for term in keyring.terms if previous_keys.get(term.term) == term.key
+            term.term: self.ciphers_by_term[term.term]
+            for term in keyring.terms
+            if previous_keys.get(term.term) == term.key
         }
 
 
 def build_record_prefix(term: int) -> bytes:
-    """Return the bytes that follow the index in a record of a key term: kind, term and version."""
+    """Return the bytes that follow the index in each record encrypted with `term`: record type, term and version."""
     return bytes([FLAGS_BARRIER]) + frame.HEADER.pack(term, frame.VERSION)

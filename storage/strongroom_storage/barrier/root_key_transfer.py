@@ -1,8 +1,8 @@
-"""Pass a new root key to unsealed nodes, encrypted under the key terms that they hold. Pure.
+"""Pass a new root key to unsealed nodes, encrypted under each key of their keyring. No I/O.
 
-Members send the key over their cluster connections instead of storing it, because anyone who once had a key term could
-decrypt it from any later copy of the store. Nodes of the first release expect it in a record, which is written only
-while the cluster contains such nodes.
+Members send the new root key (the *successor*) over their cluster connections instead of storing it. If it were stored,
+anyone who once had a key of the keyring could decrypt it from any later copy of the store. Nodes of the first release
+expect it in a record, which is written only while the cluster contains such nodes.
 """
 
 from collections import deque
@@ -15,8 +15,8 @@ from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER
 from strongroom_storage.errors import CodecInvalid, FrameInvalid, RootKeyInvalid
 
-# Nested under the keyring's key, so that only the barrier can read or write it.
-SUCCESSOR_KEY: Final = b"core/keyring/root-key"
+# This storage key is nested under the keyring's storage key, so that only the barrier can read or write the record.
+SUCCESSOR_RECORD_KEY: Final = b"core/keyring/root-key"
 
 KEY_TRANSFER_FORMAT: Final = 2
 """The first node format in which members send each other a new root key. Older nodes read it from the store."""
@@ -27,13 +27,13 @@ CANDIDATES_MAX: Final = 4
 
 def encrypt_successor_key(keys: Mapping[int, AEAD], root_key: bytes) -> bytes:
     """Encrypt `root_key` once under each of `keys`, which are indexed by term."""
-    return codec.pack([[term, key.seal(root_key, SUCCESSOR_KEY)] for term, key in keys.items()])
+    return codec.pack([[term, key.seal(root_key, SUCCESSOR_RECORD_KEY)] for term, key in keys.items()])
 
 
 def decrypt_successor_key(keys: Mapping[int, AEAD], sealed: bytes) -> bytes:
     """Decrypt the output of `encrypt_successor_key`. Raises RootKeyInvalid if none of `keys` decrypts it."""
     try:
-        return next(keys[term].open(body, SUCCESSOR_KEY) for term, body in codec.unpack(sealed) if term in keys)
+        return next(keys[term].open(body, SUCCESSOR_RECORD_KEY) for term, body in codec.unpack(sealed) if term in keys)
     except (CodecInvalid, FrameInvalid, StopIteration, TypeError, ValueError) as error:
         raise RootKeyInvalid("the root key was replaced, and its successor cannot be decrypted") from error
 

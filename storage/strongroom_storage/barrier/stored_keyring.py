@@ -10,15 +10,20 @@ from strongroom_storage.backend import Backend
 from strongroom_storage.barrier.keyring import Keyring, KeyTerm, RotationConfig
 from strongroom_storage.barrier.keys import BarrierKeys, build_record_prefix
 from strongroom_storage.barrier.plain import build_plain_operations
-from strongroom_storage.barrier.root_key_transfer import KEY_TRANSFER_FORMAT, SUCCESSOR_KEY, build_successor_record
+from strongroom_storage.barrier.root_key_transfer import (
+    KEY_TRANSFER_FORMAT,
+    SUCCESSOR_RECORD_KEY,
+    build_successor_record,
+)
 from strongroom_storage.barrier.write_fence import WriteFence
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
 from strongroom_storage.crypto.entropy import random_bytes
-from strongroom_storage.entry import FLAGS_ROOT, KEYRING_KEY, encode_value_key
+from strongroom_storage.entry import FLAGS_ROOT_KEY, KEYRING_KEY, encode_value_key
 from strongroom_storage.errors import BarrierInitialized, CommitUnknown, RootKeyInvalid
 from strongroom_storage.log import Operation, WriteLog
 
-# The count is stored after this many encryptions. A crash loses about as many: less than 0.002 % of a term's limit.
+# A key term's encryption count is persisted after this many encryptions. After a crash, the count can be too low by
+# about this number, which is less than 0.002 % of a term's limit.
 _PERSIST_INTERVAL_ENCRYPTIONS: Final = 1 << 16
 
 
@@ -71,7 +76,7 @@ class StoredKeyring:
     def status(self) -> KeyStatus:
         """Return the status of the active key term. Raises BarrierSealed."""
         active = self._keys.require_keyring().active
-        return KeyStatus(active.term, active.installed, self._keys.by_term[active.term].encryptions)
+        return KeyStatus(active.term, active.installed, self._keys.ciphers_by_term[active.term].encryptions)
 
     @property
     def rotation(self) -> RotationConfig:
@@ -93,9 +98,10 @@ class StoredKeyring:
             return keyring.active.term
 
     async def adopt(self, keyring: Keyring) -> bool:
-        """Store another site's keyring under this site's root key.
+        """Store the keyring of another site (a cluster in replication), encrypted with this site's root key.
 
-        Returns False, and stores nothing, if this site is not fenced or `keyring` lacks one of the current keys.
+        Returns False, and stores nothing, if `keyring` lacks one of the current keys, or if this site is not
+        write-fenced (restricted in what it may write, as a replication secondary is).
         """
         async with self._lock:
             if self._fence.prefixes is None or not keyring.extends(self._keys.require_keyring()):
@@ -114,7 +120,8 @@ class StoredKeyring:
         The new term is needed because anyone who had the old root key can read the terms stored under it.
         `plain_records` stay readable while sealed; `encrypted_records` are encrypted under the new term. Other members
         must already have received the new root key. Once the write is queued, cancellation is deferred until it
-        completes. A write-fenced site adds no term, because another site assigns the term numbers.
+        completes. A write-fenced cluster, such as a replication secondary, adds no term, because another cluster
+        assigns the term numbers.
         """
         keys = self._keys
         async with self._lock:
@@ -124,7 +131,7 @@ class StoredKeyring:
             record = (
                 None
                 if self._is_format_readable(KEY_TRANSFER_FORMAT)
-                else build_successor_record(keys.by_term, root_key)
+                else build_successor_record(keys.ciphers_by_term, root_key)
             )
             keys.add_root_key_candidate(root_key)
             await self._store_keyring(
@@ -132,7 +139,7 @@ class StoredKeyring:
                 root_key,
                 [
                     *build_plain_operations(plain_records or {}),
-                    (SUCCESSOR_KEY, record),
+                    (SUCCESSOR_RECORD_KEY, record),
                     *_encrypt_records(keyring.active, encrypted_records or {}),
                 ],
             )
@@ -146,7 +153,7 @@ class StoredKeyring:
         if keyring is None or self._keys.is_root_key_stale or not self._log.is_active:
             return False
         active = keyring.active
-        encryptions = self._keys.by_term[active.term].encryptions
+        encryptions = self._keys.ciphers_by_term[active.term].encryptions
         if keyring.is_rotation_due(encryptions, self._clock()):
             await self.rotate()
             return True
@@ -175,11 +182,11 @@ class StoredKeyring:
         """
         if len(root_key) != KEY_BYTES:
             raise RootKeyInvalid("the root key has an invalid length")
-        self._keys.require_current()
+        self._keys.require_current_root_key()
         self._log.admit()
         self._fence.check_keys([KEYRING_KEY, *(key for key, _ in extra_operations)])
         store_replacement_count = self._keys.store_replacement_count
-        body = bytes([FLAGS_ROOT]) + keyring.encrypt(root_key, KEYRING_KEY)
+        body = bytes([FLAGS_ROOT_KEY]) + keyring.encrypt(root_key, KEYRING_KEY)
         write_future = self._log.submit([(KEYRING_KEY, body), *extra_operations])
         cancelled: asyncio.CancelledError | None = None
         while not write_future.is_settled:

@@ -46,7 +46,9 @@ class AEAD:
         try:
             return self._decrypt(sealed[offset:body_offset], sealed[body_offset:], associated_data)
         except InvalidTag:
-            raise FrameInvalid("record authentication failed: it was modified or moved to another key") from None
+            raise FrameInvalid(
+                "record authentication failed: it was modified or moved to another storage key"
+            ) from None
 
     def __repr__(self) -> str:
         """Return a placeholder that hides the key."""

@@ -17,7 +17,7 @@ OVERHEAD_BYTES: Final = HEADER.size + NONCE_BYTES + TAG_BYTES
 def seal_frame(key: AEAD, term: int, path: bytes, plaintext: bytes) -> bytes:
     """Encrypt one entry with the key of a term. Raises KeyTermExhausted after 2**32 frames under one key.
 
-    `BarrierKeys.seal_record` builds the same bytes with a precomputed header: change both together.
+    `BarrierKeys.encrypt_record` builds the same bytes with a precomputed header: change both together.
     """
     return HEADER.pack(term, VERSION) + key.seal(plaintext, path)
 

@@ -20,10 +20,10 @@ def seal_envelope(key: bytes, key_id: str, plaintext: bytes) -> bytes:
 
     Raises SealConfigInvalid for an id over 255 bytes.
     """
-    name = key_id.encode()
-    if len(name) > KEY_ID_BYTES_MAX:
+    key_id_bytes = key_id.encode()
+    if len(key_id_bytes) > KEY_ID_BYTES_MAX:
         raise SealConfigInvalid(f"a key id is longer than {KEY_ID_BYTES_MAX} bytes")
-    header = _MAGIC + bytes((len(name),)) + name
+    header = _MAGIC + bytes((len(key_id_bytes),)) + key_id_bytes
     return header + AEAD(key).seal(plaintext, header)
 
 
@@ -31,9 +31,9 @@ def read_envelope_key_id(envelope: bytes) -> str:
     """Return an envelope's key ID, without authenticating it. Raises UnwrapFailed for a malformed envelope."""
     if len(envelope) < _KEY_ID_OFFSET or not envelope.startswith(_MAGIC):
         raise UnwrapFailed("the wrapped key has an unknown format")
-    name = envelope[_KEY_ID_OFFSET : _KEY_ID_OFFSET + envelope[_KEY_ID_OFFSET - 1]]
+    key_id_bytes = envelope[_KEY_ID_OFFSET : _KEY_ID_OFFSET + envelope[_KEY_ID_OFFSET - 1]]
     try:
-        return name.decode()
+        return key_id_bytes.decode()
     except UnicodeDecodeError:
         raise UnwrapFailed("the wrapped key has an unknown format") from None
 

@@ -19,7 +19,7 @@ NO_NONCE: Final = ""
 class ShareCollector:
     """The shares submitted so far. The repr omits them.
 
-    Anyone can forge a share, and only a complete set reveals a wrong one. Shares submitted with a token
+    Anyone can submit a forged share, which is detected only when the set is complete. Shares submitted with a token
     (`is_authenticated`) are therefore tracked separately, so that unauthenticated clients cannot stop them from forming
     a complete set.
     """
@@ -199,7 +199,10 @@ class RekeyProgress:
 
 @dataclass(slots=True)
 class RootGeneration:
-    """A root token generation. Exactly one of `otp` and `pgp_key` is set. `requires_token` is as for a rekey."""
+    """The state of a root token generation. Exactly one of `otp` and `pgp_key` is set.
+
+    An attempt that was started with a token can be canceled or replaced only with a token (`requires_token`).
+    """
 
     nonce: str
     otp: str = field(default="", repr=False)

@@ -53,7 +53,7 @@ def invert(element: int) -> int:
 
 
 def _choose_coordinates(count: int, entropy: Callable[[int], bytes]) -> list[int]:
-    """Choose distinct random x coordinates from 1..255 with one draw, so that bad entropy cannot cause a loop."""
+    """Choose distinct random x coordinates from 1..255 by shuffling, because retries could loop on bad entropy."""
     keys = entropy(SHARES_MAX * _SORT_KEY_BYTES)
     order = sorted(range(1, SHARES_MAX + 1), key=lambda x: keys[(x - 1) * _SORT_KEY_BYTES : x * _SORT_KEY_BYTES])
     return order[:count]

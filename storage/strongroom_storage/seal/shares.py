@@ -92,8 +92,8 @@ def check_share_length(share: bytes, threshold: int) -> None:
         )
 
 
-def check_share(share: bytes) -> None:
-    """Raise ShareInvalid if a share is too short or too long for any threshold; see also `check_share_length`."""
+def check_share_length_bounds(share: bytes) -> None:
+    """Raise ShareInvalid if a share's length is out of range. `check_share_length` checks the exact length."""
     if len(share) < SHARE_BYTES_MIN:
         raise ShareInvalid(f"key is shorter than minimum {SHARE_BYTES_MIN} bytes")
     if len(share) > SHARE_BYTES_MAX:

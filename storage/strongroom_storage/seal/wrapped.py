@@ -33,15 +33,15 @@ class WrappedKey:
     ciphertext: bytes
 
 
-def seal_wrapped(data_key: bytes, wrapped: WrappedKey, plaintext: bytes) -> bytes:
+def encrypt_envelope(data_key: bytes, wrapped: WrappedKey, plaintext: bytes) -> bytes:
     """Encrypt `plaintext` with `data_key`, and return an envelope that includes `wrapped`.
 
     Raises SealConfigInvalid if the key ID or the wrapped key is too long.
     """
-    name = wrapped.key_id.encode()
-    if len(name) > KEY_ID_BYTES_MAX or len(wrapped.ciphertext) > WRAPPED_KEY_BYTES_MAX:
+    key_id = wrapped.key_id.encode()
+    if len(key_id) > KEY_ID_BYTES_MAX or len(wrapped.ciphertext) > WRAPPED_KEY_BYTES_MAX:
         raise SealConfigInvalid("the seal's key id or its wrapped key is too long")
-    header = _MAGIC + bytes((len(name),)) + name + _LENGTH.pack(len(wrapped.ciphertext)) + wrapped.ciphertext
+    header = _MAGIC + bytes((len(key_id),)) + key_id + _LENGTH.pack(len(wrapped.ciphertext)) + wrapped.ciphertext
     return header + AEAD(data_key).seal(plaintext, header)
 
 
@@ -50,7 +50,7 @@ def read_wrapped_key(envelope: bytes) -> WrappedKey:
     return _parse_envelope(envelope)[0]
 
 
-def open_wrapped(data_key: bytes, envelope: bytes) -> bytes:
+def decrypt_envelope(data_key: bytes, envelope: bytes) -> bytes:
     """Decrypt an envelope. Raises UnwrapFailed if the data key is wrong or the envelope was modified."""
     _, body_offset = _parse_envelope(envelope)
     if len(data_key) != DATA_KEY_BYTES:
@@ -65,13 +65,13 @@ def _parse_envelope(envelope: bytes) -> tuple[WrappedKey, int]:
     if not envelope.startswith(_MAGIC):
         raise UnwrapFailed(_UNKNOWN_FORMAT_MESSAGE)
     try:
-        name_offset = len(_MAGIC) + 1
-        length_offset = name_offset + envelope[name_offset - 1]
-        key_offset = length_offset + _LENGTH.size
-        body_offset = key_offset + _LENGTH.unpack_from(envelope, length_offset)[0]
-        name = envelope[name_offset:length_offset].decode()
+        key_id_offset = len(_MAGIC) + 1
+        length_offset = key_id_offset + envelope[key_id_offset - 1]
+        wrapped_key_offset = length_offset + _LENGTH.size
+        body_offset = wrapped_key_offset + _LENGTH.unpack_from(envelope, length_offset)[0]
+        key_id = envelope[key_id_offset:length_offset].decode()
     except (IndexError, ValueError, error):
         raise UnwrapFailed(_UNKNOWN_FORMAT_MESSAGE) from None
     if body_offset > len(envelope):
         raise UnwrapFailed(_UNKNOWN_FORMAT_MESSAGE)
-    return WrappedKey(name, envelope[key_offset:body_offset]), body_offset
+    return WrappedKey(key_id, envelope[wrapped_key_offset:body_offset]), body_offset

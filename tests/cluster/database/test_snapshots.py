@@ -111,7 +111,7 @@ async def test_snapshot_with_missing_parts_is_rejected(harness: DatabaseHarness)
 
 async def test_snapshot_interrupted_by_a_restore_is_retried(harness: DatabaseHarness, monkeypatch):
     monkeypatch.setattr(compaction, "_POLL_INTERVAL_SECONDS", 0.02)
-    monkeypatch.setattr(compaction, "_RETRY_SECONDS", 0.02)
+    monkeypatch.setattr(compaction, "_RETRY_DELAY_SECONDS", 0.02)
     harness.settings = {"log_bytes_min": 1 << 18, "trailing_entries": 5}
     await harness.start("a")
     leader = await harness.leader()

@@ -4,7 +4,12 @@ import asyncio
 
 import pytest
 
-from strongroom_cluster.database.decision import NOTICE_TTL_SECONDS, LeaderRow, StallNotice, extend_lease_for_stall
+from strongroom_cluster.database.decision import (
+    STALL_NOTICE_TTL_SECONDS,
+    LeaderRow,
+    StallNotice,
+    extend_lease_for_stall,
+)
 
 EXPIRED = LeaderRow(term=7, holder="a", address="a:1", seconds_since_renewal=4.0, is_connected=True, last_index=1)
 
@@ -13,7 +18,7 @@ EXPIRED = LeaderRow(term=7, holder="a", address="a:1", seconds_since_renewal=4.0
     ("notice", "seconds_since_renewal"),
     [
         (StallNotice("a", 7, 100.0), 0.0),
-        (StallNotice("a", 7, 99.9 - NOTICE_TTL_SECONDS), 4.0),
+        (StallNotice("a", 7, 99.9 - STALL_NOTICE_TTL_SECONDS), 4.0),
         (StallNotice("a", 6, 100.0), 4.0),
         (StallNotice("b", 7, 100.0), 4.0),
         (StallNotice(), 4.0),
@@ -25,7 +30,7 @@ def test_only_a_recent_stall_notice_from_the_leader_extends_its_lease(notice, se
 
 @pytest.mark.integration
 async def test_standby_takes_over_an_expired_lease_only_when_stall_notices_stop(harness, monkeypatch):
-    monkeypatch.setattr("strongroom_cluster.database.decision.NOTICE_TTL_SECONDS", 3600)
+    monkeypatch.setattr("strongroom_cluster.database.decision.STALL_NOTICE_TTL_SECONDS", 3600)
     await harness.start("a")
     leader = await harness.leader()
     standby = await harness.start("b")
@@ -37,7 +42,7 @@ async def test_standby_takes_over_an_expired_lease_only_when_stall_notices_stop(
         for _ in range(2):  # a read makes the standby poll
             await standby.log.read_index()
         assert standby.log.leader == "a"
-        monkeypatch.setattr("strongroom_cluster.database.decision.NOTICE_TTL_SECONDS", 0)
+        monkeypatch.setattr("strongroom_cluster.database.decision.STALL_NOTICE_TTL_SECONDS", 0)
         async with asyncio.timeout(60):
             while not standby.log.is_active:
                 await standby.log.wait_for_change(1)

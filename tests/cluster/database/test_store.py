@@ -211,7 +211,7 @@ async def test_leader_tracks_the_log_size(harness: DatabaseHarness):
     other = next(store for store in harness.stores.values() if store is not leader)
     await leader.log.propose(write("k", bytes(100_000)))
     await wait_until(lambda: leader.log.log_bytes > 100_000)
-    assert leader.log.append_seconds.count == 1
+    assert leader.log.append_latency_seconds.count == 1
     assert other.log.log_bytes == 0
 
 

@@ -299,7 +299,7 @@ async def test_requests_in_flight_and_waiting_are_bounded(
     active: ActiveNode, standby: ForwardSender, monkeypatch
 ) -> None:
     monkeypatch.setattr(sender, "IN_FLIGHT_MAX", 2)
-    monkeypatch.setattr(sender, "WAITING_MAX", 2)
+    monkeypatch.setattr(sender, "WAITING_REQUESTS_MAX", 2)
     held = [await start_request(active, standby, do="wait") for _ in range(2)]
     waiting = [asyncio.ensure_future(standby.forward("n1", active.address, {}, b"%d" % n, 5)) for n in range(2)]
     await asyncio.sleep(0)

@@ -202,7 +202,7 @@ async def test_a_read_only_server_counts_as_unreachable(sessions, database_serve
 async def test_raise_term_skips_a_term_whose_lock_is_held(sessions, monkeypatch):
     leader, competitor = sessions
     term = await leader.take_leadership(0, "a:1")
-    await competitor._query(f"SELECT GET_LOCK({competitor._registration.locks.build_term_name(term + 1)}, 0)")
+    await competitor._query(f"SELECT GET_LOCK({competitor._registration.locks.build_term_lock_name(term + 1)}, 0)")
     random_steps = iter([bytes(8), (5).to_bytes(8)])
     monkeypatch.setattr(session_module, "random_bytes", lambda _count: next(random_steps))
     assert await leader.raise_term(term) == term + 6

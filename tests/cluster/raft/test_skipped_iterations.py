@@ -11,7 +11,7 @@ def is_woken_by_sync(core, batch=None):
     wakes = []
     core.wake = lambda: wakes.append(True)
     core.journal.write(batch or core.take_next_write())
-    core.on_synced(may_skip_iteration=True)
+    core.on_synced(may_skip_wakeup=True)
     return bool(wakes)
 
 

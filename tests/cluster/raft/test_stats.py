@@ -44,10 +44,10 @@ async def test_proposals_reads_elections_and_traffic_are_counted(cluster):
     assert (stats.reads_rejected, stats.rejected, stats.undecided, stats.quorums_lost) == (0, 0, 0, 0)
     for store in cluster.stores.values():
         node_stats = store.log.stats
-        assert node_stats.applied == node_stats.apply_entries.total >= stats.proposed
+        assert node_stats.applied == node_stats.entries_per_apply.total >= stats.proposed
         assert 0 < node_stats.apply_seconds.count <= node_stats.applied
-        assert node_stats.sync_entries.total >= stats.proposed
-        assert node_stats.sync_seconds.count == node_stats.sync_entries.count
+        assert node_stats.entries_per_sync.total >= stats.proposed
+        assert node_stats.sync_seconds.count == node_stats.entries_per_sync.count
     for store in others:
         assert (store.log.stats.rejected, store.log.stats.leaders_followed >= 1) == (1, True)
         assert store.log.stats.traffic.keys() == cluster.stores.keys() - {store.settings.node_id}

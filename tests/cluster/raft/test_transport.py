@@ -353,7 +353,7 @@ async def test_connection_accepted_during_shutdown_is_closed(loop_iterations: in
 
 async def test_listener_retries_after_an_accept_error(server, monkeypatch) -> None:
     server_transport, _ = server
-    monkeypatch.setattr(listener, "_ACCEPT_RETRY_SECONDS", 0.01)
+    monkeypatch.setattr(listener, "_ACCEPT_RETRY_DELAY_SECONDS", 0.01)
     errors = iter([OSError(24, "Too many open files")] * 3)
     real_accept = socket.socket.accept
 

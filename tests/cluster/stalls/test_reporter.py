@@ -48,7 +48,7 @@ class Node:
 
     @property
     def connected(self):
-        return self.connections.notices.connected_peers
+        return self.connections.stall_notice_receiver.connected_peers
 
 
 @pytest.fixture
@@ -95,12 +95,12 @@ async def test_no_stall_notice_arrives_from_a_node_without_a_raft_role_or_during
 
 async def test_reporter_runs_only_while_there_are_peers(pair):
     sender, receiver = pair
-    reporter = sender.connections.reporter
+    reporter = sender.connections.stall_reporter
     assert reporter.pid is None
     await connect(sender, receiver)
     process = Path(f"/proc/{reporter.pid}")
     assert b"PRIVATE" not in (process / "cmdline").read_bytes()
-    assert sender.connections.reporter._stdin_socket.family == socket.AF_UNIX, (
+    assert sender.connections.stall_reporter._stdin_socket.family == socket.AF_UNIX, (
         "/proc can reopen a pipe, but not a socket"
     )
     assert "Max core file size        0                    0" in (process / "limits").read_text()
@@ -112,7 +112,7 @@ async def test_reporter_runs_only_while_there_are_peers(pair):
 async def test_killed_reporter_is_restarted_with_a_warning(pair):
     sender, receiver = pair
     await connect(sender, receiver)
-    reporter = sender.connections.reporter
+    reporter = sender.connections.stall_reporter
     first = reporter.pid
     with capture_logs() as logs:
         os.kill(first, signal.SIGKILL)
@@ -183,7 +183,7 @@ async def test_no_stall_notice_is_sent_while_the_process_is_stopped_by_sigstop(p
             process.send_signal(signal.SIGCONT)
             await wait_until(lambda: receiver.notices)
         finally:
-            receiver.connections.notices.close()
+            receiver.connections.stall_notice_receiver.close()
             await asyncio.gather(report_task, return_exceptions=True)
             process.kill()
             os.close(status)

@@ -162,7 +162,7 @@ async def test_certificate_is_rendered_even_if_its_pkicert_file_cannot_be_writte
         record.symlink_to(record if obstacle == "link to itself" else os.devnull)
     await issuer.run({"out": issuer.call(BOTH)})
     assert issuer.describe("out") == ["certificate web", "key web"]
-    assert "cannot record a certificate" in log.getvalue()
+    assert "cannot write the pkiCert metadata file" in log.getvalue()
 
 
 async def test_pkicert_file_is_private_and_replaces_a_symlink_without_following_it(issuer, app):

@@ -22,7 +22,7 @@ async def node():
 
 
 async def test_one_anchor_per_day_is_retained(node, monkeypatch):
-    monkeypatch.setattr(anchors, "DAYS_MAX", 3)
+    monkeypatch.setattr(anchors, "DAILY_ANCHORS_MAX", 3)
     store = node.core.audit_manager.anchors
     for number in range(1, 11):
         await store.store_links("n", [build_link(number)])

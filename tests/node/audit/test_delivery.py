@@ -141,7 +141,7 @@ async def test_device_that_keeps_up_under_load_is_not_reported_as_lagging(spool,
     task.cancel()
     device_delivery.close(is_disabled=False)
     device_delivery._executor.shutdown(wait=True)
-    assert max(lags) < delivery.LAGGING_SECONDS
+    assert max(lags) < delivery.LAG_THRESHOLD_SECONDS
 
 
 def list_delays(rate, start, interval, count):

@@ -24,7 +24,7 @@ def test_config_and_log_flags_become_options() -> None:
     server_options = parse_options("-config=a.hcl", "-config", "b", "-log-level=debug", "-log-rotate-duration=1h")
     assert server_options.config_paths == ("a.hcl", "b")
     assert server_options.log_level == "debug"
-    assert server_options.log_rotate_seconds == 3600.0
+    assert server_options.log_rotate_interval_seconds == 3600.0
     assert not server_options.dev
     assert parse_options(VAULT_LOCAL_CONFIG="{}").config_paths == ()
     assert parse_options(BAO_CONFIG_PATH="c.hcl").config_paths == ("c.hcl",)

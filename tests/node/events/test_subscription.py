@@ -197,7 +197,7 @@ async def test_subscriber_is_denied_outside_the_bound_cidrs_of_its_token(node):
 
 
 async def test_subscriber_resumes_after_an_event_or_a_ping(node, monkeypatch):
-    monkeypatch.setattr(subscription, "PING_TICKS", 0)
+    monkeypatch.setattr(subscription, "PING_INTERVAL_TICKS", 0)
     async with node.subscribe("root", filter="data_path contains app") as subscriber:
         for name in ("noise", "app1"):
             await node.put(name)

@@ -69,7 +69,7 @@ async def test_invalid_frame_closes_only_its_connection(node, data, code):
 
 
 async def test_stalled_client_is_closed_with_4408_and_does_not_delay_other_subscribers(node, monkeypatch):
-    monkeypatch.setattr(websocket, "STALL_SECONDS_MAX", 0.05)
+    monkeypatch.setattr(websocket, "WRITE_TIMEOUT_SECONDS", 0.05)
     client = await node.edge.connect()
     await client.get(PATH, *HANDSHAKE)
     transport = (await node.edge.connection()).transport

@@ -26,7 +26,13 @@ async def cluster(tmp_path):
     gateway_hooks = GatewayHooks(
         run=NOWHERE, select_node=NOWHERE, is_replayable=NOWHERE, cluster_id=str, wait_for_foreign_index=NOWHERE
     )
-    hooks = CoreHooks(gateway=gateway_hooks, seal_info=NOWHERE, origin=NOWHERE, observer=NOWHERE, now=lambda: 1.0)
+    hooks = CoreHooks(
+        gateway=gateway_hooks,
+        seal_info=NOWHERE,
+        get_snapshot_source=NOWHERE,
+        get_snapshot_observer=NOWHERE,
+        now=lambda: 1.0,
+    )
     cluster = RaftCluster(store, node_info, hooks, events=NOWHERE, autopilot_interval_seconds=1.0)
     await cluster.bootstrap()
     await store.barrier.keyring.initialize(ROOT_KEY)

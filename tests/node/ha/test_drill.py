@@ -60,7 +60,7 @@ class FakeCluster:
 
 @pytest.fixture
 async def cluster(monkeypatch):
-    for name in ("WARMUP_SECONDS", "PROBE_INTERVAL_SECONDS", "EXPIRY_POLL_SECONDS"):
+    for name in ("WARMUP_SECONDS", "PROBE_INTERVAL_SECONDS", "EXPIRY_POLL_INTERVAL_SECONDS"):
         monkeypatch.setattr(drill, name, 0.002)
     async with running_node() as node:
         fake = FakeCluster(node)

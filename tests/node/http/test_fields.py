@@ -6,7 +6,7 @@ import pytest
 from support.harness.edge import decode_body
 
 from strongroom_node.http.errors import WireError
-from strongroom_node.http.fields import decode_small_body
+from strongroom_node.http.fields import decode_unauthenticated_body
 from strongroom_node.http.forms import UNAUTHENTICATED_BYTES_MAX as FORM_BYTES_MAX
 from strongroom_node.http.json_limits import UNAUTHENTICATED_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits
@@ -59,7 +59,7 @@ def measure_decoding(body, content_type):
     for _ in range(9):
         before = time.thread_time()
         try:
-            decode_small_body(body, content_type)
+            decode_unauthenticated_body(body, content_type)
         except WireError as error:
             assert error.status == 400  # noqa: PT017  -- some are taken, some refused, none too slowly
         durations.append(time.thread_time() - before)
@@ -77,9 +77,9 @@ def test_worst_case_unauthenticated_bodies_decode_in_milliseconds(body, content_
 
 
 def test_large_unauthenticated_body_cannot_have_many_entries():
-    assert decode_small_body(build_list_body(b"9" * 9), "")
+    assert decode_unauthenticated_body(build_list_body(b"9" * 9), "")
     with pytest.raises(WireError, match="entries in a large unauthenticated request"):
-        decode_small_body(build_list_body(b"9" * 20), "")
+        decode_unauthenticated_body(build_list_body(b"9" * 20), "")
 
 
 def test_oversized_body_is_rejected_only_without_a_token():
@@ -88,7 +88,7 @@ def test_oversized_body_is_rejected_only_without_a_token():
         (b"a=" + b"x" * FORM_BYTES_MAX, FORM),
     ):
         with pytest.raises(WireError) as raised:
-            decode_small_body(body, content_type)
+            decode_unauthenticated_body(body, content_type)
         assert raised.value.status == 413
         assert decode_body(body, content_type, JSONLimits())["a"]
 
@@ -97,7 +97,7 @@ def test_json_fractions_decode_as_floats_but_as_strings_in_unauthenticated_reque
     assert decode_body(b'{"a":[1.5,-0.0,1e3,1.9999999999999999999999e-300]}', "", JSONLimits())["a"] == [
         1.5, -0.0, 1000.0, 1.9999999999999999999999e-300,
     ]  # fmt: skip
-    assert decode_small_body(b'{"a":1.5,"b":15}', "") == {"a": "1.5", "b": 15}
+    assert decode_unauthenticated_body(b'{"a":1.5,"b":15}', "") == {"a": "1.5", "b": 15}
 
 
 @pytest.mark.parametrize(

@@ -79,7 +79,7 @@ async def test_a_forced_deletion_needs_sudo_and_abandons_the_leases(node):
 
 @pytest.mark.integration
 async def test_a_deletion_survives_a_failover_after_each_of_its_writes(node, monkeypatch):
-    monkeypatch.setattr(deletion, "BATCH_KEYS", 4)
+    monkeypatch.setattr(deletion, "DELETE_BATCH_SIZE", 4)
     await fill(node)
     await node.core._stop_duties()
     await node.request("delete", "a/sys/namespaces/c")
@@ -156,7 +156,7 @@ async def test_corrupt_lease_is_abandoned_only_by_a_forced_deletion(node):
 
 async def test_forced_deletion_removes_abandoned_leases_before_the_data_of_their_mounts(node, monkeypatch):
     """After a failover, a remaining lease would be revoked by a mount that has lost its configuration."""
-    monkeypatch.setattr(deletion, "BATCH_KEYS", 1)
+    monkeypatch.setattr(deletion, "DELETE_BATCH_SIZE", 1)
     await node.request("read", "b/accounts/creds")
     node.accounts.is_down = True
     delete_tokens, remaining_leases = deletion._delete_tokens, []

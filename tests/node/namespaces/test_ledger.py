@@ -169,7 +169,7 @@ async def test_byte_limit_exemption_of_a_plugin_path_depends_on_its_pattern_unle
 
 
 async def test_only_stored_certificates_can_be_revoked_once_the_revocation_reserve_is_exhausted(node, monkeypatch):
-    monkeypatch.setattr(ledger, "REVOCATION_RESERVE_BYTES", 2000)
+    monkeypatch.setattr(ledger, "REVOCATION_OVER_QUOTA_BYTES_MAX", 2000)
     await node.request("update", "a/c/sys/mounts/pki", type="pki")
     await node.request("update", "a/c/pki/root/generate/internal", common_name="CA", key_type="ec", ttl="10h")
 

@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.namespaces.names import is_valid_name, parse_suffix, validate_name
+from strongroom_node.namespaces.names import is_valid_name, parse_namespace_suffix, validate_name
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.tokens import ids
 
@@ -35,5 +35,7 @@ def test_is_valid_name_agrees_with_validate_name(name):
 
 def test_namespace_suffix_is_parsed_only_from_a_valid_id_after_the_last_dot():
     token = ids.generate_service_token()
-    assert parse_suffix(token + ".aB3dE6") == "aB3dE6"
-    assert {parse_suffix(text) for text in (token, "", ".", "x.aB3dE", "x.aB3dE67", "x.a/../b", "x.aB3dEé")} == {""}
+    assert parse_namespace_suffix(token + ".aB3dE6") == "aB3dE6"
+    assert {
+        parse_namespace_suffix(text) for text in (token, "", ".", "x.aB3dE", "x.aB3dE67", "x.a/../b", "x.aB3dEé")
+    } == {""}

@@ -16,7 +16,7 @@ from strongroom_node.plugin_host import instance, process, rpc
 from strongroom_node.plugin_host.backend import paths
 from strongroom_node.plugin_host.backend.declaration import declare_backend
 from strongroom_node.plugin_host.backend.messages import (
-    NANOSECONDS,
+    NANOSECONDS_PER_SECOND,
     EntryMessage,
     LeaseOptions,
     PluginAlias,
@@ -36,7 +36,7 @@ from strongroom_storage.errors import WriteFenced
 
 pytestmark = pytest.mark.integration
 
-YEAR = LeaseOptions(ttl=365 * 86400 * NANOSECONDS, renewable=True)
+YEAR = LeaseOptions(ttl=365 * 86400 * NANOSECONDS_PER_SECOND, renewable=True)
 
 
 @pytest.fixture
@@ -115,7 +115,7 @@ async def test_plugin_lease_is_capped_by_the_mount_ttl_and_a_secret_without_a_le
         assert (revocation["path"], revocation["data"]) == (path, revoked_data)
     with capture_logs() as records:
         await node.expect_error("read", "fake/creds", reply=encode_reply(secret=PluginSecret(YEAR, "[1]")))
-    assert "secret has no lease and was not revoked" in str(records)
+    assert "cannot revoke the secret that a plugin created for a failed request" in str(records)
 
     login = encode_reply(auth=PluginAuth(YEAR, policies=["admin"]))
     assert "only a login path of an auth method" in str(await node.expect_error("read", "fake/login", "", reply=login))
@@ -166,7 +166,7 @@ async def test_inline_login_reaches_a_plugin_and_gets_neither_a_lease_nor_a_toke
 async def test_raw_body_is_wrapped_and_the_shorter_wrapping_ttl_applies(node):
     raw = {"http_status_code": 200, "http_content_type": "text/plain", "http_raw_body": "a secret"}
     for requested_ttl, plugin_ttl, ttl in [(60, 0, 60), (0, 30, 30), (60, 30, 30), (20, 30, 20)]:
-        reply = encode_reply(data=json.dumps(raw), wrap_info=PluginWrapInfo(plugin_ttl * NANOSECONDS))
+        reply = encode_reply(data=json.dumps(raw), wrap_info=PluginWrapInfo(plugin_ttl * NANOSECONDS_PER_SECOND))
         request = Request(Operation.READ, "fake/key", token="root", data={"reply": reply}, wrap_ttl=requested_ttl)
         response = await node.core.dispatcher.handle(request)
         assert (response.raw, response.data) == (None, None)

@@ -355,7 +355,7 @@ def test_result_does_not_depend_on_how_segment_rules_are_split_into_blocks(rules
 
     expected = decide()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(segments, "BLOCK_RULES", 2)
+        patch.setattr(segments, "RULES_PER_BLOCK_MAX", 2)
         assert decide() == expected
 
 

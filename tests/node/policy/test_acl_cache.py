@@ -83,7 +83,7 @@ def test_distinct_policy_sets_stay_within_their_cache_share(text):
 @pytest.mark.integration
 @pytest.mark.parametrize("kind", ["entities", "denials", "spellings", "spellings of entities"])
 def test_acls_derived_from_one_policy_set_stay_within_their_memory_limit(kind, monkeypatch):
-    monkeypatch.setattr(acl_cache, "DERIVED_BYTES_MIN", BUDGET_BYTES // 2)
+    monkeypatch.setattr(acl_cache, "DERIVED_ACLS_BUDGET_BYTES_MIN", BUDGET_BYTES // 2)
     pattern = "+/N" if kind == "spellings" else "+/N/{{identity.entity.name}}"
     cache = create_cache({"p": build_policy(pattern, 20, 'capabilities = ["deny"]')})
 

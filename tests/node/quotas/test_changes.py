@@ -20,4 +20,6 @@ async def test_list_changes_returns_each_written_or_deleted_key_once():
         listed, second = view.list_changes("a/", first)
         assert listed == ["005", "127", "new"]
         assert view.list_changes("a/", second)[0] == []
-        assert view.list_changes("a/", first._replace(store=first.store - 1))[0] == [*names, "new"]
+        assert view.list_changes("a/", first._replace(store_replacement_count=first.store_replacement_count - 1))[
+            0
+        ] == [*names, "new"]

@@ -192,7 +192,7 @@ class RecordingRegistration:
 
 async def test_each_change_is_published_once_and_failures_are_retried(monkeypatch):
     monkeypatch.setattr(publisher, "POLL_INTERVAL_SECONDS", 0.001)
-    monkeypatch.setattr(publisher, "RETRY_SECONDS", 0.002)
+    monkeypatch.setattr(publisher, "RETRY_DELAY_SECONDS", 0.002)
     registration, states = RecordingRegistration(), [ServiceState()]
     task = asyncio.create_task(StatePublisher("consul", registration, lambda: states[0]).run())
     assert await registration.published.get() == (ServiceState(), False)

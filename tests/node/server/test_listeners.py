@@ -22,7 +22,7 @@ def test_plain_listener_gets_the_default_limits():
     assert (settings.host, settings.port, settings.path, settings.tls) == ("127.0.0.1", 8200, None, None)
     assert settings.timeouts == Timeouts()
     assert settings.json_limits == JSONLimits()
-    assert settings.request_seconds_max == 90.0
+    assert settings.request_timeout_seconds == 90.0
     assert settings.proxy_protocol is None
     assert settings.cors is None
 
@@ -64,7 +64,7 @@ def test_tls_proxy_and_limit_settings_are_passed_to_the_listener():
     assert settings.proxy_protocol is not None
     assert settings.request_bytes_max > 1 << 60
     assert settings.json_limits.strings == 0
-    assert settings.request_seconds_max == 5.0
+    assert settings.request_timeout_seconds == 5.0
     assert settings.timeouts.idle == 7.0
     assert settings.cors is not None
     assert settings.metrics_unauthenticated

@@ -37,7 +37,7 @@ def test_flags_override_files_until_a_reload(file):
         ("log_level", "BAO_LOG_LEVEL", "log_level", "warning", "warn"),
         ("log_format", "VAULT_LOG_FORMAT", "log_format", "JSON", "json"),
         ("log_format", "VAULT_LOG_FORMAT", "log_format", "Standard", "standard"),
-        ("log_rotate_seconds", "VAULT_LOG_ROTATE_DURATION", "log_rotate_duration", "3600", 3600.0),
+        ("log_rotate_interval_seconds", "VAULT_LOG_ROTATE_DURATION", "log_rotate_duration", "3600", 3600.0),
     ],
 )
 def test_setting_is_parsed_identically_from_flag_environment_and_file(file, flag, variable, setting, value, expected):
@@ -79,7 +79,11 @@ def test_core_and_metrics_settings_are_derived_from_the_configuration(file):
     assert core_config.user_lockout == {"all": {"lockout_threshold": 3}}
     assert core_config.sanitized["storage"]["type"] == "file"
     metrics = build_metrics_settings(config)
-    assert (metrics.hostname, metrics.usage_period_seconds, metrics.prometheus_retention_seconds) == ("", 0.0, 30.0)
+    assert (metrics.hostname, metrics.usage_gauge_interval_seconds, metrics.prometheus_retention_seconds) == (
+        "",
+        0.0,
+        30.0,
+    )
 
 
 def test_a_wildcard_address_is_not_advertised(file):

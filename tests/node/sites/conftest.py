@@ -170,7 +170,7 @@ async def pair(tmp_path, monkeypatch):
         return response
 
     monkeypatch.setattr(LinkClient, "_post", post_unless_partitioned)
-    monkeypatch.setattr(sender, "PULL_WAIT_SECONDS", 0.05)
+    monkeypatch.setattr(sender, "LONG_POLL_TIMEOUT_SECONDS", 0.05)
     monkeypatch.setattr(receiver, "PULL_INTERVAL_SECONDS", 0.02)
     monkeypatch.setattr(announcer, "ANNOUNCE_INTERVAL_SECONDS", 0.1)
     try:

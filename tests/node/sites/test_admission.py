@@ -320,9 +320,9 @@ async def test_write_that_is_fenced_after_a_side_effect_is_not_redirected(pair):
     await pair.link()
     site_gate = pair.west.core.replication.gate
     request = Request(Operation.UPDATE, "kv/data/a")
-    assert isinstance(site_gate.translate_fenced(request, WriteFenced()), RedirectToActive)
+    assert isinstance(site_gate.translate_fencing_error(request, WriteFenced()), RedirectToActive)
     request.has_effect = True
-    assert "may have had an effect" in str(site_gate.translate_fenced(request, WriteFenced()))
+    assert "may have had an effect" in str(site_gate.translate_fencing_error(request, WriteFenced()))
 
 
 async def test_login_is_redirected_even_if_its_path_declares_that_any_node_can_handle_it(pair):

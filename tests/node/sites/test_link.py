@@ -15,7 +15,7 @@ from strongroom_node.sites.messages import (
     Announce,
     CopyPart,
     CopyRequest,
-    LossQuery,
+    LossReportRequest,
     Pull,
     Shipment,
     UsageReport,
@@ -62,7 +62,7 @@ async def peer(pair):
 
 
 async def test_replication_link_serves_nothing_before_its_activation(peer):
-    for body in (CopyRequest(b"id"), Pull(Position(), b""), LossQuery(), Announce(), UsageReport("root", b"")):
+    for body in (CopyRequest(b"id"), Pull(Position(), b""), LossReportRequest(), Announce(), UsageReport("root", b"")):
         await peer.expect_rejection(body, "has not been activated")
 
 
@@ -137,9 +137,9 @@ async def test_replayed_signed_response_is_not_accepted_for_a_later_request(peer
         return recorded[0]
 
     monkeypatch.setattr(LinkClient, "_post", replay_first_response)
-    await peer.send(LossQuery())
+    await peer.send(LossReportRequest())
     with pytest.raises(LinkFailed, match="belongs to another request"):
-        await peer.send(LossQuery())
+        await peer.send(LossReportRequest())
 
 
 async def test_truncated_full_copy_is_not_installed(pair, monkeypatch):

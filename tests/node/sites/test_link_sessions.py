@@ -21,7 +21,7 @@ from strongroom_node.sites.messages import (
     CopyRequest,
     LinkRequest,
     LinkResponse,
-    LossQuery,
+    LossReportRequest,
     Pull,
     Shipment,
     UsageReport,
@@ -96,7 +96,7 @@ async def peer(pair, monkeypatch):
 
 async def test_only_pulls_and_announcements_use_the_session(peer):
     assert await peer.call(Announce()) == ["signed"]
-    assert await peer.call(LossQuery()) == ["signed"]
+    assert await peer.call(LossReportRequest()) == ["signed"]
     assert await peer.call(Announce()) == ["session"]
     assert await peer.call(Pull(Position(), b"")) == ["session"]
 

@@ -117,7 +117,7 @@ async def test_new_replication_link_does_not_report_the_primarys_encryption_coun
     east, west = pair.east, pair.west
     await pair.link()
     barrier = east.store.barrier
-    barrier.keys.by_term[barrier.keyring.status().term].encryptions += 1_000_000
+    barrier.keys.ciphers_by_term[barrier.keyring.status().term].encryptions += 1_000_000
     await barrier.keyring.set_rotation(barrier.keyring.rotation)  # stores the count
     await pair.follow("update-primary", west, await pair.issue_token(east, "again"))
     await pair.converge(east, west)

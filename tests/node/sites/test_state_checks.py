@@ -47,7 +47,7 @@ class MemorySiteStore:
     async def write(self, state, _records=None):
         self.state = state
 
-    async def apply_shipped(self, _operations, progress):
+    async def apply_replicated_operations(self, _operations, progress):
         self.progress = progress
 
 

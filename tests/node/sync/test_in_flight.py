@@ -73,7 +73,7 @@ async def test_destination_that_is_being_purged_accepts_no_new_association(synce
     async def return_at_once(*_arguments, **_options):
         pass
 
-    monkeypatch.setattr(destinations, "wait_for_task", return_at_once)
+    monkeypatch.setattr(destinations, "wait_for_sync_task", return_at_once)
     synced.cloud.is_down = True
     await synced.write("late", n=1)
     await node.request("delete", synced.path, purge=True)

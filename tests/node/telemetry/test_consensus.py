@@ -103,4 +103,4 @@ async def test_standalone_node_registers_no_raft_metrics() -> None:
     metrics = Metrics()
     StandaloneBackend(None).register_metrics(metrics)
     assert not metrics.watched
-    assert not metrics.readings
+    assert not metrics.collectors

@@ -8,7 +8,7 @@ from support.harness.namespaces import create_namespaces
 from support.harness.node import running_node
 
 from strongroom_node.sdk.namespace import get_tenant_id
-from strongroom_node.telemetry.log import LEVELS, NAMES, LogSettings, ServerLog, get_display_name
+from strongroom_node.telemetry.log import LEVELS, PREREGISTERED_LOGGER_NAMES, LogSettings, ServerLog, get_display_name
 
 
 @pytest.fixture
@@ -83,7 +83,7 @@ def test_set_level_changes_all_loggers_and_a_reconfigured_level_overrides_it(log
 def test_unknown_logger_names_are_not_stored(log):
     for number in range(10_000):
         log.set_level("debug", f"made-up-{number}")
-    assert set(log.levels()) == set(NAMES)
+    assert set(log.levels()) == set(PREREGISTERED_LOGGER_NAMES)
 
 
 def test_an_exception_is_logged_without_text_or_variables(log, stream):

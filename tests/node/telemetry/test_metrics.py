@@ -83,7 +83,7 @@ def test_series_of_removed_mounts_free_their_slots():
 
 def test_cluster_label_is_added_where_vault_has_it():
     metrics = Metrics(get_cluster_name=lambda: "one")
-    metrics.readings.append(lambda: [MetricReading("core.unsealed", 1.0), MetricReading("core.locked_users", 0.0)])
+    metrics.collectors.append(lambda: [MetricReading("core.unsealed", 1.0), MetricReading("core.locked_users", 0.0)])
     metrics.record_token_created("token", "auth/token/", 60, "service")
     text = scrape(metrics)
     assert 'vault_core_unsealed{cluster="one"} 1\n' in text
@@ -122,13 +122,13 @@ def read_in_flight_metric():
 def test_metric_names_can_be_filtered_prefixed_and_labelled_with_the_host():
     metrics = Metrics(MetricsSettings(prefix="v", hostname="h1", filters=("-v.core", "+v.core.in_flight", "-v.route")))
     metrics.record_request(0.001, "secret/", "read")
-    metrics.readings.append(read_in_flight_metric)
+    metrics.collectors.append(read_in_flight_metric)
     text = scrape(metrics)
     assert "v_h1_core_in_flight_requests" in text
     assert "v_core_handle_request" not in text
     assert "v_route" not in text
     with_host_label = Metrics(MetricsSettings(host_label="h1"))
-    with_host_label.readings.append(read_in_flight_metric)
+    with_host_label.collectors.append(read_in_flight_metric)
     labelled = scrape(with_host_label)
     assert 'vault_core_in_flight_requests{cluster="",host="h1"} 0' in labelled
     deny_by_default = Metrics(MetricsSettings(allows_by_default=False))

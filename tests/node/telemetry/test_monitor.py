@@ -34,7 +34,7 @@ async def test_stream_delivers_lines_from_any_thread_until_it_is_closed(log):
 
 
 async def test_idle_stream_yields_empty_chunks(log, monkeypatch):
-    monkeypatch.setattr(monitor, "IDLE_SECONDS", 0.0)
+    monkeypatch.setattr(monitor, "KEEPALIVE_INTERVAL_SECONDS", 0.0)
     stream = LogStream(log, "info", format_standard_line, lambda: None)
     chunks = aiter(stream)
     assert [await anext(chunks), await anext(chunks)] == [b"", b""]
@@ -70,5 +70,5 @@ async def test_slow_reader_loses_lines_and_is_sent_their_count(log, monkeypatch)
     second = await anext(chunks)
     stream.close()
     assert [line.rpartition(b" ")[2] for line in first.splitlines()] == [b"m0", b"m1"]
-    assert b"lines dropped, their reader is slow: count=3\n" in second
+    assert b"log lines dropped because the monitor client is too slow: count=3\n" in second
     assert second.endswith(b"core: next\n")

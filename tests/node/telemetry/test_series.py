@@ -6,7 +6,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_cluster.stats import ObservationRing
-from strongroom_node.telemetry.series import RING_SIZE, BoundedSeries, Counter, Summary, WatchedCounter, WatchedSummary
+from strongroom_node.telemetry.series import (
+    RING_SIZE,
+    BoundedSeries,
+    CallbackCounter,
+    Counter,
+    DelegatingSummary,
+    Summary,
+)
 
 
 def test_summary_counts_all_values_and_computes_quantiles_from_the_most_recent_ones():
@@ -67,9 +74,9 @@ def test_counter_reports_the_increase_of_its_last_interval():
 
 def test_watched_summary_and_counter_report_the_same_values_as_directly_recorded_ones():
     ring, summary = ObservationRing(), Summary()
-    watched = WatchedSummary(ring, 1000.0)
+    watched = DelegatingSummary(ring, 1000.0)
     number = [0.0]
-    watched_counter, counter = WatchedCounter(lambda: number[0]), Counter()
+    watched_counter, counter = CallbackCounter(lambda: number[0]), Counter()
     for step in range(3):
         for value in range(step * 700):
             ring.observe(value / 1000)

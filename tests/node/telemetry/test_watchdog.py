@@ -80,7 +80,7 @@ async def test_stall_in_a_request_is_logged_with_route_namespace_and_stack(stall
 
 @pytest.mark.integration
 async def test_stuck_event_loop_is_logged_once_before_it_resumes(stall_watchdog, monkeypatch):
-    monkeypatch.setattr(watchdog, "STUCK_SECONDS", 0.1)
+    monkeypatch.setattr(watchdog, "STUCK_THRESHOLD_SECONDS", 0.1)
 
     async def hang():
         block_until(lambda: any("block_" in line["stack"] for line in lines))
@@ -96,7 +96,7 @@ async def test_stuck_event_loop_is_logged_once_before_it_resumes(stall_watchdog,
 
 
 async def test_loop_without_a_stall_is_not_reported(stall_watchdog, monkeypatch):
-    monkeypatch.setattr(watchdog, "STALL_SECONDS", 20.0)
+    monkeypatch.setattr(watchdog, "STALL_THRESHOLD_SECONDS", 20.0)
     heartbeat = stall_watchdog._heartbeat
     while stall_watchdog._heartbeat == heartbeat:
         await asyncio.sleep(0.01)

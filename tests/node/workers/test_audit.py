@@ -7,7 +7,7 @@ from msgspec import msgpack
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown
 from strongroom_node.audit.writer import RecordLost
-from strongroom_node.workers.audit import MESSAGE_BYTES, AuditForwarder
+from strongroom_node.workers.audit import MESSAGE_BYTES_MAX, AuditForwarder
 
 
 async def test_large_records_are_split_across_messages() -> None:
@@ -17,7 +17,7 @@ async def test_large_records_are_split_across_messages() -> None:
     async def send(message: bytes) -> None:
         sent.append(msgpack.decode(message, type=list[tuple[str, bytes]]))
 
-    sizes = (10, MESSAGE_BYTES // 2, MESSAGE_BYTES, MESSAGE_BYTES + 1, 10, 10)
+    sizes = (10, MESSAGE_BYTES_MAX // 2, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX + 1, 10, 10)
     records = [(str(number), bytes(size)) for number, size in enumerate(sizes)]
     await AuditForwarder(send).record(records)
     assert [[device for device, _ in part] for part in sent] == [["0", "1"], ["2"], ["3"], ["4", "5"]]
@@ -32,7 +32,7 @@ async def test_audit_batch_raises_record_lost_if_one_of_its_later_messages_is_no
             raise outcome
 
     with pytest.raises(RecordLost):
-        await AuditForwarder(send).record([("a", bytes(MESSAGE_BYTES)), ("b", b"{}")])
+        await AuditForwarder(send).record([("a", bytes(MESSAGE_BYTES_MAX)), ("b", b"{}")])
 
 
 async def test_audit_record_queued_while_a_message_is_in_flight_is_not_acknowledged_by_that_message() -> None:

@@ -46,12 +46,12 @@ def test_resident_pages_are_released_incrementally_and_records_are_unchanged(tmp
 def test_cached_mapping_is_refreshed_after_a_remap(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Releasing the old address range would discard the content of whatever is mapped there now."""
     backend = LMDBBackend(tmp_path, map_bytes_min=1 << 20)
-    monkeypatch.setattr(backend, "_resident", ResidentLimit(backend.file, 0))
+    monkeypatch.setattr(backend, "_resident_limit", ResidentLimit(backend.file, 0))
     mappings = []
     for size in (1, 2000, 1):
         backend.apply([(b"%05d" % n, bytes(1000)) for n in range(size)])
         assert backend.trim() == RELEASE_INTERVAL_SECONDS
-        mappings.append((backend._resident._mapping, find_mapping(backend.file)))
+        mappings.append((backend._resident_limit._mapping, find_mapping(backend.file)))
     assert all(cached == actual for cached, actual in mappings)
     assert mappings[0] != mappings[1]
     backend.close()

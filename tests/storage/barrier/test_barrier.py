@@ -84,7 +84,7 @@ async def test_transaction_open_during_seal_writes_nothing(vault: Any) -> None:
 
 
 async def test_write_with_an_exhausted_key_term_is_rejected_before_it_is_submitted_to_the_log(vault: Any) -> None:
-    vault.barrier.keys.by_term[1].encryptions = 1 << 32
+    vault.barrier.keys.ciphers_by_term[1].encryptions = 1 << 32
     before = vault.log.machine.applied_index
     with pytest.raises(KeyTermExhausted), vault.barrier.view("").transaction() as tx:
         tx.put("k", b"v")
@@ -243,7 +243,7 @@ async def test_seal_wipes_the_root_key_the_term_keys_and_pending_root_keys(vault
     secrets = [keys._root_key, keys.keyring.active.key, *keys._candidates._keys]
     vault.barrier.seal()
     assert [len(secret) for secret in secrets] == [0, 0, 0]
-    assert (keys.by_term, keys.by_prefix, keys.seal_record) == ({}, {}, None)
+    assert (keys.ciphers_by_term, keys.ciphers_by_prefix, keys.encrypt_record) == ({}, {}, None)
 
 
 async def test_is_root_key_rejects_a_truncated_extended_or_modified_key(vault: Any) -> None:

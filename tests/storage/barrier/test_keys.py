@@ -160,7 +160,7 @@ async def test_store_replacement_reloads_a_term_whose_key_differs(vault: Any) ->
     assert vault.barrier.view("a/").get("k") == b"2"
     assert vault.barrier.keyring.status().term == 2
     # Term 1 has the same key in every store, so its encryption count is preserved.
-    assert vault.barrier.keys.by_term[1].encryptions >= encryption_count
+    assert vault.barrier.keys.ciphers_by_term[1].encryptions >= encryption_count
 
 
 async def test_store_replacement_raises_if_the_root_key_does_not_match(vault: Any) -> None:

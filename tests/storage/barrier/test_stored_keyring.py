@@ -9,7 +9,7 @@ from support.harness.faults.former_member import Thief
 
 from strongroom_storage.barrier.keyring import OPERATIONS_MAX_DEFAULT, Keyring, KeyTerm, RotationConfig
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.entry import FLAGS_ROOT, KEYRING_KEY
+from strongroom_storage.entry import FLAGS_ROOT_KEY, KEYRING_KEY
 from strongroom_storage.errors import CommitUnknown, FrameInvalid, KeyInvalid, RootKeyInvalid
 
 ROOT = bytes(range(32))
@@ -120,7 +120,7 @@ async def test_encryption_counts_persist_and_trigger_automatic_rotation(vault: A
     barrier.unseal(ROOT)
     assert barrier.keyring.status().encryptions == 3
     assert not await barrier.keyring.maintain()
-    barrier.keys.by_term[1].encryptions = OPERATIONS_MAX_DEFAULT
+    barrier.keys.ciphers_by_term[1].encryptions = OPERATIONS_MAX_DEFAULT
     assert await barrier.keyring.maintain()
     assert barrier.keyring.status().term == 2
     await barrier.keyring.set_rotation(RotationConfig(interval_seconds=24 * 3600))
@@ -197,7 +197,7 @@ async def test_local_rotation_does_not_override_a_newer_keyring_of_another_node(
     rotation = asyncio.ensure_future(vault.barrier.keyring.rotate())
     await asyncio.sleep(0)
     newer = Keyring((KeyTerm(7, SecretBytes(OTHER_ROOT), vault.now),)).encrypt(ROOT, KEYRING_KEY)
-    vault.log.submit([(KEYRING_KEY, bytes([FLAGS_ROOT]) + newer)])
+    vault.log.submit([(KEYRING_KEY, bytes([FLAGS_ROOT_KEY]) + newer)])
     vault.log.release()
     assert await rotation == 2
     assert vault.barrier.keyring.status().term == 7

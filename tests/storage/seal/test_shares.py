@@ -13,8 +13,8 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.seal.errors import ShareInvalid, SharePlanInvalid
 from strongroom_storage.seal.shares import (
     SharePlan,
-    check_share,
     check_share_length,
+    check_share_length_bounds,
     combine_shares,
     decode_share,
     split_key,
@@ -24,7 +24,7 @@ from strongroom_storage.seal.shares import (
 def read_share(encoded: str) -> bytes:
     """Decode a share and check its length, as every ceremony does."""
     share = decode_share(encoded)
-    check_share(share)
+    check_share_length_bounds(share)
     return share
 
 

@@ -84,7 +84,7 @@ class SnapshotEditor:
         self.change_record(part, lambda _record: None)
 
     def encrypt(self, key: bytes, value: bytes) -> None:
-        self.barrier.backend.apply([(key, INDEX.pack(1) + self.barrier.keys.seal_record(key, value))])
+        self.barrier.backend.apply([(key, INDEX.pack(1) + self.barrier.keys.encrypt_record(key, value))])
 
     def replace_value(self, part: str, value: bytes) -> None:
         self.encrypt(self.find_keys(part)[0], value)

@@ -41,7 +41,7 @@ def list_named_routes(core):
     """List every path whose declaration gives its name several spellings."""
     named_paths = []
     for mount in core.components.mounts.all().values():
-        for named in core.components.router.get_route(mount).named_paths.values():
+        for named in core.components.router.get_route(mount).canonicalizable_paths.values():
             if not named.path.unauthenticated:
                 marks = dict.fromkeys(named.path.captures, "x") | {named.field: "<name>"}
                 before, after = (mount.path + named.build_path(marks)).split("<name>")

@@ -155,7 +155,7 @@ def list_reasons(report, section="omitted"):
 @asynccontextmanager
 async def taken_over(storage, tmp_path, configuration="", hold=False, **options):
     """Yield an unsealed node over the result, with its `report` and the extra root token `root`. `hold` skips activation."""
-    options |= {"write_target": True, "consents": _ConsentToAll()}
+    options |= {"write_target": True, "accepted_omissions": _ConsentToAll()}
     report, data = await asyncio.to_thread(_take_over, storage, tmp_path, configuration, **options)
     node = Node(data)
     node.report = report

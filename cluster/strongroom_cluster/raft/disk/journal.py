@@ -99,8 +99,8 @@ class RaftJournal:
         self._entries: list[LogEntry] = []
         self._bytes = 0
         self._member_entries: list[tuple[int, bytes]] = []
-        # Unapplied restore entries: their index and stage ID.
-        self.restores: list[tuple[int, bytes]] = []
+        # For each snapshot restore entry that is not applied yet, its index and the ID of the staged state it installs.
+        self.unapplied_restores: list[tuple[int, bytes]] = []
         self._steps: list[LogEntry | int] = []
         self._unwritten_steps: list[LogEntry | int] = []  # steps that the last write had no space for
         self._in_flight_last_index = -1
@@ -125,7 +125,7 @@ class RaftJournal:
             self._entries.append((bytes([KIND_NOOP]), first - 1, 0 if first == 1 else term))
         for entry in self._storage.replay(first - 1):
             self._add_to_memory((entry.data, entry.index, entry.term))
-        applied = [restore_index for restore_index, _ in self.restores if restore_index <= index]
+        applied = [restore_index for restore_index, _ in self.unapplied_restores if restore_index <= index]
         if applied:
             self.evict_before_restore(applied[-1])
 
@@ -213,7 +213,7 @@ class RaftJournal:
 
         Those entries belong to the replaced state, so they must not be sent to followers.
         """
-        self.restores = [pair for pair in self.restores if pair[0] > index]
+        self.unapplied_restores = [pair for pair in self.unapplied_restores if pair[0] > index]
         self.deleteEntriesTo(index - self.base_index)
 
     def reset_after_snapshot(self, index: int, term: int) -> None:
@@ -227,7 +227,7 @@ class RaftJournal:
         self.ack_watermark.reset_after_snapshot(self.end)
         self._bytes = 0
         self._member_entries.clear()
-        self.restores.clear()
+        self.unapplied_restores.clear()
         self.commit_index = self.durable_index = index
 
     def discard_unwritten(self) -> None:
@@ -306,7 +306,7 @@ class RaftJournal:
         if entry[0][0] == KIND_MEMBERS:
             self._member_entries.append((entry[1], entry[0][1:]))
         elif entry[0][0] == KIND_RESTORE:
-            self.restores.append((entry[1], entry[0][1:]))
+            self.unapplied_restores.append((entry[1], entry[0][1:]))
 
     # Interface for pysyncobj
 
@@ -327,8 +327,8 @@ class RaftJournal:
         del self._entries[entryFrom:]
         while self._member_entries and self._member_entries[-1][0] >= index:
             self._member_entries.pop()
-        while self.restores and self.restores[-1][0] >= index:
-            self.restores.pop()
+        while self.unapplied_restores and self.unapplied_restores[-1][0] >= index:
+            self.unapplied_restores.pop()
         self.durable_index = min(self.durable_index, index - 1)
         self._in_flight_last_index = (
             min(self._in_flight_last_index, index - 1) if self._in_flight_last_index >= 0 else -1
@@ -361,7 +361,10 @@ class RaftJournal:
         return len(self._entries)
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:  # noqa: N802, N803  -- pysyncobj's name
-        """Record the commit index for the truncation guard. Raft does not require it to be durable."""
+        """Record the commit index, so that `deleteEntriesFrom` can reject the truncation of committed entries.
+
+        Raft does not require the commit index to be durable.
+        """
         self.commit_index = max(self.commit_index, raftCommitIndex)
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802  -- pysyncobj's name

@@ -7,7 +7,8 @@ lost, however much their log tails differ. (Treating each local log as committed
 permanently.)
 
 Each recovery increases the configuration's generation. The new configuration is saved in `RECOVERY_FILE`, and the first
-leader appends it to the log. The file overrides the log until the log's generation is above the replaced one.
+leader appends it to the log. `RECOVERY_FILE` overrides the log's configuration until the log holds a configuration
+with a higher generation than the one that the recovery replaced.
 """
 
 import json

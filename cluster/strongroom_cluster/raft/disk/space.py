@@ -13,13 +13,14 @@ from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import Final
 
-# The free space below which a leader rejects commands. It is several times what can be in flight: two commands, a
-# window of entries and a journal segment.
+# The free space below which a leader rejects commands. It is several times what can be in flight: two commands, the
+# unacknowledged entries sent to a follower, and a journal segment.
 RESERVE_BYTES: Final = 64 << 20
-# On a small disk the full reserve would leave no usable space. A fifth still holds a segment and in-flight data.
+# On a small disk the full reserve would leave no usable space. The reserve is therefore at most a fifth of the disk,
+# which still holds a journal segment and the in-flight data.
 _RESERVE_DIVISOR: Final = 5
-# Hysteresis: commands resume with a quarter more than the reserve free. The margin is capped at one journal segment,
-# the amount by which usage fluctuates.
+# Hysteresis: commands are accepted again once the free space exceeds the reserve by 25%. This margin is capped at one
+# journal segment, the amount by which usage fluctuates.
 _MARGIN_DIVISOR: Final = 4
 _MARGIN_BYTES_MAX: Final = 16 << 20
 
@@ -46,9 +47,9 @@ class DiskConsumer(StrEnum):
 class DiskStatus(IntEnum):
     """A node's disk status. The values are sent in responses to the leader."""
 
-    PLENTY = 0
-    LOW = 1  # still accepts in-flight entries
-    NONE = 2  # accepts no entries
+    PLENTY = 0  # at least the reserve is free
+    LOW = 1  # less than the reserve is free; the node still accepts in-flight entries
+    NONE = 2  # no free space, so the node accepts no entries
 
     @classmethod
     def from_wire(cls, value: int) -> "DiskStatus":

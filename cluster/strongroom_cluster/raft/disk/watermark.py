@@ -94,7 +94,7 @@ class AckWatermark:
     def truncate_after(self, index: int) -> None:
         """Clear the watermark before conflicting, uncommitted entries after `index` are truncated.
 
-        The change is synced first: a power failure in between must not leave a watermark without its entry.
+        The cleared watermark is synced first, so that after a power failure it cannot point to a truncated entry.
         """
         if self.watermark.last_index > index and not self.has_missing_entries:
             self._set_watermark(EMPTY_LOG_END, should_sync=True)
@@ -136,8 +136,9 @@ class AckWatermark:
 class FileWatermark:
     """A watermark file with two records of CRC-32 (4) | format (4) | term (8) | index (8).
 
-    Records are written in place and normally not synced; a truncation is an exception. A sync would not help: a disk
-    that ignores the journal's syncs would ignore it too. The kernel flushes the records within half a minute.
+    Records are written in place. They are synced only before the log is truncated and when an operator accepts a loss.
+    Syncing every write would not help, because a disk that ignores the journal's syncs would ignore these too. The
+    kernel flushes the records within half a minute.
     """
 
     def __init__(self, path: Path) -> None:

@@ -57,7 +57,8 @@ class FollowerReplication:
         if not self.accept_leader(peer, message.term, message.round):
             return
         context, raft = self._context, self._raft
-        message = self._restore_coordinator.truncate_unstaged(peer, message)
+        # A restore entry is accepted only once this node has received (staged) the state that the entry installs.
+        message = self._restore_coordinator.truncate_at_unstaged_restore(peer, message)
         if context.space.is_full and message.entries:
             # The entries would only pile up in memory. The leader resends them.
             message = structs.replace(message, entries=())

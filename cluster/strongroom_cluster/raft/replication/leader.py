@@ -107,7 +107,7 @@ class LeaderReplication:
 
     def on_ack(self, peer: str, message: wire.AppendResponse) -> None:
         """Handle an AppendEntries response, ignoring those from other terms."""
-        is_stale = message.term != self._raft.term and self._context.syncobj_fixes.term_tagged_acks
+        is_stale = message.term != self._raft.term and self._context.syncobj_fixes.ignores_acks_from_other_terms
         progress = self._configuration.progress.get(peer)
         if not self._raft.is_leader or is_stale or progress is None:
             return

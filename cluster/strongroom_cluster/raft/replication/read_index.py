@@ -120,7 +120,8 @@ class ReadIndexProtocol:
     def handle_fast_path(self, peer: str, message: wire.Message) -> bool:
         """Handle a message on the fast path if it affects only pending reads. Return whether it was handled.
 
-        Between writes, all messages qualify. They skip the iteration, which would be a third of the cost of a read.
+        Between writes, all messages qualify. The fast path skips an iteration of the consensus loop, which would be a
+        third of the cost of a read.
         """
         match message:
             case wire.ReadRequest(term, request_number):

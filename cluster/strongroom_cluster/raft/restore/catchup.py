@@ -10,7 +10,7 @@ from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext, SnapshotWriter
 from strongroom_cluster.raft.disk.space import DiskStatus
 from strongroom_cluster.raft.events import RaftEvent
-from strongroom_cluster.raft.progress import SNAPSHOT_PART_BYTES, FollowerProgress, OutgoingSnapshot
+from strongroom_cluster.raft.progress import SNAPSHOT_CHUNK_BYTES, FollowerProgress, OutgoingSnapshot
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 from strongroom_storage.errors import StoreFull
 from strongroom_storage.files import is_disk_full_error
@@ -85,7 +85,7 @@ class SnapshotCatchup:
 
     def send(self, peer: str, progress: FollowerProgress, round_number: int) -> None:
         """Send the chunks that the window allows, starting a snapshot if none is in flight."""
-        if progress.is_full:
+        if progress.is_full:  # the follower's disk is full
             self._probe_disk_status(peer, round_number)
             return
         outgoing = progress.snapshot
@@ -109,7 +109,7 @@ class SnapshotCatchup:
         while outgoing.may_send or is_first:
             is_first = False
             offset = outgoing.sent_bytes if outgoing.may_send else outgoing.acked_bytes
-            size = SNAPSHOT_PART_BYTES if outgoing.may_send else 0  # an empty chunk is a heartbeat
+            size = SNAPSHOT_CHUNK_BYTES if outgoing.may_send else 0  # an empty chunk is a heartbeat
             data, is_last = reader.read(offset, size) if size else (b"", False)
             part = wire.SnapshotPart(self._raft.term, reader.index, reader.term, offset, data, is_last, round_number)
             self._context.network.send(peer, part)
@@ -148,7 +148,7 @@ class SnapshotCatchup:
 
     def on_part(self, peer: str, part: wire.SnapshotPart) -> None:
         """Store the next chunk from the leader. Respond to an out-of-order chunk with the expected offset."""
-        # Follow the leader as for any of its messages. A commit index of 0 implies nothing about this log.
+        # Treat the chunk as a heartbeat from the leader. Its commit index defaults to 0, so it commits no entries.
         self._raft.handle_append_entries(peer, part.term)
         if self._ack_if_in_log(peer, part):
             return

@@ -1,8 +1,10 @@
 """Atomic restore: replace the entire state on every node or on none.
 
 A restored state is too large for a log entry. Installing it as the leader's snapshot would be unsafe, because no
-majority has it: if that leader crashed, it would hold an uncommitted state and would have discarded acknowledged
-entries. So the leader first sends the state to its peers, which *stage* it next to their store. Once a majority has
+majority has it. A leader that crashed at that point would hold an uncommitted state and would have discarded
+acknowledged entries.
+
+So the leader first sends the state to its peers, which *stage* it next to their store. Once a majority has
 staged it, the leader appends a restore entry, which commits like any other. A node accepts that entry only if it has
 the staged state, so every node that has the entry can apply it.
 
@@ -33,11 +35,11 @@ _log = structlog.get_logger("strongroom.raft")
 PART_BYTES: Final = 64 << 10
 WINDOW_BYTES: Final = 8 * PART_BYTES
 
-# A restore is aborted if no node makes progress for this long. Even slow disks sync a gigabyte faster.
+# A restore is aborted if no node makes progress for this long. Even a slow disk fsyncs 1 GB in less time.
 IDLE_TIMEOUT_SECONDS: Final = 60.0
 # A majority is enough, but the leader waits this long for other nodes that are still receiving. Otherwise they would
 # need a full snapshot, and would be unreachable after a restore that changes the keys. It does not wait for a node that
-# has not responded for `ROUNDS_WITHOUT_RESPONSE_MAX` rounds.
+# has not responded for `ROUNDS_WITHOUT_RESPONSE_MAX` heartbeat rounds.
 STRAGGLER_TIMEOUT_SECONDS: Final = 300.0
 ROUNDS_WITHOUT_RESPONSE_MAX: Final = 20
 # Retry delay for a node that could not stage a state (its disk is full), if the state is still needed.
@@ -110,17 +112,17 @@ class RestoreCoordinator:
         self._last_progress_at = 0.0  # when a node last made progress
         self._quorum_staged_at: float | None = None  # when a majority had staged the state
         self._outgoing: dict[str, _OutgoingState] = {}
-        self._stages_by_peer: dict[str, set[bytes]] = {}
+        self._stage_ids_by_peer: dict[str, set[bytes]] = {}
         self._rejected_at: dict[str, float] = {}
         self._incoming: _IncomingState | None = None
-        self._stage_activity_at = now()
+        self._last_staging_activity_at = now()
 
     # Interface for the core
 
     @property
     def is_in_progress(self) -> bool:
         """Return whether a restore is being staged from this node, or is in the log and not yet applied."""
-        return self._request is not None or bool(self._context.journal.restores)
+        return self._request is not None or bool(self._context.journal.unapplied_restores)
 
     def begin(
         self,
@@ -141,7 +143,7 @@ class RestoreCoordinator:
         if not self._stages.has(stage):
             raise ProposalRejected("no snapshot is staged under this ID")
         self._request = _RestoreRequest(stage, self._raft.term, on_resolved, on_appended, on_failed)
-        self._last_progress_at = self._stage_activity_at = now()
+        self._last_progress_at = self._last_staging_activity_at = now()
         self._quorum_staged_at = None
         self._rejected_at.clear()
         self._node.wake()
@@ -155,7 +157,7 @@ class RestoreCoordinator:
             self._stop_sending(peer)
         for peer in self._configuration.progress:
             self._context.network.send(peer, wire.StageEnd(self._raft.term, request.stage))
-        self.delete_unreferenced()
+        self.delete_unreferenced_staged_states()
         request.on_failed(reason)
 
     def run_iteration(self, current_time: float) -> None:
@@ -165,13 +167,13 @@ class RestoreCoordinator:
                 self._stop_sending(peer)
         if self._request is not None:
             self._advance_restore(self._request, current_time)
-        if current_time - self._stage_activity_at > STAGED_TTL_SECONDS:
-            self._stage_activity_at = current_time
-            self.delete_unreferenced()
+        if current_time - self._last_staging_activity_at > STAGED_TTL_SECONDS:
+            self._last_staging_activity_at = current_time
+            self.delete_unreferenced_staged_states()
 
-    def delete_unreferenced(self) -> None:
+    def delete_unreferenced_staged_states(self) -> None:
         """Delete the staged states that no log entry or requested restore refers to."""
-        referenced = {stage for _, stage in self._context.journal.restores}
+        referenced = {stage for _, stage in self._context.journal.unapplied_restores}
         if self._request is not None:
             referenced.add(self._request.stage)
         incoming = self._incoming
@@ -183,7 +185,9 @@ class RestoreCoordinator:
         members = self._configuration.members
         voters = set(members.voters)
         staged_voters = {
-            peer for peer in voters if peer == self._context.name or request.stage in self._stages_by_peer.get(peer, ())
+            peer
+            for peer in voters
+            if peer == self._context.name or request.stage in self._stage_ids_by_peer.get(peer, ())
         }
         quorum = len(voters) // 2 + 1
         if not self._raft.is_leader or self._raft.term != request.term:
@@ -200,7 +204,7 @@ class RestoreCoordinator:
                 return
             self._request = None
             _log.info(
-                "committing the snapshot restore", node=self._context.name, holders=",".join(sorted(staged_voters))
+                "committing the snapshot restore", node=self._context.name, staged_on=",".join(sorted(staged_voters))
             )
             request.on_appended(self._node.append(bytes([KIND_RESTORE]) + request.stage, request.on_resolved))
         elif len(voters - set(self._rejected_at)) < quorum:
@@ -214,17 +218,17 @@ class RestoreCoordinator:
 
     # Leader side
 
-    def on_elected_leader(self) -> None:
+    def reset_leader_state(self) -> None:
         """Reset the peers' staging progress for a new term."""
         for peer in list(self._outgoing):
             self._stop_sending(peer)
-        self._stages_by_peer.clear()
+        self._stage_ids_by_peer.clear()
         self._rejected_at.clear()
 
     def on_disconnected(self, peer: str) -> None:
-        """Reset the staging progress of a disconnected peer, which may return without its staged state."""
+        """Reset the staging progress of a disconnected peer, which may reconnect without its staged state."""
         self._stop_sending(peer)
-        self._stages_by_peer.pop(peer, None)
+        self._stage_ids_by_peer.pop(peer, None)
         self._rejected_at.pop(peer, None)
         if self._incoming is not None and self._incoming.peer == peer:
             self._drop_incoming()  # the sender also starts over
@@ -238,7 +242,7 @@ class RestoreCoordinator:
 
     def filter_sendable(self, peer: str, entries: tuple[wire.LogEntry, ...]) -> tuple[wire.LogEntry, ...]:
         """Return the entries up to, but excluding, the first restore whose state the peer has not staged."""
-        if self._context.journal.restores:
+        if self._context.journal.unapplied_restores:
             for position, entry in enumerate(entries):
                 if not self.may_send(peer, entry[1]):
                     return entries[:position]
@@ -246,14 +250,15 @@ class RestoreCoordinator:
 
     def may_send(self, peer: str, index: int) -> bool:
         """Return whether a peer can accept the entry at `index`."""
-        peer_stages = self._stages_by_peer.get(peer, ())
+        peer_stage_ids = self._stage_ids_by_peer.get(peer, ())
         return all(
-            restore_index != index or stage in peer_stages for restore_index, stage in self._context.journal.restores
+            restore_index != index or stage in peer_stage_ids
+            for restore_index, stage in self._context.journal.unapplied_restores
         )
 
     def send(self, peer: str, progress: FollowerProgress, round_number: int) -> None:
         """Send the chunks of a state that a peer lacks, as far as the window allows."""
-        is_restoring = self._request is not None or bool(self._context.journal.restores)
+        is_restoring = self._request is not None or bool(self._context.journal.unapplied_restores)
         stage = self._find_missing_stage_id(peer, progress) if is_restoring else None
         outgoing = self._outgoing.get(peer)
         if outgoing is not None and outgoing.stage != stage:
@@ -273,11 +278,13 @@ class RestoreCoordinator:
             return None  # the peer is receiving a snapshot, which must precede the log entries
         if now() - self._rejected_at.get(peer, float("-inf")) < REJECTED_RETRY_SECONDS:
             return None
-        needed_stages = [stage for _, stage in self._context.journal.restores]
+        needed_stage_ids = [stage for _, stage in self._context.journal.unapplied_restores]
         if self._request is not None:
-            needed_stages.append(self._request.stage)
-        peer_stages = self._stages_by_peer.get(peer, ())
-        return next((stage for stage in needed_stages if stage not in peer_stages and self._stages.has(stage)), None)
+            needed_stage_ids.append(self._request.stage)
+        peer_stage_ids = self._stage_ids_by_peer.get(peer, ())
+        return next(
+            (stage for stage in needed_stage_ids if stage not in peer_stage_ids and self._stages.has(stage)), None
+        )
 
     def _send_parts(self, peer: str, transfer: _OutgoingState, round_number: int) -> None:
         outgoing = transfer.snapshot
@@ -300,13 +307,13 @@ class RestoreCoordinator:
         if message.is_complete:
             self._last_progress_at = now()
             self._rejected_at.pop(peer, None)
-            self._stages_by_peer.setdefault(peer, set()).add(message.stage)
+            self._stage_ids_by_peer.setdefault(peer, set()).add(message.stage)
             self._stop_sending(peer)
             self._node.wake()
             return
-        if message.stage in self._stages_by_peer.get(peer, ()):
+        if message.stage in self._stage_ids_by_peer.get(peer, ()):
             # The peer has lost the staged state, so the restore entry is not in its log either.
-            self._stages_by_peer[peer].discard(message.stage)
+            self._stage_ids_by_peer[peer].discard(message.stage)
             progress.restart(progress.match_index + 1)
         outgoing = self._outgoing.get(peer)
         if outgoing is not None and outgoing.stage == message.stage:
@@ -322,12 +329,12 @@ class RestoreCoordinator:
 
     # Follower side
 
-    def truncate_unstaged(self, peer: str, message: wire.AppendEntries) -> wire.AppendEntries:
+    def truncate_at_unstaged_restore(self, peer: str, message: wire.AppendEntries) -> wire.AppendEntries:
         """Return the message, truncated before the first restore entry whose state is not staged on this node."""
         for position, (data, index, _) in enumerate(message.entries):
             if data[0] == KIND_RESTORE and index > self._context.journal.base_index:
                 stage = data[1:]
-                if (index, stage) not in self._context.journal.restores and not self._stages.has(stage):
+                if (index, stage) not in self._context.journal.unapplied_restores and not self._stages.has(stage):
                     self._send_response(peer, wire.StageAck(message.term, stage, 0, False, False, message.round))
                     return structs.replace(message, entries=message.entries[:position])
         return message
@@ -341,10 +348,10 @@ class RestoreCoordinator:
         elif isinstance(message, wire.StagePart):
             self._on_part(peer, message)
         else:
-            self.delete_unreferenced()
+            self.delete_unreferenced_staged_states()
 
     def _on_part(self, peer: str, part: wire.StagePart) -> None:
-        self._stage_activity_at = now()
+        self._last_staging_activity_at = now()
         if self._stages.has(part.stage):
             self._send_response(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
             return
@@ -358,10 +365,10 @@ class RestoreCoordinator:
             if part.offset:
                 self._send_response(peer, wire.StageAck(part.term, part.stage, 0, False, False, part.round))
                 return
-            self.delete_unreferenced()
+            self.delete_unreferenced_staged_states()
             incoming = self._incoming = _IncomingState(part.stage, peer, part.term, self._stages.receive(part.stage))
         if part.offset != incoming.offset or incoming.is_finishing or not (part.data or part.is_last):
-            self._request_next_part(peer, part, incoming)
+            self._acknowledge_stored_bytes(peer, part, incoming)
             return
         incoming.offset += len(part.data)
         incoming.is_finishing = part.is_last
@@ -383,7 +390,7 @@ class RestoreCoordinator:
             self._reject_stage(peer, part, incoming, error)
             return
         incoming.stored_bytes += len(part.data)
-        self._request_next_part(peer, part, incoming)
+        self._acknowledge_stored_bytes(peer, part, incoming)
         if part.is_last:
             incoming.writer.finish(lambda failure: self._on_stage_finished(peer, part, incoming, failure))
 
@@ -402,10 +409,12 @@ class RestoreCoordinator:
     def _reject_stage(self, peer: str, part: wire.StagePart, incoming: _IncomingState, error: BaseException) -> None:
         self._incoming = None
         incoming.writer.close()
-        _log.warning("snapshot not staged", node=self._context.name, leader=peer, reason=str(error))
+        _log.warning(
+            "cannot stage the leader's snapshot for a restore", node=self._context.name, leader=peer, reason=str(error)
+        )
         self._send_response(peer, wire.StageAck(part.term, part.stage, 0, False, True, part.round))
 
-    def _request_next_part(self, peer: str, part: wire.StagePart, incoming: _IncomingState) -> None:
+    def _acknowledge_stored_bytes(self, peer: str, part: wire.StagePart, incoming: _IncomingState) -> None:
         """Acknowledge only the stored bytes, so that a slow disk throttles the sender."""
         self._send_response(peer, wire.StageAck(part.term, part.stage, incoming.stored_bytes, False, False, part.round))
 

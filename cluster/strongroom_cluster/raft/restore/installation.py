@@ -1,6 +1,6 @@
 """Crash-safe installation of a received snapshot: a crash at any step leaves either the old or the new store.
 
-The slow work runs beforehand on a thread, next to the store. The snapshot is received, verified, synced and copied (a
+The slow work runs beforehand on a thread, in a subdirectory. The snapshot is received, verified, synced and copied (a
 store and its checkpoint must not share a file), and an empty journal is created. The installation on the event loop is
 then a few renames: write an intent file, turn the snapshot into a checkpoint, replace the live store and the journal,
 and delete the intent. A crash before the intent is written leaves the old store. After a later crash, the next start
@@ -54,7 +54,11 @@ class RaftFileJournal(FileJournal):
         super().__init__(directory.journal, trusted_index=trusted_index, rewrite=rewrite, create=True)
 
     def reset(self, index: int) -> None:
-        """Swap in the empty journal, then delete the intent: from now on the journal may hold acknowledged entries."""
+        """Swap in the empty journal, then delete the intent file.
+
+        The journal may hold acknowledged entries from now on. If the intent file remained, the next start would repeat
+        the installation and delete them.
+        """
         self.reset_by_rename(
             self._incoming_directory / _JOURNAL_DIRECTORY, self._incoming_directory / _OLD_JOURNAL, index
         )
@@ -74,7 +78,7 @@ class RaftFileJournal(FileJournal):
             finally:
                 snapshot.release()
         _log.warning(
-            "journal is behind the store; restarting it at the applied index",
+            "raft journal is behind the store; resetting the journal to the applied index",
             last_index=self.last_index,
             applied_index=index,
         )
@@ -181,7 +185,7 @@ class FileSnapshotWriter:
             self.stored_bytes += len(data)
             on_stored()
 
-        asyncio.wrap_future(self._executor.submit(self._store_part, data)).add_done_callback(report_stored)
+        asyncio.wrap_future(self._executor.submit(self._store_chunk, data)).add_done_callback(report_stored)
 
     def finish(self, on_done: Callable[[BaseException | None], None]) -> None:
         """Verify the hash and sync on the background thread, then call `on_done`."""
@@ -217,7 +221,7 @@ class FileSnapshotWriter:
         except (OSError, StorageError) as error:
             self.failure = error
 
-    def _store_part(self, data: bytes) -> None:
+    def _store_chunk(self, data: bytes) -> None:
         if self.failure is not None or self._store is None:
             return
         try:

@@ -62,7 +62,7 @@ class _Merger:
         self._fields: dict[str, Any] = {}
         self._locations: dict[str, SourceLocation] = {}
         self._notices: list[ConfigNotice] = []
-        self._api_proxy_names: set[str] = set()
+        self._explicit_api_proxy_settings: set[str] = set()
         """The names of the settings written in the `api_proxy` block, including those set to their default."""
         self.errors: list[str] = []
         self._single_block_decoders: dict[str, _Decoder] = {
@@ -104,11 +104,11 @@ class _Merger:
         self._fields[name] = value
         self._locations[name] = collector.locate(block.position)
         if name == "api_proxy":
-            self._api_proxy_names = {item.name.lower() for item in block.body.items}
+            self._explicit_api_proxy_settings = {item.name.lower() for item in block.body.items}
 
     def _add_repeated(self, name: str, tree: ObjectValue, collector: NoticeCollector) -> None:
-        field_name, labels, decode_block = _REPEATED_BLOCKS[name]
-        for block in list_blocks(tree, name, labels):
+        field_name, label_count, decode_block = _REPEATED_BLOCKS[name]
+        for block in list_blocks(tree, name, label_count):
             self._locations.setdefault(name, collector.locate(block.position))
             with self._collect_errors(collector):
                 self._fields[field_name] = (*self._fields.get(field_name, ()), decode_block(block, collector))
@@ -123,7 +123,7 @@ class _Merger:
     def finish(self) -> LoadedConfig:
         self._apply_environment()
         config = self._move_cache_settings(AgentConfig(program=self._program, **self._fields))
-        # After a block failed to decode, the rules would wrongly flag the block as missing.
+        # Skip validation after a decoding error, because it would report the invalid block as missing.
         errors = self.errors or find_errors(config, self._locations)
         return LoadedConfig(config, tuple(self._notices), tuple(errors))
 
@@ -149,7 +149,7 @@ class _Merger:
         if self._program == "proxy":
             self._warn_about_cache_settings(moved_settings)
             moved_settings = {
-                name: value for name, value in moved_settings.items() if name not in self._api_proxy_names
+                name: value for name, value in moved_settings.items() if name not in self._explicit_api_proxy_settings
             }
         if not moved_settings:
             return config
@@ -161,10 +161,10 @@ class _Merger:
         return replace(config, api_proxy=replace(api_proxy, **moved_settings))
 
     def _warn_about_cache_settings(self, names: Iterable[str]) -> None:
-        """Warn about the agent's older settings in a proxy, where Vault ignores them."""
+        """Warn about `api_proxy` settings in the `cache` block of a proxy, because Vault Proxy ignores them there."""
         for name in names:
             text, hint = f"{name} in the cache block takes effect, unlike in Vault Proxy", "move it to api_proxy"
-            if name in self._api_proxy_names:
+            if name in self._explicit_api_proxy_settings:
                 text, hint = f"{name} has no effect in cache", "the value in api_proxy takes precedence"
             elif name == "use_auto_auth_token":
                 hint = f"every client of a listener can use the proxy's token; remove it, or {hint}"

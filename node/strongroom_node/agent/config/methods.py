@@ -10,7 +10,7 @@ from strongroom_node.hcl import Value
 
 
 class MethodSetting(NamedTuple):
-    """One setting of a method's `config` block. A setting without effect has no description."""
+    """One setting of a method's `config` block. `description` is None if the setting is accepted but ignored."""
 
     read: Callable[[str, Value], Any]
     description: str | None
@@ -43,7 +43,7 @@ METHODS: Final[Mapping[str, Mapping[str, MethodSetting]]] = {
         "secret_id_file_path": _string_setting("The file with the secret ID."),
         "remove_secret_id_file_after_reading": _REMOVE_AFTER_READING,
         "secret_id_response_wrapping_path": _string_setting(
-            "Expect a wrapping token in the file, created by this path."
+            "Expect a wrapping token with this creation path in the secret ID file."
         ),
     },
     "aws": {

@@ -16,7 +16,7 @@ Program: TypeAlias = Literal["agent", "proxy"]
 
 RETRIES_DEFAULT: Final = 12
 COMMAND_TIMEOUT_SECONDS: Final = 30.0
-SINK_MODE: Final = 0o640
+SINK_FILE_MODE_DEFAULT: Final = 0o640
 SERVICE_ACCOUNT_TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount/token"
 
 _UNKNOWN_LOCATION: Final = SourceLocation("the configuration")
@@ -44,7 +44,7 @@ class VaultConfig:
     tls_skip_verify: bool = setting(values.read_boolean, default=False)
     """Do not verify the server's certificate, so that any server at that address receives the credentials."""
     retries_max: int = RETRIES_DEFAULT
-    """`retry { num_retries }`, resolved: 0 means no retries."""
+    """The effective value of `retry { num_retries }`. Here 0 means no retries, unlike in the configuration file."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,7 +77,7 @@ class SinkFile:
 
     path: str = setting(values.read_string, "")
     """The file that receives the token. Its directory must exist. Required."""
-    mode: int = setting(agent_values.read_file_mode, SINK_MODE)
+    mode: int = setting(agent_values.read_file_mode, SINK_FILE_MODE_DEFAULT)
     """The file's mode; 0 keeps that of the existing file."""
     uid: int = setting(values.read_integer, -1, aliases=("owner",))
     """The ID of the file's owner; -1 leaves it unchanged."""
@@ -250,14 +250,15 @@ class PersistConfig:
     exit_on_err: bool = setting(values.read_boolean, default=False)
     """Exit with 1 if the file cannot be imported, instead of starting with a warning and an empty cache."""
     service_account_token_file: str = setting(values.read_string, SERVICE_ACCOUNT_TOKEN_PATH)
-    """The file can be imported only with the token that this file held when it was written."""
+    """The file with the service account token. The cache file can be imported only with the token that was current
+    when the cache file was written."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class APIProxyConfig:
-    """The `api_proxy` block. Loading moves the older settings of the same names here from `cache`."""
+    """The `api_proxy` block. The loader also copies the deprecated settings with these names from `cache`."""
 
-    use_auto_auth_token: agent_values.TokenUse = setting(agent_values.read_token_use, "never")
+    use_auto_auth_token: agent_values.AutoAuthTokenMode = setting(agent_values.read_auto_auth_token_mode, "never")
     """`true` adds the auto-auth token to requests without a token. `force` also replaces the client's token."""
     enforce_consistency: str = setting(values.read_string, "")
     """`always` sends the `X-Vault-Index` of the latest write with each request. The default is `never`."""
@@ -272,20 +273,21 @@ class APIProxyConfig:
 class CacheConfig:
     """The `cache` block."""
 
-    use_auto_auth_token: agent_values.TokenUse = setting(agent_values.read_token_use, "never")
+    use_auto_auth_token: agent_values.AutoAuthTokenMode = setting(agent_values.read_auto_auth_token_mode, "never")
     """Deprecated: set it in `api_proxy`."""
     enforce_consistency: str = setting(values.read_string, "")
     """Deprecated: set `never` or `always` in `api_proxy`."""
     when_inconsistent: str = setting(values.read_string, "")
     """Deprecated: set `fail`, `retry` or `forward` in `api_proxy`."""
     cache_static_secrets: bool = setting(values.read_boolean, default=False)
-    """Cache KV secrets, for as long as the server watches them."""
+    """Cache KV secrets. A cached secret is served only while the server watches it for changes."""
     disable_caching_dynamic_secrets: bool = setting(values.read_boolean, default=False)
     """Do not cache logins and leases."""
     static_secret_token_capability_refresh_interval: float = setting(values.read_duration, 300.0)
     """The maximum age of a cached KV secret."""
     static_secret_token_capability_refresh_behavior: str = setting(values.read_string, "optimistic")
-    """`optimistic` or `pessimistic`, without effect: a KV secret is never served while the server is unreachable."""
+    """`optimistic` or `pessimistic`. The setting has no effect, because a cached KV secret is never served while the
+    server is unreachable."""
     persist: PersistConfig | None = None
 
 
@@ -309,7 +311,7 @@ class AgentConfig:
     disable_idle_connections: frozenset[str] = setting(agent_values.read_subsystems, frozenset())
     """Has the effect of `disable_keep_alives`."""
     disable_keep_alives: frozenset[str] = setting(agent_values.read_subsystems, frozenset())
-    """The parts that use a new connection for each request: `auto-auth`, `proxying` and `templating`."""
+    """The subsystems that use a new connection for each request: `auto-auth`, `proxying` and `templating`."""
 
     log_level: str = setting(values.read_string, "")
     """`trace`, `debug`, `info`, `warn` or `error`; `info` if not set. SIGHUP reloads it."""

@@ -18,7 +18,7 @@ from strongroom_node.config.decode import Parameter, build_readers, collect_read
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, Kind, Literal, ObjectValue, Position
 
-_TEMPLATE: Final = {
+_TEMPLATE_READERS: Final = {
     **collect_readers(TemplateConfig),
     "command": ("command", agent_values.read_command),
     "command_timeout": ("timeout", values.read_duration),
@@ -29,7 +29,7 @@ _FILE_TEMPLATE_SETTINGS: Final = frozenset(
         "sandbox_path", "uid", "user", "wait",
     }
 )  # fmt: skip
-_WAIT: Final = {
+_WAIT_PARAMETERS: Final = {
     "min": Parameter(values.read_duration, "Write the file once its output has not changed for this long."),
     "max": Parameter(
         values.read_duration, "Write the file at most this long after the first change; four times `min` by default."
@@ -44,7 +44,7 @@ _IGNORED_COMMAND_SETTINGS: Final = ("enabled", "kill_signal", "kill_timeout", "r
 
 def decode_template(block: Block, collector: NoticeCollector) -> TemplateConfig:
     """Decode a `template` block. Raises HCLError."""
-    fields = decode_strictly(_TEMPLATE, block.body, collector, ("exec", "wait"))
+    fields = decode_strictly(_TEMPLATE_READERS, block.body, collector, ("exec", "wait"))
     agent_values.warn_about_file_mode(block.body, "perms", collector)
     command = CommandConfig(**{name: fields.pop(name) for name in ("command", "timeout") if name in fields})
     for exec_block in list_blocks(block.body, "exec"):
@@ -64,7 +64,7 @@ def decode_env_template(block: Block, collector: NoticeCollector) -> TemplateCon
     for item in block.body.items:
         if item.name.lower() in _FILE_TEMPLATE_SETTINGS:
             raise HCLError(item.position, f'"{item.name}" is not allowed in env_template')
-    fields = decode_strictly(_TEMPLATE, block.body, collector)
+    fields = decode_strictly(_TEMPLATE_READERS, block.body, collector)
     return _build_template(block, {**fields, "variable": block.labels[0]}, collector, "env_template")
 
 
@@ -104,7 +104,7 @@ def _decode_wait(body: ObjectValue, collector: NoticeCollector) -> Wait | None:
             fields[name] = values.read_duration("wait", Literal(Kind.STRING, text, text.strip(), value.position))
     else:
         for block in list_blocks(body, "wait"):
-            fields = decode_strictly(build_readers(_WAIT), block.body, collector)
+            fields = decode_strictly(build_readers(_WAIT_PARAMETERS), block.body, collector)
     if not fields.get("enabled", True) or not fields.get("min"):
         return None
     wait = Wait(fields["min"], fields.get("max") or fields["min"] * _WAIT_MAX_FACTOR)

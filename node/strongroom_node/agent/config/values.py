@@ -10,7 +10,7 @@ from strongroom_node.config import values
 from strongroom_node.config.report import ConfigNotice, NoticeCollector
 from strongroom_node.hcl import HCLError, ListValue, ObjectValue, Value
 
-TokenUse: TypeAlias = Literal["never", "if_missing", "force"]
+AutoAuthTokenMode: TypeAlias = Literal["never", "if_missing", "force"]
 """When the proxy adds the auto-auth token to a request."""
 
 _SUBSYSTEMS: Final = {
@@ -26,8 +26,8 @@ _AMBIGUOUS_MODE: Final = re.compile("[1-7][0-7]{0,2}")
 def read_file_mode(name: str, value: Value) -> int:
     """Read a file mode: an octal string, or a number such as `0644` in HCL and `420` in JSON.
 
-    Vault reads `644` as decimal and creates a file with mode 0204. Here the digits of a number are octal if it is
-    above 511, or if only that gives a plausible mode, as for `400`.
+    Vault reads `644` as decimal and creates a file with mode 0204. This function reads such a number as octal if
+    its decimal value exceeds 511 (0o777), or if only the octal value is a plausible mode, as for `400`.
     """
     if isinstance(value, hcl.Literal) and value.kind is hcl.Kind.NUMBER:
         number = values.read_integer(name, value)
@@ -111,7 +111,7 @@ def read_signal_name(name: str, value: Value) -> signal.Signals:
         raise HCLError(value.position, f'{name} must be a signal name such as "SIGTERM"') from None
 
 
-def read_token_use(name: str, value: Value) -> TokenUse:
+def read_auto_auth_token_mode(name: str, value: Value) -> AutoAuthTokenMode:
     """Read `use_auto_auth_token`: a boolean or `force`."""
     if isinstance(value, hcl.Literal) and value.text.lower() == "force":
         return "force"

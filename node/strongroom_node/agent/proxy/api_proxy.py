@@ -34,7 +34,10 @@ _STREAMED_ROUTES: Final = frozenset(
         ("GET", "/v1/sys/storage/raft/snapshot"),
     }
 )
-"""Routes whose responses are endless or large, and hold no token. Other responses are buffered and then redacted."""
+"""Routes whose responses are streamed, because they are unbounded or large and contain no token.
+
+Other responses are buffered, so that the auto-auth token can be redacted.
+"""
 
 _SUBSCRIBE_INFIX: Final = "/sys/events/subscribe/"
 
@@ -130,7 +133,10 @@ class APIProxy:
 
 
 async def _wait_for_token(renewer: TokenRenewer) -> str:
-    """Return the auto-auth token, or "" while logins fail: health checks and other clients' logins still work."""
+    """Return the auto-auth token, or "" if auto-auth cannot log in.
+
+    The request is then forwarded without a token, so that health checks and clients' own logins still work.
+    """
     with suppress(ClientError, TimeoutError):
         async with asyncio.timeout(LOGIN_WAIT_SECONDS):
             return await renewer.get_token()

@@ -27,11 +27,13 @@ class ResponseCache:
         A request waits for an identical one in flight, and shares its response only if that was cached. Two requests
         for a random value or a signature therefore get separate responses.
         """
-        if request.has_inline_auth:  # only the server can verify the login, and there is no token to watch
+        # Only the server can verify an inline login, and the proxy has no token that it could watch for revocation.
+        if request.has_inline_auth:
             return await self._forward(request, send)
-        if any(name.lower() == "x-vault-mfa" for name, _ in request.headers):  # a hit would accept a used passcode
+        # A cache hit would accept an MFA passcode that has already been used.
+        if any(name.lower() == "x-vault-mfa" for name, _ in request.headers):
             return await self._forward(request, send)
-        key = request.compute_key()
+        key = request.compute_cache_key()
         if self._leases is not None:
             await self._leases.check_creator_token(key)
         if (finished := self._in_flight.get(key)) is not None:

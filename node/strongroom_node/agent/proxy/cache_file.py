@@ -28,7 +28,7 @@ class CacheFileInvalid(ValueError):
 
 @dataclass(frozen=True, slots=True, repr=False)
 class TemplateLease:
-    """The response that gave a template its leased secret. `fetched_at` is a Unix time."""
+    """The response that contains a template's leased secret. `fetched_at` is a Unix time."""
 
     body: bytes
     fetched_at: float

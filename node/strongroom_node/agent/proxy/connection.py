@@ -22,7 +22,10 @@ WRITE_TIMEOUT_SECONDS: Final = 60.0
 """The timeout of each write if `http_write_timeout` is 0, so that a stalled client cannot hold a connection forever."""
 
 LINGER_SECONDS: Final = 1.0
-"""How long to discard the rest of a rejected request. Closing at once would reset the connection and lose the error."""
+"""How long to read and discard the rest of a rejected request.
+
+Closing with unread data would reset the connection, and the client might never receive the error response.
+"""
 
 Handler = Callable[[ProxyRequest, AsyncExitStack], Awaitable[Response | ResponseStream]]
 """Returns the response to a request. The exit stack is unwound after the response has been sent."""

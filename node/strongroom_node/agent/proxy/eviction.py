@@ -11,7 +11,7 @@ EvictionKind = Literal["all", "request_path", "lease", "lease_prefix", "token", 
 
 _CLEAR_TYPES: Final[tuple[EvictionKind, ...]] = ("all", "request_path", "lease", "token", "token_accessor")
 
-# The paths are searched rather than matched, because a namespace may precede them.
+# These patterns are not anchored at the start, because a request path may begin with a namespace.
 _TOKEN_REVOCATION: Final = re.compile(r"/auth/token/revoke(-self|-accessor|-orphan)?(?:/(.+))?$")
 _LEASE_REVOCATION: Final = re.compile(r"/sys/(?:leases/)?revoke(-prefix|-force)?(?:/(.+))?$")
 _UNMOUNT: Final = re.compile(r"/sys/(?:mounts/|(?=auth/))(.+)$")

@@ -86,7 +86,10 @@ class LeaseCache:
                 self._add(record)
 
     def set_auto_auth_token(self, token: str) -> None:
-        """Cache the leases of this token from now on. Those of the previous token expire with it, and are evicted."""
+        """Cache the leases of this token from now on.
+
+        The leases of the previous auto-auth token are evicted, because they expire when that token does.
+        """
         previous, self._auto_auth_token = self._auto_auth_token, token
         if previous not in ("", token):
             self.evict(Eviction("token", previous))
@@ -111,12 +114,12 @@ class LeaseCache:
 
     async def fetch(self, key: str, request: ProxyRequest, forward: Callable[[], Awaitable[Response]]) -> Response:
         """Forward a request, and cache the response if it issues a renewable token or lease."""
-        handle, started_at = object(), self._clock.time()
-        evictions = self._evictions_by_request[handle] = []
+        request_id, started_at = object(), self._clock.time()
+        evictions = self._evictions_by_request[request_id] = []
         try:
             response = await forward()
         finally:
-            del self._evictions_by_request[handle]
+            del self._evictions_by_request[request_id]
         if response.status == 403 and request.token in self._tokens:
             # Otherwise the client's next login would return the revoked token again.
             await self._watchers.check_token(request.token, request.namespace)
@@ -146,8 +149,8 @@ class LeaseCache:
         self._remove(records)
 
     def _add(self, record: LeaseRecord) -> None:
-        is_managed = record.owner in ("", self._auto_auth_token) or record.owner in self._tokens
-        if not is_managed or record.key in self._entries or not self._has_capacity(record):
+        is_cacheable = record.owner in ("", self._auto_auth_token) or record.owner in self._tokens
+        if not is_cacheable or record.key in self._entries or not self._has_capacity(record):
             return
         entry = self._entries[record.key] = _Entry(record, _RecordRenewer(self._session, record, self.changed.set))
         self._bytes += len(record.body)

@@ -25,7 +25,10 @@ class LeaseRecord:
     headers: tuple[tuple[str, str], ...]
     body: bytes
     owner: str
-    """The token that holds `lease_id`, or the parent of `token`; its revocation cascades. Empty for an orphan."""
+    """The token that holds `lease_id`, or the parent of `token`. Empty for an orphan token.
+
+    Revoking the owner also revokes this record's lease or token.
+    """
     lease_id: str = ""
     token: str = ""
     accessor: str = ""

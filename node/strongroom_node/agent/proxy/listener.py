@@ -19,7 +19,10 @@ from strongroom_node.http.settings import ListenerSettings, TLSSettings
 from strongroom_node.telemetry.log_format import format_exception
 
 CONNECTIONS_MAX: Final = 384
-"""The limit on client connections. Each may need an upstream connection too, within the usual 1,024 open files."""
+"""The limit on client connections.
+
+Each may also need an upstream connection, and the total must stay below the usual limit of 1,024 open files.
+"""
 
 HANDSHAKE_TIMEOUT_SECONDS: Final = 10.0
 
@@ -69,7 +72,11 @@ class Listener:
         was_full, self._is_full = self._is_full, len(self._connections) >= CONNECTIONS_MAX
         if self._is_full:
             if not was_full:
-                _log.warning("rejecting connections", address=self._config.address, limit=CONNECTIONS_MAX)
+                _log.warning(
+                    "connection limit reached; rejecting new connections",
+                    address=self._config.address,
+                    limit=CONNECTIONS_MAX,
+                )
             writer.transport.abort()
             return
         coroutine = self._serve(ClientConnection(reader, writer, self._config, self._handle))

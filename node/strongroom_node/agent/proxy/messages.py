@@ -77,7 +77,7 @@ class ProxyRequest:
 
     @property
     def has_inline_auth(self) -> bool:
-        """Whether the request logs in with its own headers."""
+        """Whether the request uses inline auth, which sends login credentials in headers instead of a token."""
         return self.has_header(inline_auth.PATH_HEADER)
 
     def has_header(self, name: str) -> bool:
@@ -101,7 +101,7 @@ class ProxyRequest:
             return {}
         return body if isinstance(body, dict) else {}
 
-    def compute_key(self, ignored_headers: Collection[str] = ()) -> str:
+    def compute_cache_key(self, ignored_headers: Collection[str] = ()) -> str:
         """Return the cache key, which covers the method, target, body and headers, and therefore the token.
 
         Unknown headers are included, as the server may authorize by them: `X-Forwarded-For`, or a client certificate.
@@ -139,6 +139,9 @@ def add_cache_hit_headers(response: Response, age_seconds: float) -> Response:
 
 
 def normalize_namespace(namespace: str) -> str:
-    """Remove empty segments as the server does, so that an eviction finds every spelling. The root is ""."""
+    """Remove empty path segments as the server does, and return "" for the root namespace.
+
+    Cache eviction relies on this to match equivalent forms, such as `a/b` and `/a//b/`.
+    """
     namespace = "/".join(filter(None, namespace.split("/")))
     return "" if namespace == "root" else namespace

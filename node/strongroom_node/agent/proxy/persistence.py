@@ -43,7 +43,7 @@ _log: Final = structlog.get_logger("agent.cache")
 
 
 class PersistentCache:
-    """Restores the cache file at startup, and keeps it current unless it was deleted after the import."""
+    """Restores the cache from its file at startup, and keeps the file current unless restoring deleted it."""
 
     def __init__(
         self, runtime: Runtime, config: PersistConfig, auth: AutoAuth | None, leases: LeaseCache | None
@@ -64,7 +64,7 @@ class PersistentCache:
         """The restored leases that no template has requested yet."""
         if auth is not None:
             auth.renewer.subscribe(self._handle_login)
-            auth.resume = self._resume_login
+            auth.load_persisted_login = self._resume_login
         if leases is not None:
             leases.set_auto_auth_token("" if auth is None else _get_token(self._login))
             leases.restore(self._contents.records)
@@ -97,7 +97,7 @@ class PersistentCache:
         return _PersistentFetcher(self._runtime, session, self)
 
     def get_restored_template_lease(self, key: str) -> TemplateLease | None:
-        """Return a restored lease, until `save_lease` is called for its key."""
+        """Return the lease restored for a key, or None if there is none or `save_lease` was called for the key."""
         return self._contents.template_leases.get(key) if key in self._unused_restored_keys else None
 
     def save_lease(self, key: str, lease: TemplateLease | None, token: str) -> None:

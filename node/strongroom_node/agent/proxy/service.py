@@ -47,7 +47,7 @@ class ProxyService:
                 Listener(listener.config, Router(runtime, listener, proxy, stop).handle, cleanup)
                 for listener in config.listeners
             ]
-            # Restore after binding the listeners: restoring may delete the file, which a failed start must not lose.
+            # Restoring may delete the cache file. Bind the listeners first, so that a failed bind does not lose it.
             if config.cache is not None and config.cache.persist is not None:
                 from strongroom_node.agent.proxy import persistence  # noqa: PLC0415  -- loads cryptography
 

@@ -20,7 +20,7 @@ ENTRIES_MAX: Final = 1024
 """The limit on cached secrets. If one token reads them all, they use 4 of the server's 16 watches per token."""
 
 BYTES_MAX: Final = 16 << 20
-INDEX_WAIT_SECONDS: Final = 2.0
+WATCH_START_TIMEOUT_SECONDS: Final = 2.0
 """How long the first read of a secret waits for the watch, before it returns without caching."""
 
 _HEADERS_OMITTED_FROM_KEY: Final = frozenset(
@@ -31,7 +31,7 @@ _HEADERS_OMITTED_FROM_KEY: Final = frozenset(
 _BATCH_TOKEN_PREFIXES: Final = ("hvb.", "b.")
 """The prefixes of batch tokens. Their reads are not cached: a watch does not detect their expiry in time."""
 
-_ACCESS_CHANGE: Final = re.compile(
+_ACCESS_CHANGING_PATHS: Final = re.compile(
     r"/(sys/(polic|namespaces|mounts|auth|remount|seal|storage|(leases/)?revoke)|identity/(entity|group)|auth/token/revoke)"
 )
 """Writes that can change any token's access to any secret."""
@@ -85,7 +85,7 @@ class StaticSecretCache:
         if (
             entry is None
             or entry.response is None
-            or entry.request_key != request.compute_key(_HEADERS_OMITTED_FROM_KEY)
+            or entry.request_key != request.compute_cache_key(_HEADERS_OMITTED_FROM_KEY)
         ):
             return None
         age_seconds = self._clock.monotonic() - entry.fetched_at
@@ -100,28 +100,29 @@ class StaticSecretCache:
             return await forward()
         entry_key = _EntryKey(request.token, request.namespace, request.api_path)
         if (entry := self._entries.get(entry_key)) is None:
-            # Only a response shows that the path is a KV secret, so the first read is repeated once it is watched.
+            # Only the response shows whether the path is a KV secret. Read it, start the watch, then read it again.
             response = await forward()
             if not _is_static_secret(response):
                 return response
             entry = self._entries.get(entry_key) or self._watch(entry_key)
             with suppress(TimeoutError):
-                async with asyncio.timeout(INDEX_WAIT_SECONDS):
+                async with asyncio.timeout(WATCH_START_TIMEOUT_SECONDS):
                     await entry.changed.wait()
             if not entry.subscription.index:
                 return response
-        # Index 0 means "absent". It could hide a secret that is created, read and deleted between two comparisons.
+        # A watch index of 0 means that the secret does not exist, and then nothing is cached. If the secret were
+        # created, read and deleted between two comparisons of the index, the watch would report no change.
         is_watched, generation, started_at = bool(entry.subscription.index), entry.generation, self._clock.monotonic()
         response = await forward()
         entry.fetched_at, entry.response = started_at, None
         if is_watched and entry.generation == generation and _is_static_secret(response):
-            entry.response, entry.request_key = response, request.compute_key(_HEADERS_OMITTED_FROM_KEY)
+            entry.response, entry.request_key = response, request.compute_cache_key(_HEADERS_OMITTED_FROM_KEY)
             self._enforce_limits()
         return response
 
     def invalidate_after_write(self, request: ProxyRequest) -> None:
         """Invalidate the entries that a write may have changed, so that a client always reads its own writes."""
-        affects_all = _ACCESS_CHANGE.search(request.path) is not None
+        affects_all = _ACCESS_CHANGING_PATHS.search(request.path) is not None
         written_prefix = _build_mount_prefix(request.namespace, request.api_path)
         for entry_key, entry in self._entries.items():
             cached_prefix = _build_mount_prefix(entry_key.namespace, entry_key.path)

@@ -26,7 +26,7 @@ class _SharedWatcher:
 
 
 class TokenWatchers:
-    """Watches with each client's own token, so that the server checks that token's policies after every change."""
+    """Runs watchers with each client's own token, so that the server checks its policies after every change."""
 
     def __init__(self, session: Session, jobs: JobGroup) -> None:
         self.on_invalid_token: Callable[[str], None] = lambda _: None

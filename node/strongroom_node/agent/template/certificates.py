@@ -12,7 +12,7 @@ from cryptography import x509
 from strongroom_node.agent.template.responses import PEMBundle, Secret
 
 _PEM_BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9 ]{1,64})-----([A-Za-z0-9+/=\s]*+)-----END \1-----")
-_LINE_CHARACTERS: Final = 64
+_PEM_LINE_LENGTH: Final = 64
 
 
 def parse_bundle(contents: bytes) -> PEMBundle:
@@ -66,5 +66,5 @@ def _add_certificate(bundle: PEMBundle, der: bytes) -> PEMBundle:
 
 def _encode_pem(label: str, der: bytes) -> str:
     text = base64.b64encode(der).decode()
-    lines = (text[start : start + _LINE_CHARACTERS] + "\n" for start in range(0, len(text), _LINE_CHARACTERS))
+    lines = (text[start : start + _PEM_LINE_LENGTH] + "\n" for start in range(0, len(text), _PEM_LINE_LENGTH))
     return f"-----BEGIN {label}-----\n{''.join(lines)}-----END {label}-----\n"

@@ -45,7 +45,10 @@ class Result:
     certificates: tuple[PEMBundle, ...] = ()
     """The values of `pkiCert`, each with its private key only if the template reads it."""
     certificates_with_lost_key: tuple[PKICertificate, ...] = ()
-    """The reused certificates whose private key is needed, but no file has it. Also in `missing`; reissue them."""
+    """The reused certificates whose private key is needed by the template but is not in any file.
+
+    They are also listed in `missing`, and the caller must reissue them.
+    """
     key_only_certificates: tuple[PKICertificate, ...] = ()
     """The certificates of which the template reads the private key, but not the certificate itself."""
     no_value_warnings: tuple[str, ...] = ()
@@ -60,9 +63,10 @@ class Template:
         self.options = options
 
     def evaluate(self, values: Mapping[Dependency, DependencyValue], inputs: Inputs) -> Result:
-        """Evaluate the template. Raises TemplateError, but only once no dependency is missing.
+        """Evaluate the template. Raises TemplateError.
 
-        A missing value is nil, which can cause an error that the real value would not.
+        Errors are suppressed while a dependency is missing, because its value is nil until then, which can cause an
+        error that the real value would not.
         """
         budget = Budget()
         functions = dict(PURE_FUNCTIONS)
@@ -118,7 +122,7 @@ class Template:
         source = self._tree.source
         return set(re.findall(r"\.(Cert|Key)\b", source)) if "pkiCert" in source else set()
 
-    def share_certificates(self, destinations: tuple[str, ...]) -> "Template":
+    def with_shared_certificates(self, destinations: tuple[str, ...]) -> "Template":
         """Return a copy that gets the same certificates as the templates of these destinations."""
         return Template(self._tree, replace(self.options, certificate_destinations=destinations))
 

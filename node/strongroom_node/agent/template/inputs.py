@@ -1,4 +1,4 @@
-"""Everything that an evaluation depends on besides the template's text."""
+"""The options and inputs for rendering a template, apart from the template's text."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -14,7 +14,7 @@ class Options:
 
     name: str = ""
     certificate_destinations: tuple[str, ...] = ()
-    """The destinations whose templates get the same certificate from the same `pkiCert` call."""
+    """The destination files of all templates that share this template's `pkiCert` certificates, including its own."""
     left_delimiter: str = ""
     right_delimiter: str = ""
     error_on_missing_key: bool = False

@@ -1,4 +1,7 @@
-"""Loads the dependencies that need no server. In this package, all I/O starts in this module."""
+"""Loads the template dependencies that need no server: files, plugin output and host addresses.
+
+No other module of this package initiates I/O.
+"""
 
 import os
 import selectors

@@ -1,4 +1,4 @@
-"""Keys and certificates that a template creates without a server, with the contents that Sprig gives them."""
+"""Keys and certificates that a template creates without a server, with the same contents as in Sprig."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -50,7 +50,7 @@ def create_certificate(
     ca, ca_key = (None, key) if issuer is None else load_certificate_and_key(*issuer)
     if ca is not None and ca.public_key() != ca_key.public_key():
         raise FunctionError("the CA's key does not match its certificate")
-    with suppress(ValueError, TypeError, OverflowError):  # their messages may repeat a name
+    with suppress(ValueError, TypeError, OverflowError):  # their messages may quote the template's arguments
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)] if name else [])
         start = datetime.fromtimestamp(unix_time, UTC)
         builder = x509.CertificateBuilder(

@@ -16,7 +16,7 @@ _OPERATIONS_PER_STEP: Final = 256
 _NANOSECONDS_PER_STEP: Final = 3000
 
 _Spans = list[tuple[int, int]]
-"""The start and end of a match, then of each group. An unused group is empty."""
+"""The start and end of a match, then of each group. A group that did not participate in the match is empty."""
 
 _REFERENCE: Final = re.compile(r"\$(?:\$|\{(\w+)\}|(\w+))")
 _INVALID_BYTE: Final = re.compile("[\ud800-\udfff]")
@@ -65,7 +65,8 @@ class Regex:
 
     def _iterate(self, text: str) -> Iterator[_Spans]:
         """Yield the matches. As in Go, an empty match directly after another match does not count."""
-        # Go reads an invalid byte as U+FFFD. Offsets in characters stay the same, so results are cut from the original.
+        # Go reads an invalid byte as U+FFFD. This replacement preserves character offsets, so the spans are also valid
+        # for the original text.
         encoded = _INVALID_BYTE.sub("\ufffd", text).encode()
         byte_offset = character_offset = 0
         previous_end = -1

@@ -44,7 +44,7 @@ def _replace_surrogates(value: Any) -> Any:
 
 @dataclass(frozen=True, slots=True)
 class Secret:
-    """A server's response. It stays encoded, so that a template that modifies its maps cannot affect another."""
+    """A server's response. It is kept as JSON text, so that each template gets its own copy to modify."""
 
     text: str = field(repr=False)
 
@@ -117,17 +117,20 @@ class PEMBundle:
     not_before: float = 0
     not_after: float = 0
     key_digest: str = ""
-    """The private key's SHA-256 hash, set even if a reused bundle lacks the key. Empty if the response had no key."""
+    """The private key's SHA-256 hash, or empty if the server's response had no key.
+
+    It is also set in a bundle that was reloaded from disk without its key.
+    """
     request_digest: str = ""
     """Identifies the request that the certificate was issued for."""
 
     @property
     def is_key_lost(self) -> bool:
-        """Whether the certificate was issued with a key that no file holds."""
+        """Whether the certificate was issued with a private key that was not found in any rendered file."""
         return bool(self.key_digest) and not self.private_key
 
     def build_struct(self, accessed_fields: set[str]) -> Struct:
-        """Return the value of `pkiCert`, which adds the name of each field that is read to `accessed_fields`."""
+        """Return the value of `pkiCert`. When a template reads a field, its name is added to `accessed_fields`."""
         chain = _build_strings(list(self.ca_chain))
         fields = {"Cert": self.certificate, "Key": self.private_key, "CA": self.ca, "CAChain": chain}
         return _PEMStruct("dependency.PemEncoded", _TrackedFields(fields, accessed_fields))

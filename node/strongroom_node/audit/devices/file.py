@@ -28,13 +28,13 @@ LOCK_TIMEOUT_SECONDS: Final = 2.0
 _STDOUT: Final = 1
 _PATH_CHARACTERS_MAX: Final = 1024
 _TAIL_BYTES: Final = 1 << 20
-"""Size of the file tail that is searched for records written before a crash. It equals the size of one delivery."""
+"""Size of the file tail that is searched for records written before a crash. It equals one batch of records."""
 
 _HEAD_BYTES: Final = 1 << 20
 """How much of an existing file is read to recognize its first record."""
 
-_SORTED_RECORD_PREFIXES: Final = (b'{"auth":{', b'{"error":"', b'{"forwarded', b'{"request":{')
-_SORTED_RECORD_SUFFIXES: Final = (b',"type":"request"}', b',"type":"response"}')
+_VAULT_RECORD_PREFIXES: Final = (b'{"auth":{', b'{"error":"', b'{"forwarded', b'{"request":{')
+_VAULT_RECORD_SUFFIXES: Final = (b',"type":"request"}', b',"type":"response"}')
 """How Vault's records start and end. Vault sorts their keys, so `time` is not the first and `type` is the last."""
 
 _BLOCK_BYTES: Final = 1 << 16
@@ -116,7 +116,7 @@ class FileSink:
         self._prefix = prefix
         self._file = -1
         self._last_record_numbers: dict[str, int] = {}
-        """The number of the latest record in the file, by chain."""
+        """The sequence number of the latest record in the file, by hash chain ID."""
 
     def open(self) -> None:
         """See Sink."""
@@ -199,7 +199,7 @@ class FileSink:
         try:
             while data:
                 data = data[os.write(self._file, data) :]
-            os.fdatasync(self._file)  # the spool deletes delivered records
+            os.fdatasync(self._file)  # needed because the spool (the local queue) deletes delivered records
         except OSError:
             os.ftruncate(self._file, size)
             raise
@@ -254,10 +254,10 @@ def _starts_with_record(head: bytes, prefix: bytes) -> bool:
         return False
     line = head[len(prefix) :].partition(b"\n")[0]
     is_truncated = len(prefix) + len(line) == _HEAD_BYTES
-    is_sorted_record = line.startswith(_SORTED_RECORD_PREFIXES) and (
-        is_truncated or line.endswith(_SORTED_RECORD_SUFFIXES)
+    is_vault_record = line.startswith(_VAULT_RECORD_PREFIXES) and (
+        is_truncated or line.endswith(_VAULT_RECORD_SUFFIXES)
     )
-    return is_sorted_record or line.startswith(b'{"time":"')
+    return is_vault_record or line.startswith(b'{"time":"')
 
 
 def _lock_file(file: int) -> None:

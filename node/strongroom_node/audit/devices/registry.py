@@ -40,6 +40,6 @@ def check_options(kind: str, options: Mapping[str, str], directories: AllowedDir
     parse_entry_format(options)
     parse_flag(options, "skip_test")
     if kind == "http":
-        http.parse_options(options)  # its sink needs an event loop
+        http.parse_options(options)  # only parse, because creating an HTTP sink requires an event loop
     else:
         create_sink(kind, options, directories)

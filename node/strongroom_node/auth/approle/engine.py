@@ -17,14 +17,17 @@ DELETED_ROLES: Final = "gone/"
 """`gone/<prefix>` marks the secret IDs of a deleted role for removal by the periodic tidy."""
 
 ROLE_ID_CHARACTERS_MAX: Final = 256
-"""A role ID's maximum length. Failed logins are counted by role ID, so it bounds unauthenticated memory use."""
+"""Maximum length of a role ID.
+
+Failed logins are counted by role ID, so this limit bounds the memory that an unauthenticated client can consume.
+"""
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An AppRole role. Durations are in seconds; 0 means no limit.
 
-    Its secret IDs are hashed with `hash_key` and stored under `secret_id_prefix`, so that a recreated role inherits
-    none.
+    Its secret IDs are hashed with `hash_key` and stored under `secret_id_prefix`, so that a role that is deleted and
+    recreated does not inherit the old secret IDs.
     """
 
     role_id: str

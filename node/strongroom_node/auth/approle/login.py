@@ -88,7 +88,7 @@ async def renew(engine: AppRoleEngine, request: Request) -> Response | None:
 
 
 def resolve_login_alias(request: Request) -> str:
-    """Return the role ID, by which user lockout counts failures. Return "" if it is too long to be valid."""
+    """Return the role ID, or "" if it is too long to be valid. User lockout counts failed logins per role ID."""
     role_id = str(request.fields.get("role_id", ""))
     return role_id if len(role_id) <= ROLE_ID_CHARACTERS_MAX else ""
 

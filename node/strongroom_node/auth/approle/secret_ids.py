@@ -138,8 +138,8 @@ async def destroy_accessor(engine: AppRoleEngine, request: Request) -> Response 
 async def _destroy_secret_id(engine: AppRoleEngine, request: Request, key: str) -> None:
     """Delete a secret ID and rewrite its role, which invalidates logins that are waiting for MFA.
 
-    Such a login is rejected if a record that it lists has changed. It lists the role instead of the secret ID, because
-    the login itself deletes the secret ID if it consumes the last use.
+    Such a login is rejected if a storage record in its `Login.records` has changed. That field holds the role instead
+    of the secret ID, because the login itself deletes the secret ID if it consumes the last use.
     """
     name = ROLES.key(request)
     with engine.view.transaction() as tx:

@@ -39,14 +39,14 @@ async def _delete_obsolete_page(engine: AppRoleEngine) -> bool:
         for expiry_key in engine.view.walk(EXPIRY_INDEX, limit=PAGE_SIZE)
         if parse_expiry_key(expiry_key)[0] <= now
     ]
-    deleted_prefixes = engine.view.list_page(DELETED_ROLES, limit=1)
-    if not expired_keys and not deleted_prefixes:
+    deleted_role_prefixes = engine.view.list_page(DELETED_ROLES, limit=1)
+    if not expired_keys and not deleted_role_prefixes:
         return False
     with engine.view.transaction() as tx:
         for expiry_key in expired_keys:
             delete_secret_id(tx, parse_expiry_key(expiry_key)[1])
             tx.delete(EXPIRY_INDEX + expiry_key)
-        for role_prefix in deleted_prefixes:
+        for role_prefix in deleted_role_prefixes:
             has_more = [
                 tx.delete_tree(f"{prefix}{role_prefix}/", PAGE_SIZE) == PAGE_SIZE for prefix in (SECRET_IDS, ACCESSORS)
             ]

@@ -1,4 +1,4 @@
-"""The AWS auth method: IAM principals and EC2 instances log in with proof that AWS signed or verifies."""
+"""The AWS auth method: IAM principals and EC2 instances log in with a proof of identity that AWS signs or verifies."""
 
 from strongroom_node.auth.aws import config, documents, lists, login, roles, tags
 from strongroom_node.auth.aws.engine import AWSAuthEngine

@@ -68,8 +68,8 @@ class AWSAccountClient(AWS):
     async def fetch_instance(self, instance_id: str, region: str, account: str) -> EC2Instance:
         """Return a running instance of the account. Raise PermissionDenied if there is none.
 
-        The owner is checked so that a caller from another account, who can name any instance, cannot impersonate an
-        instance of this account.
+        A caller can claim any instance ID. The instance must therefore belong to `account`, so that a caller cannot
+        impersonate an instance of another account.
         """
         url = self._config.endpoint or f"https://{build_service_host('ec2', region)}"
         try:

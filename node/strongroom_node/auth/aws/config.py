@@ -1,4 +1,4 @@
-"""The configuration of an aws mount: credentials and endpoints, identity aliases, roles for other accounts."""
+"""The configuration of an aws mount: credentials and endpoints, identity aliases, STS roles for other accounts."""
 
 from typing import Any, Final
 

@@ -46,8 +46,8 @@ async def login(engine: AWSAuthEngine, request: Request) -> Response:
     now = engine.system.now()
     expiry = now + _compute_entry_ttl(engine, role, tag.max_ttl)
     with engine.view.transaction() as tx:
-        before = load_entry(tx, ACCESS_LIST, instance.id)
-        entry = authorize_instance_login(before, document, new_nonce, role, tag)
+        previous_entry = load_entry(tx, ACCESS_LIST, instance.id)
+        entry = authorize_instance_login(previous_entry, document, new_nonce, role, tag)
         entry = msgspec.structs.replace(
             entry, role=entry.role or name, created=entry.created or now, updated=now, expires=expiry
         )

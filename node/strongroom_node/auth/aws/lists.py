@@ -19,7 +19,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.transaction import Transaction
 
-AddEntry = Callable[[AWSAuthEngine, str], Awaitable[None]]
+AddEntryCallback = Callable[[AWSAuthEngine, str], Awaitable[None]]
 
 SAFETY_BUFFER_SECONDS: Final = 72 * 3600.0
 """How long an entry is kept after it expires, as in Vault."""
@@ -158,7 +158,9 @@ async def _read_entry(list_name: str, engine: AWSAuthEngine, request: Request) -
     return Response(data=data)
 
 
-async def _write_entry(list_name: str, update: AddEntry, engine: AWSAuthEngine, request: Request) -> Response | None:
+async def _write_entry(
+    list_name: str, update: AddEntryCallback, engine: AWSAuthEngine, request: Request
+) -> Response | None:
     await update(engine, _parse_entry_name(list_name, request))
     return None
 
@@ -190,7 +192,7 @@ async def _tidy_now(list_name: str, engine: AWSAuthEngine, request: Request) -> 
     return None
 
 
-def declare_list_paths(list_name: str, update: AddEntry | None = None) -> tuple[Path, ...]:
+def declare_list_paths(list_name: str, update: AddEntryCallback | None = None) -> tuple[Path, ...]:
     """Declare a list's paths under its current and deprecated names. `update` adds the entry named in the URL."""
     buffer = Duration("How long entries are retained after they expire.", default=SAFETY_BUFFER_SECONDS)
     default_config = _build_default_tidy_settings(list_name)

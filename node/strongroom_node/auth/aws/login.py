@@ -114,7 +114,10 @@ async def _check_principal(engine: AWSAuthEngine, role: Role, principal: IAMPrin
 
 
 async def _is_bound(engine: AWSAuthEngine, role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> bool:
-    """Return whether the role is bound to the principal. Fetch its full ARN only if a wildcard needs the path."""
+    """Return whether the role is bound to the principal.
+
+    The principal's full ARN is fetched only if the result depends on matching its IAM path against a wildcard ARN.
+    """
     wildcards = tuple(bound for bound in role.principals if is_wildcard(bound))
     if _is_listed_in_role(role, principal, arn, user_id) or matches_wildcard_for_any_path(principal, wildcards):
         return True
@@ -124,7 +127,8 @@ async def _is_bound(engine: AWSAuthEngine, role: Role, principal: IAMPrincipal, 
 def _is_listed_in_role(role: Role, principal: IAMPrincipal, arn: str, user_id: str) -> bool:
     """Return whether the role lists the principal: by unique ID if the role resolves IDs, otherwise by ARN.
 
-    The ARN is either the canonical one, because session ARNs have no path, or a user's full ARN.
+    The role may list the canonical ARN or a user's full ARN. The canonical ARN omits the IAM path, because the ARN of
+    an assumed-role session does not contain the path.
     """
     if role.resolve_unique_ids:
         return user_id in role.principal_ids
@@ -153,7 +157,8 @@ async def renew(engine: AWSAuthEngine, request: Request) -> Response | None:
         raise BadRequest("failed to renew entry: the role no longer exists")
     if is_ec2:
         return await ec2.renew(engine, request, role, login_data)
-    full_arn = "" if login_data.get("lacks_path") else login_data["arn"]  # Vault's tokens have only the canonical ARN
+    # Tokens that were migrated from Vault have only the canonical ARN, which lacks the IAM path.
+    full_arn = "" if login_data.get("lacks_path") else login_data["arn"]
     await _check_principal(engine, role, parse_arn(login_data["arn"]), full_arn, login_data["user_id"])
     return Response(login=Renewal(token=role.token))
 

@@ -83,7 +83,7 @@ def is_allowed(value: str, bound: Sequence[str]) -> bool:
 
 def check_identity(role: Role, claims: IdentityClaims) -> None:
     """Raise BadRequest unless the role allows the token's principal and one of its groups."""
-    if not role.binds_identity:
+    if not role.has_valid_identity_bindings:
         raise BadRequest(UNBOUND_IDENTITY_MESSAGE)
     if role.bound_service_principal_ids != ("*",) and not is_allowed(claims.oid, role.bound_service_principal_ids):
         raise BadRequest(f"service principal not authorized: {claims.oid}")

@@ -12,21 +12,24 @@ from strongroom_node.sdk.response import Response
 RETRIES_MAX: Final = 100
 """Upper limit of `max_retries`. More retries cannot fit into the request timeout of 90 seconds."""
 
-_NANOSECONDS: Final = 1_000_000_000
+_NANOSECONDS_PER_SECOND: Final = 1_000_000_000
 
 
 class _Delay(SignedDuration):
-    """A duration field that also accepts nanoseconds, because reads return nanoseconds, as Terraform expects."""
+    """A duration field that also accepts nanoseconds, so that a value that was read can be written back.
+
+    Reads return nanoseconds because Terraform expects them.
+    """
 
     __slots__ = ()
 
     def coerce(self, value: Any) -> Any:
-        is_nanoseconds = isinstance(value, int) and _NANOSECONDS <= abs(value) < 1 << 63
-        return SignedDuration.coerce(self, value // _NANOSECONDS if is_nanoseconds else value)
+        is_nanoseconds = isinstance(value, int) and _NANOSECONDS_PER_SECOND <= abs(value) < 1 << 63
+        return SignedDuration.coerce(self, value // _NANOSECONDS_PER_SECOND if is_nanoseconds else value)
 
 
 def _describe_config(config: Config) -> dict[str, Any]:
-    delays = {name: int(getattr(config, name)) * _NANOSECONDS for name in ("retry_delay", "max_retry_delay")}
+    delays = {name: int(getattr(config, name)) * _NANOSECONDS_PER_SECOND for name in ("retry_delay", "max_retry_delay")}
     return config.describe() | delays | {"resource": config.resource, "max_retries": config.max_retries}
 
 

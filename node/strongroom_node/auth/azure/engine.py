@@ -15,7 +15,7 @@ from strongroom_node.sdk.token_fields import TokenParams
 
 
 class Config(AzureConfig, frozen=True, kw_only=True, omit_defaults=True):
-    """The tenant, the audience of its tokens (`resource`), and the backoff of calls to Azure in seconds."""
+    """The Azure tenant, the audience of its tokens (`resource`), and the retry settings. Delays are in seconds."""
 
     resource: str = ""
     max_retries: int = 3
@@ -41,7 +41,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     token: TokenParams = TokenParams()
 
     @property
-    def binds_identity(self) -> bool:
+    def has_valid_identity_bindings(self) -> bool:
         """Return whether the principal and group bindings permit logins: they must not both be empty or both `*`."""
         return (self.bound_service_principal_ids, self.bound_group_ids) not in {((), ()), (("*",), ("*",))}
 
@@ -62,13 +62,13 @@ class AzureAuthEngine(AzureEngine[Config]):
 
     config_records = CONFIG
     variables: ClassVar = {**ENVIRONMENT_VARIABLES, "resource": "AZURE_AD_RESOURCE"}
-    prefers_variables = False
+    prefers_variables = False  # the stored configuration overrides environment variables
 
     def __init__(self, context: MountContext) -> None:
         super().__init__(context)
         self.root_rotation = AzureRootRotation(self)
         self.api_versions: dict[str, str] = {}
-        """The API version of each resource type that Azure has listed, by its name in lower case."""
+        """A cache of the API versions that Azure reported, keyed by lower-case resource type."""
         self._verifier: TenantVerifier | None = None
 
     def get_role(self, name: str) -> Role | None:

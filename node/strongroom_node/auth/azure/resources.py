@@ -27,7 +27,7 @@ PROVIDERS_API_VERSION: Final = "2021-04-01"
 DEFAULT_API_VERSION: Final = "2022-03-01"
 """The API version for a resource type that its provider does not list, as in Vault."""
 
-USER_IDENTITIES: Final = "Microsoft.ManagedIdentity/userAssignedIdentities"
+USER_ASSIGNED_IDENTITY_TYPE: Final = "Microsoft.ManagedIdentity/userAssignedIdentities"
 
 
 class _Principal(msgspec.Struct, rename="camel"):
@@ -69,10 +69,10 @@ async def verify_resource(
     # A pod's workload identity is attached to no resource. Only its own resource group and location are known.
     if claims.appid and not role.bound_scale_sets:
         for group in role.bound_resource_groups or (claimed_resource.resource_group_name,):
-            identity_group = ClaimedResource(claimed_resource.subscription_id, group)
-            if identity := await _find_user_identity(client, identity_group, claims.appid):
+            identity_resource_group = ClaimedResource(claimed_resource.subscription_id, group)
+            if identity := await _find_user_identity(client, identity_resource_group, claims.appid):
                 _check_location(role, identity.location)
-                return identity_group
+                return identity_resource_group
     if not is_group_allowed:
         raise BadRequest("resource group not authorized")
     raise BadRequest("neither token object id nor token app id match expected identities")
@@ -174,7 +174,7 @@ async def _find_user_identity(client: AzureClient, group: ClaimedResource, clien
     A failed list call also returns None, because the mount is not required to have that permission.
     """
     try:
-        collection = group.build_id(USER_IDENTITIES, "")
+        collection = group.build_id(USER_ASSIGNED_IDENTITY_TYPE, "")
         items = await client.list_arm(collection, IDENTITY_API_VERSION, operation="list managed identities")
     except CloudError:
         return None

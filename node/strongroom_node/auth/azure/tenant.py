@@ -15,7 +15,7 @@ from strongroom_node.sdk.web import WebRequestFailed
 
 
 class IdentityClaims(msgspec.Struct, frozen=True, kw_only=True):
-    """The claims that identify a caller. The last two are resource IDs, which only managed identities have."""
+    """The claims that identify a caller. Only managed identities have the `xms_` claims (resource IDs)."""
 
     oid: str
     appid: str = ""

@@ -22,9 +22,9 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def update_config(before: Config | None, request: Request) -> Config:
+def update_config(current_config: Config | None, request: Request) -> Config:
     """Return the configuration updated with the request's fields. Raise BadRequest for an invalid cache size."""
-    config = apply_request_fields(before or Config(), request)
+    config = apply_request_fields(current_config or Config(), request)
     if not 0 <= config.ocsp_cache_size <= OCSP_CACHE_SIZE_MAX:
         raise BadRequest(f"invalid cache size, must be <= {OCSP_CACHE_SIZE_MAX}")
     return config

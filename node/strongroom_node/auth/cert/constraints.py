@@ -71,10 +71,10 @@ def _has_required_extensions(role: Role, leaf: x509.Certificate) -> bool:
     if not role.required_extensions:
         return True
     values = decode_extensions(leaf)
-    raw = {extension.oid.dotted_string: extension.value.public_bytes().hex() for extension in leaf.extensions}
+    hex_values = {extension.oid.dotted_string: extension.value.public_bytes().hex() for extension in leaf.extensions}
     for requirement in role.required_extensions:
         oid, _, pattern = requirement.removeprefix("hex:").partition(":")
-        values_by_oid, pattern = (raw, pattern.lower()) if requirement.startswith("hex:") else (values, pattern)
+        values_by_oid, pattern = (hex_values, pattern.lower()) if requirement.startswith("hex:") else (values, pattern)
         if oid not in values_by_oid or not matches_any(values_by_oid[oid], [pattern]):
             return False
     return True

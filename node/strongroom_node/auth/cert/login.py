@@ -23,9 +23,9 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 _NO_MATCHING_ROLE_MESSAGE: Final = "no chain matching all constraints could be found for this login certificate"
-PUBLIC_KEY: Final = "public_key"
-KEY_IDS: Final = "key_ids"
-"""Internal data field with the subject and authority key IDs, which replaces `PUBLIC_KEY` in migrated tokens."""
+PUBLIC_KEY_HASH_FIELD: Final = "public_key"
+KEY_IDS_FIELD: Final = "key_ids"
+"""Internal data field with the subject and authority key IDs. Migrated tokens may have it instead of the key hash."""
 
 
 class RoleMatch(NamedTuple):
@@ -51,7 +51,7 @@ async def login(engine: CertEngine, request: Request) -> Response | None:
             alias_metadata=metadata if engine.get_config().enable_identity_alias_metadata else {},
             display_name=role.display_name,
             metadata=metadata,
-            internal={PUBLIC_KEY: hash_public_key(leaf)},
+            internal={PUBLIC_KEY_HASH_FIELD: hash_public_key(leaf)},
             token=role.token,
             records=(ROLES.prefix + match.name, REVOCATION_MARKER),
         )
@@ -82,10 +82,10 @@ def _is_same_client(internal: Mapping[str, Any], metadata: Mapping[str, str], le
 
     Key IDs are optional, and a CA may copy them from a CSR, so the common name must match as well.
     """
-    if KEY_IDS not in internal:
-        return internal.get(PUBLIC_KEY) == hash_public_key(leaf)
+    if KEY_IDS_FIELD not in internal:
+        return internal.get(PUBLIC_KEY_HASH_FIELD) == hash_public_key(leaf)
     key_ids = [_format_key_id(leaf, x509.SubjectKeyIdentifier), _format_key_id(leaf, x509.AuthorityKeyIdentifier)]
-    return list(internal[KEY_IDS]) == key_ids and metadata.get("common_name", "") == _get_common_name(leaf)
+    return list(internal[KEY_IDS_FIELD]) == key_ids and metadata.get("common_name", "") == _get_common_name(leaf)
 
 
 def _get_common_name(leaf: x509.Certificate) -> str:

@@ -157,7 +157,7 @@ def _extract_status(
 
 
 def _is_authentic(response: ocsp.OCSPResponse, query: OCSPQuery, now: datetime) -> bool:
-    """Return whether the issuer, a responder trusted by the role, or a delegate of either signed the response."""
+    """Return whether the signer is the issuer, a responder that the role trusts, or a delegated responder of either."""
     trusted = [query.issuer, *query.responders]
     delegates = [
         certificate for certificate in response.certificates[:_DELEGATES_MAX] if _is_delegate(certificate, trusted, now)

@@ -130,8 +130,8 @@ async def _load_x509_crl(engine: CertEngine, data: bytes, url: str) -> StoredCRL
 def parse_crl(data: bytes, url: str, ca_certificates: list[x509.Certificate]) -> StoredCRL:
     """Parse a CRL in PEM or DER, which takes up to a second. Raise BadRequest if it is invalid.
 
-    If a known CA has the issuer's name, it must have signed the CRL. Otherwise a man in the middle could undo
-    revocations.
+    If any of `ca_certificates` has the CRL's issuer as its subject, the CRL must be signed by such a CA. Without this
+    check, a man in the middle could undo revocations.
     """
     if len(data) > CRL_BYTES_MAX:
         raise BadRequest(f"a CRL must have at most {CRL_BYTES_MAX} bytes")

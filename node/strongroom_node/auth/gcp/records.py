@@ -46,7 +46,7 @@ class Config(GCPConfig, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Who may log in, and with which token parameters. An empty binding allows everything."""
+    """Who may log in, and with which token parameters. An empty `bound_*` field imposes no restriction."""
 
     type: str
     role_id: str

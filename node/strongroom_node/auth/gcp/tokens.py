@@ -41,7 +41,7 @@ class InstanceClaims(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TokenSubject(NamedTuple):
-    """The caller that a verified token names. `email` and `instance` are set only if Google signed the token."""
+    """The subject of a verified token. `email` and `instance` are set only if Google signed the token."""
 
     account: str
     """The service account's email or unique ID."""
@@ -89,7 +89,7 @@ def _read_google_claims(claims: Claims) -> TokenSubject:
 
 
 async def verify_token(engine: GCPAuthEngine, jwt: str, role_name: str, role: Role) -> TokenSubject:
-    """Verify a token for a role, and return the caller that it names. Raises BadRequest."""
+    """Verify a token for a role, and return its subject. Raises BadRequest."""
     token, now = SignedToken(jwt), engine.system.now()
     claims = token.read_unverified_claims()
     account = check_claims(claims, role_name, now)  # first, so that invalid claims cause no call to GCP

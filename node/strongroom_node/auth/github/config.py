@@ -27,18 +27,18 @@ def _describe_config(config: Config) -> dict[str, Any]:
 
 async def write(engine: GitHubEngine, request: Request) -> Response | None:
     """Update the provided fields. Look up the organization ID on GitHub if it is not known."""
-    before = engine.get_config() or Config(organization="")
-    organization = request.fields.get("organization", before.organization)
+    old_config = engine.get_config() or Config(organization="")
+    organization = request.fields.get("organization", old_config.organization)
     if not is_valid_map_key(organization):
         raise BadRequest(
             "organization is a required parameter" if not organization else "organization is not a valid GitHub name"
         )
-    base_url = before.base_url
+    base_url = old_config.base_url
     if request.has("base_url"):
         base_url = normalize_base_url(request.fields["base_url"])
-    is_same_organization = (organization.lower(), base_url) == (before.organization.lower(), before.base_url)
+    is_same_organization = (organization.lower(), base_url) == (old_config.organization.lower(), old_config.base_url)
     organization_id, warning = (
-        request.fields.get("organization_id", before.organization_id if is_same_organization else 0),
+        request.fields.get("organization_id", old_config.organization_id if is_same_organization else 0),
         "",
     )
     if not organization_id:
@@ -47,8 +47,8 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
         except RequestError as error:
             warning = MISSING_ID_WARNING.format(reason="; ".join(error.messages))
 
-    def build_config(before: Config | None, request: Request) -> Config:
-        token = parse_token_params(request, None if before is None else before.token)
+    def build_config(stored_config: Config | None, request: Request) -> Config:
+        token = parse_token_params(request, None if stored_config is None else stored_config.token)
         return Config(organization=organization, organization_id=organization_id, base_url=base_url, token=token)
 
     await CONFIG.change(engine, request, build_config)

@@ -57,15 +57,15 @@ class GitHubEngine(Engine):
 
     def find_mappings(self, teams: Iterable[str], user: str) -> dict[str, str]:
         """Return the map entries that apply to this user and these teams, by storage key."""
-        names = [(TEAMS, name) for name in (DEFAULT_KEY, *teams)] + [(USERS, name) for name in (DEFAULT_KEY, user)]
+        lookups = [(TEAMS, name) for name in (DEFAULT_KEY, *teams)] + [(USERS, name) for name in (DEFAULT_KEY, user)]
         mappings_by_key = {
             records.prefix + name.lower(): records.get(self.view, name.lower())
-            for records, name in names
+            for records, name in lookups
             if is_valid_map_key(name)
         }
-        return {key: text for key, text in mappings_by_key.items() if text}
+        return {key: policy_list for key, policy_list in mappings_by_key.items() if policy_list}
 
 
-def collect_policies(texts: Iterable[str]) -> tuple[str, ...]:
-    """Return the policy names in these map entries."""
-    return sanitize_policies([policy for text in texts for policy in text.split(",")])
+def collect_policies(policy_lists: Iterable[str]) -> tuple[str, ...]:
+    """Return the policy names in these comma-separated lists."""
+    return sanitize_policies([policy for policy_list in policy_lists for policy in policy_list.split(",")])

@@ -34,7 +34,8 @@ async def _build_login_for_org_member(engine: GitHubEngine, config: Config, requ
         raise PermissionDenied
     caller = await fetch_token_owner(config.base_url, token)
     before, config = config, engine.get_config() or Config(organization="")
-    require_unchanged(replace(before, organization_id=0), replace(config, organization_id=0))  # a login may set the ID
+    # Ignore `organization_id`, because a concurrent login may have stored it in the meantime.
+    require_unchanged(replace(before, organization_id=0), replace(config, organization_id=0))
     organization = next(
         (
             membership

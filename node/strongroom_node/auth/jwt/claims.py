@@ -120,11 +120,11 @@ def read_user_claim(claims: Claims, role: Role) -> str:
     return user
 
 
-def build_login(claims: Claims, name: str, role: Role, provider: str = "") -> Login:
+def build_login(claims: Claims, role_name: str, role: Role, provider: str = "") -> Login:
     """Build the login for verified claims: the user, groups and metadata. Raises BadRequest."""
     check_bound_claims(claims, role)
     user = read_user_claim(claims, role)
-    metadata = {"role": name}
+    metadata = {"role": role_name}
     for source, target in role.claim_mappings.items():
         value = find_claim(claims, source)
         if value is not None:
@@ -136,7 +136,7 @@ def build_login(claims: Claims, name: str, role: Role, provider: str = "") -> Lo
         display_name=user,
         metadata=metadata,
         token=role.token,
-        records=(CONFIG.prefix, ROLES.prefix + name),
+        records=(CONFIG.prefix, ROLES.prefix + role_name),
     )
 
 

@@ -20,7 +20,7 @@ from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.web import WebRequestFailed
 
-EXCHANGES_MAX: Final = 16
+CONCURRENT_CODE_EXCHANGES_MAX: Final = 16
 """Maximum number of concurrent authorization code exchanges, so that forged codes cannot flood the provider."""
 
 
@@ -33,7 +33,7 @@ class TokenIssuer:
         self.config = config
         self.provider = ProviderClient(config)
         self.metadata: ProviderCache[DiscoveryDocument] = ProviderCache(self.provider.fetch_discovery_document, now)
-        self.exchange_semaphore = asyncio.Semaphore(EXCHANGES_MAX)
+        self.exchange_semaphore = asyncio.Semaphore(CONCURRENT_CODE_EXCHANGES_MAX)
         self._static_keys = tuple(load_pem_key(encoded) for encoded in config.jwt_validation_pubkeys)
         self._key_sets: list[KeySet] = [
             ProviderCache((self.provider if source is config else ProviderClient(source)).fetch_keys, now)

@@ -67,7 +67,7 @@ def require_same_client(issuer: TokenIssuer, pending_login: OAuthState, role: Ro
 async def redeem_code(
     engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, code: str, posted_token: str
 ) -> Login:
-    """Return the login for an authorization code, or else for an ID token that was posted. Raises BadRequest."""
+    """Return the login for an authorization code, or else for an ID token from `form_post`. Raises BadRequest."""
     if not code:
         if not posted_token:
             raise BadRequest(f"{LOGIN_FAILED_PREFIX} No code or id_token received.")
@@ -88,7 +88,10 @@ async def redeem_code(
 async def build_login(
     engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, id_claims: Claims, access_token: str
 ) -> Login:
-    """Add directory data to verified claims, check them against the role, and build the login. Raises BadRequest."""
+    """Check verified claims against the role, and build the login. Raises BadRequest.
+
+    User data from the provider's directory, such as groups, is added to the claims first.
+    """
     id_claims = await issuer.extend_claims(id_claims, role, access_token, is_caller_supplied=False)
     engine.require_unchanged(issuer, pending_login.role, role)
     if role.verbose_oidc_logging:

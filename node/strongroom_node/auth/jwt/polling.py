@@ -103,7 +103,10 @@ def _derive_confirmation(issuer: TokenIssuer, pending_login: OAuthState, code: s
 
 
 async def poll(engine: JWTEngine, request: Request) -> Response | None:
-    """Complete a direct or device login, once. Raise BadRequest (`authorization_pending`) until the user confirms."""
+    """Complete a direct or device login. Each login can be completed only once.
+
+    Raises BadRequest (`authorization_pending`) until the user confirms.
+    """
     issuer = engine.require_issuer()
     pending_login, role = exchange.load_state_and_role(engine, request, (DIRECT, DEVICE))
     exchange.require_same_client(issuer, pending_login, role, request)

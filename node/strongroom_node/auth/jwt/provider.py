@@ -62,8 +62,8 @@ class DeviceAuthorization(msgspec.Struct, frozen=True, kw_only=True):
 class ProviderClient:
     """A client for the provider of one configuration. Every method may raise WebRequestFailed.
 
-    URLs from the discovery document pass the SSRF check of `sdk.web`: they must have the document's origin, or be
-    public `https` URLs.
+    `sdk.web` checks the URLs from the discovery document to prevent SSRF. They must have the origin of that document,
+    whose URL is passed as `named_by`, or be public `https` URLs.
     """
 
     def __init__(self, config: Config) -> None:

@@ -43,7 +43,9 @@ _FIELDS: Final[dict[str, Field]] = {
     "groups_claim": Text("The claim with the names of the user's groups."),
     "max_age": Duration("Maximum time since the user authenticated with the provider; 0 for no limit."),
     "not_before_leeway": SignedDuration(_LEEWAY_HELP.format("before its exp time if it has no nbf or iat claim")),
-    "oidc_disable_confirmation": Bool("Skip the confirmation page of the direct mode. Reset if a write omits it."),
+    "oidc_disable_confirmation": Bool(
+        "Skip the confirmation page of the direct callback mode. A write that omits this field resets it to false."
+    ),
     "oidc_scopes": StringList("Scopes to request in addition to openid."),
     "poll_interval": Int(
         "Polling interval of direct and device logins, in seconds; 0 for the provider's interval, or 5."

@@ -25,7 +25,7 @@ STATE_PREFIX: Final = "state/"
 """Storage prefix of login records, whose keys are `state/<expiry, Unix seconds as 16 hexadecimal digits>/<id>`.
 
 The value is empty once the login is completed. Before that, it is the ID token that was posted, if any. A key with the
-suffix `.result` holds a direct login that waits for its client's next poll.
+suffix `.result` holds the result of a login with `callback_mode=direct` until the client polls for it.
 """
 STATE_CHARACTERS_MAX: Final = 8192
 PAGE_SIZE: Final = 256
@@ -73,7 +73,7 @@ def create_state(
 
 
 def attach_device_code(key: bytes, state: OAuthState, device_code: str) -> OAuthState:
-    """Add a device code to a new state. It is encrypted, or the client could redeem it for the provider's tokens."""
+    """Add a device code to a new state, encrypted so that the client cannot redeem it for the provider's tokens."""
     encrypted = _derive_cipher(key, state).encrypt(_NONCE, device_code.encode(), None)
     return msgspec.structs.replace(state, encrypted_device_code=encrypted)
 
@@ -109,7 +109,10 @@ def decode_state(key: bytes, text: str, now: float) -> OAuthState | None:
 
 
 def derive_secret(key: bytes, purpose: str, value: bytes) -> str:
-    """Derive a secret from the state key: a login's nonce, PKCE verifier, confirmation or client nonce hash."""
+    """Derive a secret for one login from the state key.
+
+    The secret is the OIDC nonce, the PKCE verifier, the confirmation page's token, or the hash of the client nonce.
+    """
     return encode_base64url(_compute_mac(key, purpose.encode(), value))
 
 
@@ -128,7 +131,7 @@ def mark_completed(tx: Transaction, state: OAuthState) -> bool:
 
 
 async def delete_expired_states(view: StorageView, now: float) -> float:
-    """Delete the records of logins whose state has expired. An expired state is rejected without them.
+    """Delete the records of logins whose state has expired, since `decode_state` rejects such a state anyway.
 
     Return the expiry time of the oldest remaining record, or infinity if there is none.
     """

@@ -120,7 +120,10 @@ def _read_claims(token: str) -> _Claims:
 
 
 def _extract_account(claims: _Claims, audiences: tuple[str, ...]) -> ServiceAccount:
-    """Return the token's account. Raise PermissionDenied for an invalid name or UID, which aliases and URLs use."""
+    """Return the token's service account. Raise PermissionDenied if its namespace, name or UID is invalid.
+
+    These values are validated because they become part of entity aliases and URLs.
+    """
     account = ServiceAccount(
         claims.legacy_namespace, claims.legacy_name, claims.legacy_uid, claims.legacy_secret_name, audiences
     )

@@ -21,7 +21,8 @@ _ALIAS_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 def build_client(config: Config, caller_token: str, namespace: Namespace) -> KubernetesClient:
     """Return an API client. It uses the caller's token if neither the configuration nor the pod provides one.
 
-    Only a mount of the root namespace gets the pod's credentials: a tenant could send the pod's token to any host.
+    Only a mount of the root namespace gets the pod's credentials, because a tenant could otherwise configure its own
+    host and receive the pod's token.
     """
     may_use_pod_credentials = config.allow_local_ca_jwt and namespace.is_root
     client = create_client(

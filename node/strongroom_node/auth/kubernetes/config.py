@@ -74,6 +74,8 @@ PATHS = CONFIG.paths(
     },
     describe=_describe_config,
     build_record=build_config,
-    setting=False,  # as in Vault, a write that omits the write-only reviewer token removes it
+    # A read response cannot be written back, because it lacks the reviewer token. As in Vault, a write that omits the
+    # token removes it.
+    setting=False,
     help="Configure the connection to the Kubernetes API.",
 )

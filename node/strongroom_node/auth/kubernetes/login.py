@@ -85,7 +85,7 @@ def _build_login(role_name: str, role: Role, account: ServiceAccount, token: str
         alias_metadata=annotations | metadata,
         display_name=f"{account.namespace}-{account.name}",
         metadata={**metadata, "role": role_name},
-        internal={"role": role_name, _JWT_KEY: token},  # a renewal verifies the account with it
+        internal={"role": role_name, _JWT_KEY: token},  # a renewal uses the JWT to verify the account
         token=role.token,
         records=(CONFIG.prefix, ROLES.prefix + role_name.lower()),
     )

@@ -82,7 +82,7 @@ class LDAPEngine(Engine):
 
     @property
     def has_case_sensitive_names(self) -> bool:
-        """Return whether user and group names are case-sensitive. The SDK dictates this property's name."""
+        """Return whether user and group names are case-sensitive. This overrides the property of `Engine`."""
         return self.get_config().settings.case_sensitive_names
 
     def normalize_name(self, name: str) -> str:

@@ -31,6 +31,7 @@ async def login(engine: LDAPEngine, request: Request) -> Response | None:
     groups, mappings = _resolve_groups_and_mappings(engine, username, directory_user)
     upn_suffix = f"@{config.settings.upndomain}" if config.settings.upndomain else ""
     suffix = "" if config.settings.username_as_alias else upn_suffix
+    # `spellings` are the forms of the username that the directory treats as equal, such as with "ss" or a sharp s.
     equivalent_names = tuple(spelling + suffix for spelling in directory_user.spellings)
     login = Login(
         alias=fold_case(username) + suffix if equivalent_names else directory_user.name,
@@ -70,7 +71,10 @@ async def renew(engine: LDAPEngine, request: Request) -> Response | None:
 def _resolve_groups_and_mappings(
     engine: LDAPEngine, username: str, directory_user: DirectoryUser
 ) -> tuple[list[str], dict[str, PolicyMapping]]:
-    """Return a user's directory and local groups, and the local mappings of the user and the groups by storage key."""
+    """Return a user's groups, both from LDAP and locally defined, and the policy mappings that apply.
+
+    The mappings are those of the user and of each group, indexed by storage key.
+    """
     users = _find_mappings(engine, USERS, (username, *directory_user.spellings))
     local_groups = (name for mapping in users.values() for name in mapping.groups)
     groups = list(dict.fromkeys((*directory_user.groups, *local_groups)))

@@ -43,7 +43,8 @@ class DirectoryUser:
     """An authenticated user: a name that is unique in the directory, and the user's groups.
 
     `former_names` are alias names that the user may have had earlier, which may not have been unique. `spellings` are
-    the case-folded variants of the login name, set if the directory treats them as equal and returned no `userattr`.
+    the case-folded variants of the login name. They are set only if the directory treats them as the same user and
+    returned no `userattr` value.
     """
 
     name: str
@@ -166,7 +167,7 @@ async def _find_user(connection: Connection, settings: Settings, username: str) 
     upn = _build_bind_name(settings, username)
     upn_entry = await _find_unique_entry(connection, settings, "userPrincipalName", upn)
     if upn_entry is not None or await _search_users(connection, settings, f"(userPrincipalName={filters.escape(upn)})"):
-        return upn_entry  # None if the name belongs to a user whom the filter excludes
+        return upn_entry  # None if `userfilter` excludes the user who has this user principal name
     return await _find_unique_entry(connection, settings, "sAMAccountName", username)
 
 
@@ -200,8 +201,9 @@ async def _resolve_alias_names(
 ) -> tuple[str, tuple[str, ...]]:
     """Return the user's unique alias name and possible former alias names. Raise BadRequest if it is ambiguous.
 
-    `userattr` is unique if users are searched by it. Otherwise two users may share a value, because `cn` is unique only
-    among siblings, and the distinguished name is used instead.
+    The value of `userattr` is unique if users are searched by that attribute. Otherwise two users may share a value;
+    for example, `cn` is unique only among sibling entries. If the value is not known to be unique, the alias name is
+    the user's DN.
     """
     names = entry.texts(settings.userattr)
     accented_name = _restore_accents(settings, names, username)

@@ -74,14 +74,15 @@ async def _rotate_password(engine: LDAPEngine, config: Config, directory: Direct
 async def _bind_and_find_account(connection: Connection, config: Config) -> tuple[str, str]:
     """Return the bind account's current password and its DN.
 
-    The password of an interrupted rotation is tried first: Active Directory also accepts the previous one for an hour.
+    The new password of an interrupted rotation is tried first. Active Directory accepts the old password for an hour
+    after a change, so a successful bind with the old password would not prove that it is current.
     """
     account = config.settings.binddn
     password = await bind_search_account(connection, config, try_pending_password_first=True)
-    account_dns = None if "=" in account else await find_domain_accounts(connection, account)
-    if account_dns is not None and len(account_dns) != 1:
+    distinguished_names = None if "=" in account else await find_domain_accounts(connection, account)
+    if distinguished_names is not None and len(distinguished_names) != 1:
         raise BadRequest(f'no unique entry in the domain matches "{account}"; set binddn to the account\'s DN')
-    return password, account_dns[0] if account_dns else account
+    return password, distinguished_names[0] if distinguished_names else account
 
 
 async def _store_passwords(engine: LDAPEngine, expected_bindpass: str, bindpass: str, next_bindpass: str) -> None:

@@ -30,11 +30,11 @@ class RADIUSTimeout(Exception):
 
 
 class _ResponseProtocol(asyncio.DatagramProtocol):
-    """A protocol that waits for one authentic response. `rejection_reason` records why none has arrived."""
+    """A protocol that waits for one authentic response. `timeout_reason` records why none has arrived."""
 
     def __init__(self, request: AuthPacket) -> None:
         self._request = request
-        self.rejection_reason = ""
+        self.timeout_reason = ""
         self.is_accepted: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
     def datagram_received(self, data: bytes, _address: object) -> None:
@@ -42,14 +42,14 @@ class _ResponseProtocol(asyncio.DatagramProtocol):
             reply = self._request.CreateReply(packet=data)
             is_signed = self._request.VerifyReply(reply, data, enforce_ma=True)
             if not is_signed and self._request.VerifyReply(reply, data):
-                self.rejection_reason = "its response has no Message-Authenticator (CVE-2024-3596)"
+                self.timeout_reason = "its response has no Message-Authenticator (CVE-2024-3596)"
         except (PacketError, ValueError):
             return
         if is_signed and not self.is_accepted.done():
             self.is_accepted.set_result(reply.code == AccessAccept)
 
     def error_received(self, exc: Exception) -> None:
-        self.rejection_reason = str(exc)
+        self.timeout_reason = str(exc)
 
 
 async def is_password_accepted(config: Config, username: str, password: str) -> bool:
@@ -76,7 +76,7 @@ async def is_password_accepted(config: Config, username: str, password: str) -> 
                 if protocol.is_accepted.done():
                     return protocol.is_accepted.result()
     except TimeoutError:
-        raise RADIUSTimeout(protocol.rejection_reason or "the request timed out") from None
+        raise RADIUSTimeout(protocol.timeout_reason or "the request timed out") from None
     finally:
         transport.close()
 

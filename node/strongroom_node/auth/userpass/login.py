@@ -51,7 +51,7 @@ async def _authenticate_user(engine: UserpassEngine, name: str, password: str) -
 
 
 async def _rehash_password(engine: UserpassEngine, name: str, user: User, password: str) -> None:
-    """Rehash an imported password at the default cost, so that failed login timing does not reveal the user."""
+    """Rehash an imported password at the default cost, so that login timing does not reveal that the user exists."""
     default_cost_hash = await engine.system.run_blocking(hash_password, password)
     with engine.view.transaction() as tx:
         current_user = USERS.get(tx, name)

@@ -101,7 +101,7 @@ def _list_connection_settings(settings: Settings) -> list[tuple[str, str]]:
 
 
 def _build_templates(context: Context) -> Iterator[str]:
-    """Yield an `env_template` for each field of each secret. Variables that would share a name get a number."""
+    """Yield an `env_template` for each field of each secret. Duplicate variable names get a numeric suffix."""
     names: set[str] = set()
     for secret in dict.fromkeys(
         secret for path in context.flags.get_list("path") for secret in _expand_secret_paths(context, path)
@@ -126,7 +126,7 @@ def _build_templates(context: Context) -> Iterator[str]:
 def _expand_secret_paths(context: Context, argument: str) -> Iterator[KVPath]:
     """Yield the secret at a path, or every secret below a path that ends in `/*`."""
     path = clean_path(argument)
-    is_tree = path.endswith("/*")
+    is_recursive = path.endswith("/*")
     path = path.removesuffix("/*")
     if "*" in path:
         reason = "cannot contain '*' wildcard characters except as the last element of the path"
@@ -137,7 +137,7 @@ def _expand_secret_paths(context: Context, argument: str) -> Iterator[KVPath]:
     if version == 2 and key.partition("/")[0] in ("data", "metadata"):
         key = key.partition("/")[2]
     secret = KVPath(mount, key, version)
-    yield from _walk_secrets(context, secret) if is_tree else (secret,)
+    yield from _walk_secrets(context, secret) if is_recursive else (secret,)
 
 
 def _walk_secrets(context: Context, directory: KVPath) -> Iterator[KVPath]:
@@ -153,7 +153,7 @@ def _quote_json(text: str) -> str:
 
 
 def _quote_hcl(text: str) -> str:
-    """Quote a string for HCL, in which `${` would start an interpolation that keeps its escapes."""
+    """Quote a string for HCL. Escape `${`, because HCL does not decode escape sequences inside an interpolation."""
     return _quote_json(text).replace("${", "\\u0024{")
 
 

@@ -114,8 +114,8 @@ FIND: Final = Command(
     "[options] PATH",
     """Shows who accessed a path, when and from where, newest first. It searches the current
 file of a file audit device on every node. PATH is an API path, a KV secret, or a prefix
-that ends with "*", from the root namespace. The exit code is 2 if a node could not be
-searched. Needs sudo on sys/audit-find.
+that ends with "*". It is relative to the root namespace. The exit code is 2 if a node
+could not be searched. Needs sudo on sys/audit-find.
 
     $ vault audit find -from=24h secret/team/db""",
     _find_entries,

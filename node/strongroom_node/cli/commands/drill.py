@@ -23,6 +23,8 @@ from strongroom_node.cli.progress import ProgressLine
 API_PATH: Final = "sys/drill"
 EXIT_FAILED: Final = 1
 SILENCE_SECONDS_MAX: Final = 30
+"""Maximum duration of a `silence` drill, in which the active node stops responding to the other nodes."""
+
 POLL_INTERVAL_SECONDS: Final = 0.2
 POLL_TIMEOUT_SECONDS: Final = 1.0
 """Timeout of one status poll. It is short, because a load balancer may route a poll to the unresponsive node."""
@@ -77,7 +79,7 @@ def _run_drill(context: Context) -> int:
             context.call("", "POST", API_PATH, request)
         return _plan_and_run(context, client, request)
     except CommandFailed as error:
-        error.code = EXIT_FAILED  # 2, the default for a server error, means "pending" here
+        error.code = EXIT_FAILED  # the default, 2, would mean that only the plan was printed
         raise
 
 
@@ -141,7 +143,9 @@ def _check_capabilities(client: SyncClient, mount: str) -> None:
     try:
         response = client.call("POST", "sys/capabilities-self", {"paths": [f"{mount}key-0"]})
     except ClientError:
-        return  # only the default policy grants this check; a denied first write cancels the drill instead
+        # A token without the default policy may be denied `sys/capabilities-self`. If it cannot write to the mount
+        # either, the drill is cancelled when its first write is denied.
+        return
     capabilities = set(response.data().get("capabilities") or ())
     if "root" not in capabilities and not {"create", "read"} <= capabilities:
         raise CommandFailed(f"The token cannot use the drill's temporary mount. It needs this policy:\n\n{POLICY}")
@@ -155,10 +159,10 @@ def _create_load_clients(context: Context, client: SyncClient, request: Body, st
         for load_client in clients:
             load_client.call("GET", API_PATH)
         return clients
-    nodes = status["active_node"], status["api_addresses"]
-    if request["kind"] != "silence" or not is_active_node(client, *nodes):
+    active_node_and_addresses = status["active_node"], status["api_addresses"]
+    if request["kind"] != "silence" or not is_active_node(client, *active_node_and_addresses):
         return [client]
-    addresses = find_reachable_standbys(client, *nodes)
+    addresses = find_reachable_standbys(client, *active_node_and_addresses)
     if not addresses:
         raise CommandFailed(
             f"{client.settings.address} is the node that the drill would isolate, and no standby is reachable"

@@ -79,7 +79,7 @@ class _Subscriber:
                     message += event.data
                     if event.message_finished:
                         yield message
-                        # A server that sent no position, such as Vault, cannot resume.
+                        # The position stays empty if the server sent none, as Vault does, so we never resume.
                         self.position = self.position and _parse_event_id(message)
                         message = ""
                 elif isinstance(event, websocket_events.Ping):

@@ -180,7 +180,7 @@ def _send_merge_patch(context: Context, kv: KVPath, data: Body, *, is_patch_only
 
 
 def read_version_for_update(context: Context, path: str, version: int = 0) -> ResponseEnvelope | None:
-    """Read a version's data and metadata in preparation for a write. A 404 is returned, not raised."""
+    """Read a version's data and metadata in preparation for a write. A 404 does not raise an error."""
     client = context.create_client()
     query: dict[str, str | list[str]] = {"version": str(version)} if version else {}
     return context.run_request(

@@ -17,10 +17,12 @@ from strongroom_node.cli.progress import ProgressLine
 def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
     source, target = (prepend_mount(context, path) for path in context.arguments)
     body = {"from": source, "to": target, "copy": is_copy, "batched": context.flags.get_bool("batched")}
-    verb, phase, past_tense = ("copy", "Copying", "Copied") if is_copy else ("move", "Moving", "Moved")
+    verb, progress_label, past_tense = ("copy", "Copying", "Copied") if is_copy else ("move", "Moving", "Moved")
     with ProgressLine(context.streams.stderr) as progress:
         progress.show_wait("Checking")
-        plan = context.call(f"Error {phase.lower()} secrets", "PUT", "sys/move", {**body, "dry_run": True}).data()
+        plan = context.call(
+            f"Error {progress_label.lower()} secrets", "PUT", "sys/move", {**body, "dry_run": True}
+        ).data()
     is_table = context.format == "table"
     is_confirmed = context.flags.get_bool("yes")
     if is_table:
@@ -29,7 +31,7 @@ def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
             context.streams.print_line(f"Already copied: {format_count(plan['already_copied'], 'secret')}.")
         for line in _describe_policies(plan["policies"]):
             context.streams.print_line(escape_controls(line))
-    result = {**plan, **_run_batches(context, phase, body, plan["secrets"])} if is_confirmed else plan
+    result = {**plan, **_run_batches(context, progress_label, body, plan["secrets"])} if is_confirmed else plan
     if not is_table:
         print_value(
             context, {name: value for name, value in result.items() if name != "next"} | {"applied": is_confirmed}
@@ -41,15 +43,15 @@ def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
     return PENDING if plan["secrets"] and not is_confirmed else OK
 
 
-def _run_batches(context: Context, phase: str, body: dict[str, Any], total: int) -> dict[str, int]:
+def _run_batches(context: Context, progress_label: str, body: dict[str, Any], total: int) -> dict[str, int]:
     """Run all batches, and return the numbers of secrets and versions. An atomic move has one batch."""
     counts, cursor = {"secrets": 0, "versions": 0}, ""
     with ProgressLine(context.streams.stderr) as progress:
         while True:
-            progress.show_count(phase, counts["secrets"], "secrets", total)
+            progress.show_count(progress_label, counts["secrets"], "secrets", total)
             try:
                 data = context.call(
-                    f"Error {phase.lower()} secrets", "PUT", "sys/move", {**body, "after": cursor}
+                    f"Error {progress_label.lower()} secrets", "PUT", "sys/move", {**body, "after": cursor}
                 ).data()
             except CommandFailed as error:
                 if not cursor:

@@ -47,10 +47,10 @@ def _run_login(context: Context) -> int:
     client = context.create_client()
     credentials = _parse_credentials(context, method)
     is_token_only = flags.get_bool("token-only")
-    is_stored = not (flags.get_bool("no-store") or is_token_only)
+    should_store = not (flags.get_bool("no-store") or is_token_only)
     try:
         secret = login_method.authenticate(client, credentials)
-        if secret is not None and secret.wrap_info is not None and is_stored:
+        if secret is not None and secret.wrap_info is not None and should_store:
             secret = _unwrap_login(client, secret)
         if secret is not None:
             secret = login_mfa.complete_mfa(context, client, secret, credentials.prompt)
@@ -62,16 +62,16 @@ def _run_login(context: Context) -> int:
         raise CommandFailed("Vault returned a token, but no further information is known about it.", SERVER_ERROR)
     if login_mfa.requires_mfa(secret):
         return print_secret(context, secret)
-    if is_stored and not _store_token(context, secret):
+    if should_store and not _store_token(context, secret):
         _print_login(context, secret, is_token_only=False, is_stored=None)
         return SERVER_ERROR
     if (
-        not is_stored
+        not should_store
         and secret.auth is not None
         and not (is_token_only or flags.get_string("field") or context.format != "table")
     ):
         context.streams.print_stderr(wrap_text(NOT_STORED_NOTICE, 0) + "\n")
-    return _print_login(context, secret, is_token_only=is_token_only, is_stored=is_stored)
+    return _print_login(context, secret, is_token_only=is_token_only, is_stored=should_store)
 
 
 def _parse_credentials(context: Context, method: str) -> LoginCredentials:
@@ -142,8 +142,8 @@ LOGIN: Final = Command(
     "[options] [AUTH K=V...]",
     """Authenticates to the server and stores the token for later commands.
 
-Without -method the argument is a token; without an argument it is prompted for, and
-not echoed. Other methods take key=value arguments.
+Without -method, the argument is a token. If you omit it, the command prompts for the
+token and does not echo it. Other methods take key=value arguments.
 
     $ vault login
     $ vault login -method=userpass username=ann

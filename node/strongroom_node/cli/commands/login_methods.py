@@ -246,7 +246,8 @@ Configuration:
 
   subscription_id=<string>, resource_group_name=<string>, vm_name=<string>,
   vmss_name=<string>, resource_id=<string>
-      The identity's resource. Without these and jwt, this virtual machine.""",
+      The Azure resource that the identity belongs to. If neither these nor jwt
+      are set, the default is this virtual machine.""",
     ),
     "gcp": LoginMethod(
         _log_in_with_gcp,

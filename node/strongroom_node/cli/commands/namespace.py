@@ -29,7 +29,7 @@ _LIMIT_FLAGS: Final = (
 def _enter_namespace(context: Context, path: str) -> Context:
     """Return a context whose namespace header selects the descendant at `path`.
 
-    A URL prefix is not used, because a `path` that names a mount would send the request to that mount's secrets.
+    `path` is not prepended to the URL, because the request would then reach a secrets engine if `path` is a mount path.
     """
     if not path:
         return context

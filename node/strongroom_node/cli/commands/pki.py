@@ -256,7 +256,7 @@ VERIFY_SIGN: Final = Command(
 )
 LIST_INTERMEDIATES: Final = Command(
     "[options] ISSUER [ISSUED | MOUNT]...",
-    """Shows which issuers an issuer has signed, among those named or in all mounts.
+    """Shows which of the given issuers were signed by ISSUER. By default, it checks all PKI mounts.
 
     $ vault pki list-intermediates root/issuer/default""",
     _list_intermediates,

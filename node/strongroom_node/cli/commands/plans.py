@@ -14,7 +14,10 @@ YES: Final = Flag("yes", "Apply the plan. Without it, print the plan and exit wi
 
 
 def confirm_plan(context: Context, steps: Sequence[str]) -> None:
-    """Print a plan. Without `-yes`, stop the command by raising an empty CommandFailed. Do nothing in a dry run."""
+    """Print a plan. Without `-yes`, stop the command by raising CommandFailed with no message.
+
+    Do nothing with `-output-curl-string` or `-output-policy`.
+    """
     flags, streams = context.flags, context.streams
     if flags.get_bool("output-curl-string") or flags.get_bool("output-policy"):
         return

@@ -77,7 +77,10 @@ def _describe_unknown_policy(context: Context, name: str, *, is_attached: bool) 
 
 
 def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, Any]:
-    """Evaluate the requests of audit logs in batches. Omit the `callers` total: a caller may be in two batches."""
+    """Evaluate the requests of audit logs in batches.
+
+    The `callers` total is omitted, because a caller that appears in two batches would be counted twice.
+    """
     requests, start_time = read_audited_requests(context, context.flags.get_list("audit"))
     totals: Counter[str] = Counter()
     changes: list[dict[str, Any]] = []

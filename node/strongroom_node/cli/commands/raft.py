@@ -61,8 +61,12 @@ def _join_cluster(context: Context) -> int:
     except CommandFailed as error:
         if "certificate verify failed" not in str(error).lower():
             raise
-        has_ca = bool(body["leader_ca_cert"]) and "self-signed" in str(error)
-        hint = CLUSTER_PORT_HINT if has_ca or address.rstrip("/").endswith(":8201") else UNTRUSTED_LEADER_HINT
+        is_self_signed_despite_ca = bool(body["leader_ca_cert"]) and "self-signed" in str(error)
+        hint = (
+            CLUSTER_PORT_HINT
+            if is_self_signed_despite_ca or address.rstrip("/").endswith(":8201")
+            else UNTRUSTED_LEADER_HINT
+        )
         raise CommandFailed(f"{error}\n\n{wrap_text(hint, 0)}") from error
     if warning := response.headers.get("X-Strongroom-Warning"):
         context.streams.print_stderr(wrap_text(warning, 0))

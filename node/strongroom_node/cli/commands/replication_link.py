@@ -1,4 +1,4 @@
-"""`replication link`, `unlink` and `disable`. To link two sites is to make one a DR secondary of the other."""
+"""`replication link`, `unlink` and `disable`. `link` makes one site a DR secondary of another."""
 
 from contextlib import suppress
 from typing import Final
@@ -155,7 +155,8 @@ def _disable_replication(context: Context) -> int:
     steps = [f"Disable replication on the {mode} {site.address}. It keeps its data, and accepts writes."]
     if mode == "secondary":
         steps.append(
-            "It will revoke its copies of the primary's leases as they expire, and rotate the same credentials."
+            "It will revoke its copies of the primary's leases as they expire,"
+            " and rotate the same credentials that the primary rotates."
         )
     confirm_plan(context, steps)
     site.write("disabling replication", f"{mode}/disable")

@@ -18,7 +18,7 @@ POLL_INTERVAL_SECONDS: Final = 0.25
 LAG_SECONDS_MAX: Final = 10.0
 """The largest lag at which a secondary counts as caught up; a healthy one lags by about a second.
 
-The limit is low because a switchover blocks writes until the secondary has all of them.
+The limit is low because a switchover blocks writes until the secondary has received all earlier writes.
 """
 
 STREAMING: Final = "stream-wals"
@@ -48,7 +48,11 @@ class SiteClient:
         self.address = redact_address(settings.address)
 
     def read(self, action: str, path: str, *, ignore_dry_run: bool = False) -> Body:
-        """Return the data of a path. Set `ignore_dry_run` for a read that a command needs for its plan."""
+        """Read a path and return its data. `action` describes the request in error messages.
+
+        With `ignore_dry_run`, the request is sent even in a dry run. Set it if the command needs the response to build
+        its main request.
+        """
         return self._context.run_request(
             f"Error {action}", lambda: self._client.call("GET", _API_PATH + path, ignore_dry_run=ignore_dry_run)
         ).data()

@@ -33,7 +33,7 @@ def build_server_options(context: Context) -> ServerOptions:
         log_format=flags.get_string("log-format"),
         log_level=flags.get_string("log-level"),
         log_rotate_bytes=flags.get_int("log-rotate-bytes"),
-        log_rotate_seconds=flags.get_int("log-rotate-duration") / SECOND,
+        log_rotate_interval_seconds=flags.get_int("log-rotate-duration") / SECOND,
         log_rotate_files_max=flags.get_int("log-rotate-max-files"),
         recovery=flags.get_bool("recovery"),
         dev=is_dev,

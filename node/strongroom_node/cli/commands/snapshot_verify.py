@@ -142,7 +142,9 @@ Exit codes: 0 good, 1 bad or a usage error, 2 not verified.""",
     flags=(
         FORMAT,
         Flag("boot", "Also start every mount read-only and read from it. Needs -config or -unseal-keys.", kind="bool"),
-        Flag("config", "A server configuration file or directory, for its seal. May be repeated.", kind="strings"),
+        Flag(
+            "config", "A server configuration file or directory that defines the seal. May be repeated.", kind="strings"
+        ),
         Flag("unseal-keys", "Prompt for unseal keys, or read one per line from standard input.", kind="bool"),
     ),
     arguments_max=1,

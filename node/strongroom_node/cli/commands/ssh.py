@@ -18,7 +18,7 @@ from strongroom_node.cli.streams import read_file
 
 DEFAULT_KEY_FILES: Final = ("id_rsa", "id_ed25519", "id_ecdsa")
 """Default key files in `~/.ssh`, in order of preference. Vault's CLI tries only `id_rsa`."""
-_EXTENSIONS: Final = ("agent-forwarding", "port-forwarding", "pty", "user-rc", "X11-forwarding")
+_PERMITTED_SSH_FEATURES: Final = ("agent-forwarding", "port-forwarding", "pty", "user-rc", "X11-forwarding")
 
 
 def _run_ssh(context: Context) -> int:
@@ -58,7 +58,7 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
         "public_key": key,
         "valid_principals": context.flags.get_string("valid-principals") or user,
         "cert_type": "user",
-        "extensions": {f"permit-{name}": "" for name in _EXTENSIONS},
+        "extensions": {f"permit-{name}": "" for name in _PERMITTED_SSH_FEATURES},
     }
     response = context.call(f"Error signing {public_key_path}", "PUT", f"{_get_mount_point(context)}/sign/{role}", body)
     if context.flags.get_bool("no-exec"):

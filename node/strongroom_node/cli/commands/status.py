@@ -18,7 +18,7 @@ The exit code reflects the seal status:
   - 0 - unsealed
   - 1 - error
   - 2 - sealed"""
-SEAL_KEYS: Final = (
+SEAL_STATUS_FIELDS: Final = (
     "type",
     "initialized",
     "sealed",
@@ -39,7 +39,7 @@ SEAL_KEYS: Final = (
     "recovery_seal_type",
     "storage_type",
 )
-LEADER_KEYS: Final = (
+LEADER_STATUS_FIELDS: Final = (
     "ha_enabled",
     "is_self",
     "active_time",
@@ -52,7 +52,7 @@ LEADER_KEYS: Final = (
     "raft_applied_index",
     "replication_dr_mode",
 )
-_OMITTED_WHEN_EMPTY: Final = frozenset({"cluster_name", "cluster_id", *LEADER_KEYS}) - {"ha_enabled"}
+_OMITTED_WHEN_EMPTY: Final = frozenset({"cluster_name", "cluster_id", *LEADER_STATUS_FIELDS}) - {"ha_enabled"}
 
 
 def read_status(context: Context) -> Body:
@@ -77,9 +77,9 @@ def read_leader_status(context: Context, *, is_sealed: bool) -> Body:
 def merge_status(seal_status: Body, leader_status: Body) -> Body:
     """Merge the seal status and the leader status into one dict."""
     merged = dict(seal_status)
-    merged.update({key: leader_status[key] for key in LEADER_KEYS if key in leader_status})
+    merged.update({key: leader_status[key] for key in LEADER_STATUS_FIELDS if key in leader_status})
     merged.setdefault("ha_enabled", False)
-    ordered_status = {key: merged[key] for key in (*SEAL_KEYS, *LEADER_KEYS) if key in merged}
+    ordered_status = {key: merged[key] for key in (*SEAL_STATUS_FIELDS, *LEADER_STATUS_FIELDS) if key in merged}
     return {key: value for key, value in ordered_status.items() if value or key not in _OMITTED_WHEN_EMPTY}
 
 

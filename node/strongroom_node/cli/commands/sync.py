@@ -24,7 +24,7 @@ from strongroom_node.cli.progress import ProgressLine
 
 
 def _resolve_secret(context: Context, argument: str) -> dict[str, str]:
-    """Return the fields that name a secret. With `-mount`, this also works for a disabled mount."""
+    """Return the request fields that identify a secret. With `-mount`, this also works for a disabled mount."""
     if argument.endswith("/"):
         raise UsageFailed(f"{argument} is a folder; specify each secret individually")
     if mount := clean_path(context.flags.get_string("mount")):

@@ -21,7 +21,7 @@ TYPES: Final = ("aws-sm", "azure-kv", "gcp-sm")
 CREDENTIAL_FIELDS: Final = frozenset({"secret_access_key", "client_secret", "credentials"})
 
 POLL_INTERVAL_SECONDS: Final = 2.0
-"""The time between polls of a deletion. Each poll lists the remaining associations, which can be 5 MB."""
+"""The time between polls of a deletion. Each poll lists the remaining associations, in a response of up to 5 MB."""
 
 NO_PROGRESS_TIMEOUT_SECONDS: Final = 90.0
 """How long a deletion may make no progress.

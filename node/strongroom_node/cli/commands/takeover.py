@@ -60,8 +60,8 @@ def _run_takeover(context: Context) -> int:
     for path in sorted(accepted_omissions - {entry["path"] for entry in result.report["omitted"]}):
         context.streams.print_stderr(f'Warning: -omit "{escape_controls(path)}" does not match any omitted path.')
     is_confirmed = flags.get_bool("yes")
-    if is_confirmed and result.missing_consents:
-        paths = "".join(f"\n  {path}" for path in result.missing_consents)
+    if is_confirmed and result.unaccepted_omissions:
+        paths = "".join(f"\n  {path}" for path in result.unaccepted_omissions)
         raise CommandFailed(f"Nothing was written. These omissions must be accepted with -omit:{paths}", EXIT_FAILED)
     print_note = context.streams.print_line if is_table else context.streams.print_stderr
     for line in describe_success(result, duration) if is_confirmed else describe_plan(result, duration):
@@ -115,7 +115,7 @@ def _convert_backup(context: Context, accepted_omissions: set[str], stopwatch: _
         snapshot_path=flags.get_string("from-snapshot"),
         source_config_paths=flags.get_list("from-config"),
         write_target=flags.get_bool("yes"),
-        consents=accepted_omissions,
+        accepted_omissions=accepted_omissions,
         on_progress=show_phase,
     )
     try:
@@ -130,7 +130,7 @@ def _convert_backup(context: Context, accepted_omissions: set[str], stopwatch: _
 
 @contextmanager
 def _handle_first_signal(interrupt: Callable[[], None]) -> Iterator[None]:
-    """Call `interrupt` for the first signal, and ignore further ones, so that temporary files are deleted."""
+    """Call `interrupt` for the first signal. Ignore later ones, which would abort the deletion of temporary files."""
     is_main_thread = threading.current_thread() is threading.main_thread()
     signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if is_main_thread else ()
     previous_handlers = {

@@ -64,7 +64,8 @@ def _submit_share(context: Context, body: Body) -> Body:
             raise CommandFailed(f"{error}\n\n{wrap_text(SHARES_DISCARDED_HINT, 0)}") from error
         raise
     progress = seal_status.get("progress") if previous_progress and seal_status.get("sealed") else None
-    if seal_status.get("duplicate_share") or progress == previous_progress:  # Vault and earlier releases lack the field
+    # Vault and our earlier releases do not send `duplicate_share`, so unchanged progress also indicates a duplicate.
+    if seal_status.get("duplicate_share") or progress == previous_progress:
         context.streams.print_stderr(
             DUPLICATE_SHARE_NOTICE.format(
                 progress=format_go_value(seal_status.get("progress")), threshold=format_go_value(seal_status.get("t"))

@@ -174,7 +174,11 @@ from "usage callers". Needs sudo on sys/usage/requests.
             default="hour",
             choices=("minute", "hour", "day"),
         ),
-        Flag("since", "Length of the period; by default the maximum: 1h, 24h or 30 days.", kind="duration"),
+        Flag(
+            "since",
+            "Length of the period. Default and maximum: 1h, 24h or 30 days, depending on -interval.",
+            kind="duration",
+        ),
     ),
     arguments_max=1,
 )

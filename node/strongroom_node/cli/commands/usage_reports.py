@@ -52,7 +52,10 @@ def print_report_warnings(context: Context, response: Response) -> None:
 
 
 def format_owner_name(owner: dict[str, Any]) -> str:
-    """Format the name of a caller or lease owner. For a role, append the entity name: entities can share a role."""
+    """Format the name of a caller or lease owner.
+
+    The entity name is appended to a role name, because several entities can share a role.
+    """
     entity = f" ({owner['entity_name']})" if owner["role"] and owner["entity_name"] else ""
     return escape_controls(owner["name"] + entity)
 

@@ -16,7 +16,8 @@ from strongroom_client.sync_client import SyncClient
 REQUEST_INTERVAL_SECONDS: Final = 0.05
 """One read and one write start in each interval, whether or not earlier ones have returned.
 
-Clients that waited for each response would all end up stuck on the silent node, and would measure their own timeout.
+Clients that waited for each response would all end up stuck on the node that has stopped responding. The drill
+would then measure their timeout instead of the failover time.
 """
 
 REQUEST_TIMEOUT_SECONDS: Final = 10.0

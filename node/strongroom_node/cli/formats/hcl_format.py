@@ -110,7 +110,7 @@ class _Lines:
         self._follows_comment = True
 
     def add_block(self, lines: list[str]) -> None:
-        """Add a multiline item, set off by blank lines except from a comment directly above it."""
+        """Add a multiline item between blank lines. A comment directly above the item stays attached to it."""
         self._flush_attributes()
         if not self._follows_comment:
             self.add_blank_line()

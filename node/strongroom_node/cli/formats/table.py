@@ -73,8 +73,8 @@ def format_key_value_table(rows: Sequence[tuple[str, str]]) -> str:
 def format_banner(title: str, width: int) -> str:
     """Center a title between equals signs, about `width` characters wide, with at least two signs on each side."""
     sign_count = max(width - len(title) - 2, 4)
-    rule = "=" * ((sign_count + 1) // 2)
-    return f"{rule} {title} {rule}"
+    equals_signs = "=" * ((sign_count + 1) // 2)
+    return f"{equals_signs} {title} {equals_signs}"
 
 
 def format_map_banner(title: str, names: Iterable[str]) -> str:

@@ -1,4 +1,7 @@
-"""The text that `operator takeover` prints: its report, and the next steps."""
+"""The text that `operator takeover` prints: its report, and the next steps.
+
+A takeover converts a Vault or OpenBao backup into our storage. An item is *carried* if it is migrated.
+"""
 
 import re
 from collections.abc import Iterator
@@ -43,7 +46,7 @@ def describe_plan(result: Any, duration: str) -> Iterator[str]:
             warning = ": NOT ENOUGH" if space.needed_bytes > space.free_bytes else ""
             line += f" in {space.path}, where {format_bytes(space.free_bytes)} are free{warning}"
         yield line
-    if count := len(result.missing_consents):
+    if count := len(result.unaccepted_omissions):
         yield f"Review the omissions, and accept the remaining ones ({count:,}) with -omit=PATH or -omit-file."
     yield "To write the storage, add -yes."
 

@@ -6,6 +6,8 @@ from typing import Final, NamedTuple
 class SettingSpec(NamedTuple):
     """A configuration path, or with a trailing slash a directory of roles, relative to the mount.
 
+    `kind` is the category under which the import report counts the setting.
+
     `secret` names a field that the source does not return. The setting uses that secret if the field named by
     `secret_required_if` is set, or always if `secret_required_if` is empty. `is_manual` means that every write to the
     target must include the secret, so a setting that uses it is not imported: the operator must write it by hand.
@@ -128,7 +130,7 @@ SYSTEM_OMISSIONS: Final = {
     "sys/config": "CORS, audited request headers and other server settings: set them again",
     "sys/audit": "audit devices: enable them on the target",
 }
-SYSTEM_OMISSIONS_TO_LIST: Final = {
+SYSTEM_OMISSIONS_BY_LIST_PATH: Final = {
     "sys/namespaces/": "namespace: import it separately with -from-namespace",
     "sys/quotas/rate-limit/": "quota: create it again",
     "sys/quotas/lease-count/": "quota: create it again",
@@ -139,4 +141,4 @@ SYSTEM_OMISSIONS_TO_LIST: Final = {
     "identity/oidc/role/": "identity token role: its signing key is not returned, so create both again",
     "identity/oidc/client/": "OIDC client: its secret and signing key cannot be set, so create it again",
 }
-"""Paths to list, whose entries cannot be imported. Not every source has them."""
+"""The importer lists each of these paths and reports every key as not imported. A source may lack some of the paths."""

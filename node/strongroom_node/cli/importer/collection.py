@@ -60,7 +60,7 @@ class Collection:
         self.location = prefix or kind
         self.key = key or prefix
         self.is_target_missing = False
-        """Whether the mount does not exist on the target yet, as in a plan."""
+        """Whether the mount does not exist on the target yet, which happens when the import is only planned."""
 
     def build_report_path(self, name: str) -> str:
         """Return an item's path in reports."""

@@ -37,7 +37,11 @@ class Baseline(NamedTuple):
 
 
 class Observation(NamedTuple):
-    """The current fingerprints of an item. `desired` and `actual` cover only the parts that the import copies."""
+    """The current fingerprints of an item.
+
+    `desired` is what the target should hold, and `actual` is what it holds. Both cover only the parts that the import
+    copies.
+    """
 
     source: str
     target: str

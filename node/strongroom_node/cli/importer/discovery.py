@@ -32,9 +32,9 @@ async def run_round(migration: Migration, import_round: Round) -> None:
     for path, entry in sorted(source_table.items()):
         outcome = import_round.outcomes.get(path)
         target_mount = target_table.get(path)
-        is_planned = target_mount is None and outcome is not None and outcome.status is Status.CREATE
+        is_creation_planned = target_mount is None and outcome is not None and outcome.status is Status.CREATE
         if path in BUILTIN_PATHS or not (
-            is_planned or (target_mount and normalize_mount_type(target_mount) == normalize_mount_type(entry))
+            is_creation_planned or (target_mount and normalize_mount_type(target_mount) == normalize_mount_type(entry))
         ):
             continue
         migration.accessors[entry["accessor"]] = (target_mount or entry)["accessor"]
@@ -43,12 +43,12 @@ async def run_round(migration: Migration, import_round: Round) -> None:
             import_round.outcomes.setdefault(path, Outcome("mounts", Status.TARGET_CHANGED, reason, is_listed=True))
         is_new = import_round.state.get(_NEW_MOUNTS_KEY, path) is not None
         for collection in _list_collections(migration, path, entry, is_mount_new=is_new):
-            collection.is_target_missing = is_planned
+            collection.is_target_missing = is_creation_planned
             mount_collections.append(collection)
         omissions = catalog.AUTH_OMISSIONS if path.startswith("auth/") else catalog.ENGINE_OMISSIONS
         await _report_omissions(migration, path, omissions.get(normalize_mount_type(entry), {}))
     migration.omissions.update(catalog.SYSTEM_OMISSIONS.items())
-    await _report_omissions(migration, "", catalog.SYSTEM_OMISSIONS_TO_LIST)
+    await _report_omissions(migration, "", catalog.SYSTEM_OMISSIONS_BY_LIST_PATH)
     await import_round.visit(
         [
             ACLPolicies(migration, "policies", "sys/policies/acl/"),
@@ -75,7 +75,7 @@ def _was_replaced(state: ImportState, path: str, entry: Body) -> bool:
 
 
 def _list_collections(migration: Migration, path: str, entry: Body, *, is_mount_new: bool) -> list[Collection]:
-    # With the accessor in the key, a mount that was replaced on the source does not cause deletions on the target.
+    # The state key includes the accessor, so that replacing a mount on the source causes no deletions on the target.
     mount_type = normalize_mount_type(entry)
     key = f"{path} {entry['accessor']} "
     specs = (catalog.AUTH_SETTINGS if path.startswith("auth/") else catalog.ENGINE_SETTINGS).get(mount_type)

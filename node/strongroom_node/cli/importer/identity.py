@@ -48,7 +48,7 @@ class IdentityRecords(_IdentityCollection):
         accessors, aliases = self.migration.accessors, []
         if name != _strip_namespace(name):
             self.report_omission(
-                name, "the ID's namespace suffix: move secrets whose paths contain the ID with kv move"
+                name, "the ID's namespace suffix is dropped; use kv move for secrets whose paths contain the ID"
             )
         for alias in source.get("aliases", ()):
             if alias["mount_accessor"] in accessors:

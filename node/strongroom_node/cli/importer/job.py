@@ -17,7 +17,10 @@ from strongroom_node.cli.progress import ProgressLine
 
 
 async def _check_namespace(source: ReadOnlyServer) -> None:
-    """Reject a namespace on a server without namespaces, which ignores the header and would return all its data."""
+    """Reject -from-namespace if the source does not support namespaces.
+
+    Such a server ignores the namespace header, so it would return all its data.
+    """
     if source.namespace in {"", "root"}:
         return
     try:
@@ -108,10 +111,11 @@ class ImportJob:
 
     async def _run(self, mode: Mode, progress: ProgressLine) -> tuple[Migration, Round]:
         progress.show_wait("Reading the mounts")
-        # A cutover moves a DNS name or a load balancer, after which a token would go to the wrong cluster.
+        # Check the cluster IDs again, because a cutover may have pointed a DNS name or a load balancer at another
+        # cluster. A token would then be sent to the wrong cluster.
         for server, cluster_id in zip((self._source, self._target), self._cluster_ids, strict=True):
             if await server.read_cluster_id() != cluster_id:
-                raise ImportFailed(f"{server.address} no longer points to the {server.role} cluster")
+                raise ImportFailed(f"{server.address} no longer points to the {server.label} cluster")
         migration = Migration(self._source, self._target, self._target_capabilities, self._copied_digests)
         import_round = Round(self.state, mode, progress)
         await run_round(migration, import_round)

@@ -25,7 +25,7 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND: Final = timedelta(microseconds=1)
 
 
-def parse_micros(text: str | None) -> int:
+def parse_time_micros(text: str | None) -> int:
     """Convert an RFC 3339 time to microseconds since the epoch, the precision that the target stores; 0 if empty."""
     return max(0, (datetime.fromisoformat(text) - _EPOCH) // _MICROSECOND) if text else 0
 
@@ -42,8 +42,8 @@ def parse_history(metadata: Body) -> Body:
         version_metadata.get(str(number), missing_version) for number in range(first_version, current_version + 1)
     )
     return {
-        "created": parse_micros(metadata["created_time"]),
-        "updated": parse_micros(metadata["updated_time"]),
+        "created": parse_time_micros(metadata["created_time"]),
+        "updated": parse_time_micros(metadata["updated_time"]),
         "current": current_version,
         "oldest": metadata["oldest_version"],
         "max_versions": metadata["max_versions"],
@@ -52,8 +52,8 @@ def parse_history(metadata: Body) -> Body:
         "custom": metadata.get("custom_metadata") or None,
         "versions": [
             {
-                "created": parse_micros(version["created_time"]),
-                "deleted": parse_micros(version.get("deletion_time")),
+                "created": parse_time_micros(version["created_time"]),
+                "deleted": parse_time_micros(version.get("deletion_time")),
                 "destroyed": version["destroyed"],
             }
             for version in versions
@@ -83,8 +83,8 @@ def _is_deleted(version: Body, now: int) -> bool:
 def build_desired_history(source: Body, target: Body | None, now: int) -> Body:
     """Return the source's history as the target can hold it.
 
-    The source does not return the data of a deleted version. Unless the target has it from an earlier round, the
-    version is destroyed there, because it could never be undeleted.
+    The source does not return the data of a deleted version. Unless an earlier round copied that data, the version is
+    marked as destroyed on the target, because it could never be undeleted there.
     """
     target_versions = index_versions(target)
     versions = [
@@ -120,8 +120,8 @@ class UnversionedSecrets(Collection):
 class VersionedSecrets(UnversionedSecrets):
     """The secrets of a KV v2 mount.
 
-    A version's data never changes, so the metadata shows every change. All of it is compared, because a deletion does
-    not change `updated_time`.
+    A version's data never changes, so the metadata shows every change. All metadata fields are compared, because a
+    deletion does not change `updated_time`.
     """
 
     def __init__(self, migration: Migration, kind: str, mount: str, key: str) -> None:
@@ -130,7 +130,7 @@ class VersionedSecrets(UnversionedSecrets):
         self._absent_on_target: set[str] = set()
 
     async def list_names(self) -> list[str]:
-        """Return the source's names. If the target's mount is empty, skip the first read of each name on the target."""
+        """List the source's secrets. If the target mount is empty, mark them as absent there to save one read each."""
         names = await super().list_names()
         with suppress(ItemFailed):
             if names and not self.is_target_missing and not await self.migration.target.list_names(self.prefix):
@@ -211,7 +211,7 @@ class VersionedSecrets(UnversionedSecrets):
 
     async def _read_version(self, name: str, number: int, version: Body) -> str:
         response = await self.migration.source.read(f"{self._mount}data/{name}", {"version": str(number)})
-        if response is None or parse_micros(response["metadata"]["created_time"]) != version["created"]:
+        if response is None or parse_time_micros(response["metadata"]["created_time"]) != version["created"]:
             raise ItemFailed(f"version {number} changed on the source while it was copied; run the import again")
         self.migration.copied_digests[self.build_report_path(name), number, version["created"]] = _digest_data(response)
         return write_json(response["data"] or {})

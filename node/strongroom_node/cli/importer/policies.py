@@ -13,12 +13,12 @@ _TEMPLATE_ACCESSOR: Final = re.compile(r"(?<=identity\.entity\.aliases\.)[\w-]+"
 _CONDITION_KEYS: Final = ("control_group", "mfa_methods")
 _MFA_METHODS_OMITTED: Final = (
     "the methods in mfa_methods: create each below identity/mfa/method/ with that method_name, and enroll its users; "
-    "until then, such rules are denied"
+    "until then, requests that match a rule with mfa_methods are denied"
 )
 
 
 def _list_condition_keys(text: str) -> list[str]:
-    """Return the keys with which a policy requires approval or MFA. `[]` and `null` restrict nothing."""
+    """Return which of `control_group` and `mfa_methods` a policy uses. A value of `[]` or `null` does not count."""
     try:
         items = [item for block in hcl.blocks(hcl.parse(text), "path") for item in block.body.items]
     except hcl.HCLError:
@@ -70,8 +70,8 @@ class ACLPolicies(PasswordPolicies):
         keys = _list_condition_keys(source["policy"])
         if not self._is_enforced_on_target(keys):
             raise NotImportable(
-                f"{' and '.join(keys)} is not supported: upgrade all nodes of the target, or write a replacement; "
-                "until then, the policy's deny rules are missing too"
+                f"{' and '.join(keys)} is not supported: upgrade all nodes of the target, or write a replacement "
+                "policy; until then, the policy's deny rules are missing too"
             )
 
     def _is_enforced_on_target(self, keys: list[str]) -> bool:

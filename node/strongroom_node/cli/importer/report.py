@@ -42,7 +42,7 @@ def build_report(
     warnings: Iterable[tuple[str, str]],
     changes: Counter[tuple[str, Status]],
 ) -> Body:
-    """Build the report of a plan or a final comparison. `changes` counts the writes of the rounds before it."""
+    """Build the report of a plan or a final comparison. `changes` counts the writes of earlier copy rounds."""
     report: Body = {"counts": {}, **{section: [] for section in _SECTIONS}}
     for kind in dict.fromkeys(
         [*totals, *(outcome.kind for outcome in outcomes.values()), *(kind for kind, _ in changes)]

@@ -1,4 +1,7 @@
-"""One round of an import: visit every item, compare it, and copy it unless the round is a dry run."""
+"""One round of an import: visit every item, compare it, and copy it unless the round is a dry run.
+
+An item's baseline holds its fingerprints on the source and the target when it was last copied or found equal.
+"""
 
 import asyncio
 from collections import Counter
@@ -42,13 +45,15 @@ class Outcome(NamedTuple):
 
 
 class _ItemState(NamedTuple):
+    """An item on both servers. `desired` and `actual` are the target's expected and current imported fields."""
+
     source: Body | None
     target: Body | None
     desired: Body | None
     actual: Body | None
 
     def describe_difference(self) -> str:
-        """Name the fields that differ. A KV v1 secret is one field, so that its keys stay secret."""
+        """Name the fields that differ. A KV v1 secret counts as one field, so that its keys are not revealed."""
         if self.desired is None or self.actual is None:
             return f"deleted on the {'source' if self.desired is None else 'target'}"
         names = sorted(
@@ -65,7 +70,7 @@ def _check_name(name: str) -> None:
 
 
 def _check_importable(collection: Collection, name: str, item_state: _ItemState, *, is_outdated: bool) -> None:
-    """Raise if an item must not be written. `is_outdated` means that the target has the import's earlier copy."""
+    """Raise if an item must not be written. `is_outdated` means that the target has an older imported copy."""
     try:
         if item_state.source is not None:
             collection.check_importable(name, item_state.source, item_state.target)
@@ -75,14 +80,14 @@ def _check_importable(collection: Collection, name: str, item_state: _ItemState,
         raise
 
 
-def _describe_status(status: Status, item_state: _ItemState, *, is_recorded: bool) -> str:
+def _describe_status(status: Status, item_state: _ItemState, *, has_baseline: bool) -> str:
     """Explain why an item that differs is not written."""
     if status is Status.TARGET_CHANGED and item_state.actual is None:
         return item_state.describe_difference()
     causes = {
         Status.TARGET_CHANGED: "changed on the target",
         Status.DIFFERENT: "the target returns different data than was written",
-        Status.CONFLICT: "changed on both sides" if is_recorded else "already exists on the target",
+        Status.CONFLICT: "changed on both sides" if has_baseline else "already exists on the target",
     }
     return f"{causes[status]}: {item_state.describe_difference()}"
 
@@ -98,7 +103,7 @@ class Round:
         self._progress = progress
         self._deletion_candidates: list[tuple[Collection, list[str]]] = []
         self._unlisted_paths: set[str] = set()
-        self._missing_names: dict[Collection, set[str]] = {}
+        self._listed_but_absent_names: dict[Collection, set[str]] = {}
         self._failed: list[tuple[Collection, str]] = []
 
     async def visit(self, collections: Sequence[Collection]) -> None:
@@ -127,9 +132,10 @@ class Round:
         Deletions come last, because deleting an entity also changes its groups, which would then look edited.
         """
         for collection, names in reversed(self._deletion_candidates):
-            if missing_names := self._missing_names.get(collection):  # these may have been deleted after the listing
+            # An item that was listed but could not be read may have been deleted after the listing.
+            if absent_names := self._listed_but_absent_names.get(collection):
                 with suppress(ItemFailed):
-                    names.extend(missing_names.difference(await collection.list_names()))
+                    names.extend(absent_names.difference(await collection.list_names()))
             self._unlisted_paths.update(map(collection.build_report_path, names))
             await self._visit_items(collection, names, 0, len(names))
         if self.mode is Mode.COPY:
@@ -163,7 +169,7 @@ class Round:
             status = Status.FAILED
             reason = str(error)
             self._failed.append((collection, name))
-        except (LookupError, TypeError, ValueError) as error:  # the message could repeat a value
+        except (LookupError, TypeError, ValueError) as error:  # not reported, because it could quote a secret
             status = Status.FAILED
             reason = f"unexpected response format ({type(error).__name__})"
         path = collection.build_report_path(name)
@@ -180,10 +186,10 @@ class Round:
             and not collection.may_list_absent_items
             and collection.build_report_path(name) not in self._unlisted_paths
         ):
-            self._missing_names.setdefault(collection, set()).add(name)
+            self._listed_but_absent_names.setdefault(collection, set()).add(name)
             return Status.FAILED, "the source lists this name, but returns nothing for it"
         item_state = await self._read(collection, name, source)
-        current = self._observe(item_state)
+        current = self._compute_fingerprints(item_state)
         recorded_baseline = self.state.get(collection.key, name)
         if recorded_baseline is None and item_state.source is None:
             return Status.EQUAL, ""  # whatever the target has did not come from the source
@@ -203,7 +209,7 @@ class Round:
         if status is Status.DELETE and not collection.can_delete:
             return Status.TARGET_CHANGED, "deleted on the source; the import never deletes items of this kind"
         if status not in CHANGE_STATUSES:
-            return status, _describe_status(status, item_state, is_recorded=recorded_baseline is not None)
+            return status, _describe_status(status, item_state, has_baseline=recorded_baseline is not None)
         if self.mode is Mode.COPY:
             await self._copy(collection, name, item_state, baseline._replace(target=current.target))
         return status, ""
@@ -223,7 +229,7 @@ class Round:
             await collection.delete(name)
         else:
             await collection.write(name, item_state.source, item_state.target, record_intent)
-        result = self._observe(await self._read(collection, name, item_state.source))
+        result = self._compute_fingerprints(await self._read(collection, name, item_state.source))
         if result.desired == result.actual:
             self._record_baseline(collection, name, result)
         else:
@@ -236,7 +242,7 @@ class Round:
             return _ItemState(None, target, None, target)
         return _ItemState(source, target, *await collection.build_comparable_states(name, source, target))
 
-    def _observe(self, item_state: _ItemState) -> Observation:
+    def _compute_fingerprints(self, item_state: _ItemState) -> Observation:
         return Observation(*map(self.state.fingerprint, item_state))
 
     def _record_baseline(self, collection: Collection, name: str, current: Observation) -> None:

@@ -21,7 +21,10 @@ _SOURCE_HINTS: Final = {
     "for a development server: export VAULT_ADDR=": "if the source has no TLS: -from=",
     "VAULT_CACERT=FILE or -ca-cert=FILE": "-from-ca-cert=FILE",
 }
-"""Replacements for the client's hints, which name the target's settings and would misdirect the import."""
+"""Replacements for the hints in the client's error messages, for errors from the source.
+
+The original hints name variables and flags that configure the target, so the operator would change the wrong setting.
+"""
 
 
 class ImportFailed(Exception):
@@ -46,13 +49,13 @@ class ItemFailed(Exception):
 class ReadOnlyServer:
     """A server that is only read. The source has this type, so no code can write to it."""
 
-    def __init__(self, role: str, settings: Settings, token: str) -> None:
-        """Create the connection pool. Raises ClientError for invalid settings."""
-        self.role = role
+    def __init__(self, label: str, settings: Settings, token: str) -> None:
+        """Create the connection pool. `label` is "source" or "target". Raises ClientError for invalid settings."""
+        self.label = label
         self.token = token
         self.address = redact_address(settings.address)
         self.namespace = settings.namespace.strip("/")
-        # A redirect carries the token, and during a cutover it may well lead to the other server.
+        # Following a redirect would send the token along. During a cutover, a redirect may point to the other server.
         settings = settings._replace(disable_redirects=True, retries_max=RETRIES_MAX)
         self._session = Session(settings, connections_max=CONCURRENCY)
 
@@ -66,16 +69,16 @@ class ReadOnlyServer:
             health = (await self._session.forward("GET", "/v1/sys/health", [])).json()
         except ClientError as error:
             if not isinstance(error, ResponseInvalid):
-                raise ImportFailed(f"cannot reach the {self.role}: {self._adapt_hints(str(error))}") from error
+                raise ImportFailed(f"cannot reach the {self.label}: {self._adapt_hints(str(error))}") from error
             health = {}
         if "sealed" not in health:
-            problem = f"the {self.role} {self.address} does not respond to sys/health like a Vault server"
+            problem = f"the {self.label} {self.address} does not respond to sys/health like a Vault server"
             url = urlsplit(self.address)
             if url.netloc and url.path.strip("/"):
                 problem += f"; the address must have no path, as in {url.scheme}://{url.netloc}"
             raise ImportFailed(problem)
         if health["sealed"]:
-            raise ImportFailed(f"the {self.role} {self.address} is sealed")
+            raise ImportFailed(f"the {self.label} {self.address} is sealed")
         return str(health.get("cluster_id") or self.address)
 
     async def read(self, path: str, query: Query | None = None) -> Body | None:
@@ -85,7 +88,7 @@ class ReadOnlyServer:
             body = response.json()
         except NotFound as error:
             if error.is_raw:  # a proxy without a backend responds with 404 for every path
-                raise ItemFailed(f"{self.role}: {error}, {_NOT_VAULT_HINT}") from error
+                raise ItemFailed(f"{self.label}: {error}, {_NOT_VAULT_HINT}") from error
             # Any other message means that a mount or namespace is missing, which must not count as a deletion.
             if all(not message or "policy does not exist" in message for message in error.errors):
                 return None
@@ -93,12 +96,12 @@ class ReadOnlyServer:
         except ClientError as error:
             raise self._translate(error) from error
         if body.get("wrap_info"):
-            raise ItemFailed(f"the {self.role} wraps its response, as a control group does; use a token without one")
+            raise ItemFailed(f"the {self.label} wraps its response, as a control group does; use a token without one")
         if "data" not in body and response.status != 204:
-            raise ItemFailed(f"{self.role}: GET {path}: status {response.status}, {_NOT_VAULT_HINT}")
+            raise ItemFailed(f"{self.label}: GET {path}: status {response.status}, {_NOT_VAULT_HINT}")
         data = body.get("data")
         if not isinstance(data, dict | None):
-            raise ItemFailed(f"the {self.role}'s response has a data field that is not an object")
+            raise ItemFailed(f"the {self.label}'s response has a data field that is not an object")
         return data
 
     async def list_names(self, prefix: str) -> list[str]:
@@ -107,7 +110,7 @@ class ReadOnlyServer:
         return [str(name) for name in (data or {}).get("keys") or ()]
 
     async def list_tree(self, root: str) -> list[str]:
-        """Return the names at any depth below a prefix, and those of the subdirectories that cannot be listed."""
+        """List the names below a prefix recursively. A subdirectory that cannot be listed is returned as one name."""
         names: list[str] = []
         prefixes = [""]
         while prefixes:
@@ -127,14 +130,14 @@ class ReadOnlyServer:
         return sorted(set(names))
 
     def _adapt_hints(self, message: str) -> str:
-        if self.role == "source":
+        if self.label == "source":
             for hint, replacement in _SOURCE_HINTS.items():
                 message = message.replace(hint, replacement)
         return message
 
     def _translate(self, error: ClientError) -> Exception:
         """Convert a client error to ImportFailed if the server is unavailable, and otherwise to ItemFailed."""
-        message = f"{self.role}: {error}"
+        message = f"{self.label}: {error}"
         is_unavailable = isinstance(error, RequestFailed) and error.status in {0, 412, 429, 502, 503, 504}
         return ImportFailed(message) if is_unavailable or isinstance(error, ResponseInvalid) else ItemFailed(message)
 
@@ -142,9 +145,9 @@ class ReadOnlyServer:
 class TargetServer(ReadOnlyServer):
     """The server that receives the data. `warnings` has the path and the text of each warning about a write."""
 
-    def __init__(self, role: str, settings: Settings, token: str) -> None:
+    def __init__(self, label: str, settings: Settings, token: str) -> None:
         """Create the connection pool. Raises ClientError for invalid settings."""
-        super().__init__(role, settings, token)
+        super().__init__(label, settings, token)
         self.warnings: set[tuple[str, str]] = set()
 
     async def write(self, path: str, body: Any) -> None:

@@ -12,7 +12,7 @@ from strongroom_node.cli.importer.collection import Collection, Migration, NotIm
 from strongroom_node.cli.importer.servers import ItemFailed, ReadOnlyServer
 
 NO_PASSWORD_HASH: Final = "$2b$10$" + "." * 53
-"""A well-formed bcrypt hash of all zero bits, which no password matches. A login fails like any wrong password."""
+"""A well-formed bcrypt hash of all zero bits, which no password matches. A login fails as with a wrong password."""
 
 _DEPRECATED_TOKEN_FIELDS: Final = (
     "policies",
@@ -42,7 +42,7 @@ _URL_PASSWORDS: Final = (
 
 
 def replace_url_password(url: str) -> str:
-    """Replace the password in a connection URL with the placeholder, as the target does.
+    """Replace the password in a connection URL with `{{password}}`, as the target does.
 
     Vault returns `xxxxx` instead of such a password, which the target would store as the real one.
     """
@@ -52,7 +52,7 @@ def replace_url_password(url: str) -> str:
 
 
 def normalize_value(value: Any, field_type: str) -> Any:
-    """Return a field's value in the form in which servers are compared: durations in seconds, lists sorted."""
+    """Normalize a value for comparing source and target: convert a duration to seconds, and sort a list."""
     if isinstance(value, str) and "duration" in field_type:
         with suppress(ValueError):
             return parse_duration(value or "0s") // SECOND
@@ -64,14 +64,15 @@ def normalize_value(value: Any, field_type: str) -> Any:
 def encode_value(value: Any, field_type: str, stored: Any) -> Any:
     """Convert a value from a response to the form that a request needs. `stored` is the target's current value."""
     if value is None:
-        value = type(stored)()  # null is not an empty value for every type of field
+        value = type(stored)()  # some field types do not treat null as empty, so send "", [] or the like
     return write_json(value) if field_type == "text" and isinstance(value, dict) else value
 
 
 class SettingCollection(Collection):
     """One configuration, or the roles or users under a prefix. Only the fields that the target declares are copied.
 
-    `is_mount_new` means that the import enabled the mount, so a configuration without a baseline may be replaced.
+    `is_mount_new` means that the import enabled the mount. The target's configuration may then be replaced even without
+    a baseline, the record of what an earlier import copied.
     """
 
     def __init__(self, migration: Migration, mount: str, spec: SettingSpec, key: str, *, is_mount_new: bool) -> None:

@@ -1,7 +1,8 @@
 """The state file: a journal of item baselines, one JSON value per line, from which an import resumes.
 
-The file holds only names and fingerprints. A fingerprint is an HMAC under a key that the target provides and the file
-lacks, so a value cannot be brute-forced from the file.
+A baseline records an item's fingerprints on the source and the target when the item was last copied or found equal.
+The file holds only names and fingerprints. A fingerprint is an HMAC whose key comes from the target and is not stored
+in the file, so a value cannot be brute-forced from the file.
 """
 
 import fcntl

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from strongroom_client.response import Body
 from strongroom_node.cli.importer.collection import Collection, NotImportable, RecordIntent, drop_empty
-from strongroom_node.cli.importer.kv import parse_micros
+from strongroom_node.cli.importer.kv import parse_time_micros
 from strongroom_node.cli.importer.servers import ItemFailed, ReadOnlyServer
 
 _SUPPORTED_TYPE: Final = re.compile(r"aes\d+-gcm96|x?chacha20-poly1305|ed25519|ecdsa-p\d+|rsa-\d+|mldsa-\d+|hmac")
@@ -56,7 +56,7 @@ class TransitKeys(Collection):
             if key["min_decryption_version"] > max(key.get("min_available_version", 0), 1):
                 self.report_omission(name, "versions below min_decryption_version: lower it on the source to copy them")
         creation_times = {
-            number: parse_micros(version["creation_time"]) // 1_000_000 if isinstance(version, dict) else version
+            number: parse_time_micros(version["creation_time"]) // 1_000_000 if isinstance(version, dict) else version
             for number, version in (key.get("keys") or {}).items()
         }
         return drop_empty({**{field: key.get(field) for field in _KEY_SETTINGS}, "versions": creation_times})
@@ -83,12 +83,12 @@ class TransitKeys(Collection):
         await self.migration.target.write(f"sys/import/transit-key/{self.prefix.removesuffix('keys/')}{name}", body)
 
     async def read_values(self, server: ReadOnlyServer, name: str, source: Body) -> Any:
-        """Export the keys of each version, by number."""
+        """Export the key and the HMAC key of each version, keyed by version number."""
         kind = "hmac" if source["type"] == "hmac" else "signing" if source.get("supports_signing") else "encryption"
         keys, hmac_keys = [await self._export(server, key_kind, name) for key_kind in (kind, "hmac")]
         numbers = [str(number) for number in range(source["min_decryption_version"], source["latest_version"] + 1)]
         if not all(keys.get(number) and hmac_keys.get(number) for number in numbers):
-            raise ItemFailed(f"the {server.role} does not export the private key of every version")
+            raise ItemFailed(f"the {server.label} does not export the private key of every version")
         return {number: {"key": keys[number].strip(), "hmac_key": hmac_keys[number]} for number in numbers}
 
     async def _export(self, server: ReadOnlyServer, kind: str, name: str) -> Body:

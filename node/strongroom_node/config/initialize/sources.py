@@ -116,7 +116,7 @@ def iter_sources(value: Any) -> Iterator[ValueSource]:
 
 
 def convert_value(value: Any, type_name: str) -> Any:
-    """Convert a value to an `eval_type`, as leniently as OpenBao. Raises ValueError, which omits the value."""
+    """Convert a value to an `eval_type`, as leniently as OpenBao. A ValueError never quotes the value."""
     try:
         return _CONVERTERS[type_name](value)
     except (ValueError, TypeError, KeyError, OverflowError):

@@ -9,9 +9,10 @@ from strongroom_node.sdk.token import TokenEntry
 
 
 class Approvers:
-    """Resolves the participants of one namespace's requests.
+    """Resolves the identities of the participants (requesters, approvers, deniers) in control group requests.
 
-    `stores` has the identity stores from the root namespace down to this one, by the value of `TokenEntry.namespace`.
+    An instance serves one namespace. `stores` has the identity stores from the root namespace down to that one, keyed
+    by namespace ID as in `TokenEntry.namespace`.
     """
 
     def __init__(self, stores: Mapping[str, IdentityStore]) -> None:
@@ -24,11 +25,11 @@ class Approvers:
         return Participant(entity_id, name, entry.namespace, now, reason)
 
     def is_same_entity(self, first: Participant, second: Participant) -> bool:
-        """Return whether two participants are one entity now, for example after a merge."""
+        """Return whether two participants currently resolve to the same entity, for example after an entity merge."""
         return bool(first.entity_id) and self._resolve_id(first) == self._resolve_id(second)
 
     def is_member(self, participant: Participant, factor: RequiredFactor) -> bool:
-        """Return whether a participant is an enabled, direct or indirect member of one of a factor's groups.
+        """Return whether a participant's entity is enabled and is, directly or indirectly, in a group of the factor.
 
         The groups are looked up in the policy's namespace. A tenant could otherwise create a group of the same name.
         """

@@ -15,8 +15,8 @@ _WILDCARD: Final = re.compile(r"[*+]")
 class ChildTokenAccess:
     """Estimates where a new token has access. If in doubt, it assumes access.
 
-    `has_canonicalizer` returns whether a path contains a name with several spellings. `is_in_child_namespace` returns
-    whether a path leads into a child namespace.
+    `has_canonicalizer` returns whether a name in a path is normalized, for example to lower case, so that other paths
+    can refer to the same object. `is_in_child_namespace` returns whether a path leads into a child namespace.
     """
 
     acl: ACL
@@ -24,14 +24,15 @@ class ChildTokenAccess:
     has_canonicalizer: Callable[[str], bool]
     is_in_child_namespace: Callable[[str], bool]
 
-    def may_reach(self, pattern: str) -> bool:
+    def may_access(self, pattern: str) -> bool:
         """Return whether the token, or a token that it creates, may have access to a path that a pattern matches."""
         literal_prefix = _WILDCARD.split(pattern, 1)[0]
         directory = get_folder(literal_prefix)
-        if self._may_create_tokens():  # a role or sudo can give its children any policy
+        if self._may_create_tokens():  # with a token role or sudo, it can create tokens with any policy
             return True
         if directory and self.is_in_child_namespace(directory):
-            # The entity's groups there grant access that this ACL lacks, and so does creating a token there.
+            # The token can gain access that this ACL does not show, through its entity's groups in the child namespace
+            # or by creating a token in that namespace.
             return self.has_entity or self.acl.may_grant_below(directory.partition("/")[0] + "/")
         if literal_prefix == pattern and not self.has_canonicalizer(pattern):
             return self._has_capabilities(pattern.removesuffix("/"), pattern.removesuffix("/") + "/")

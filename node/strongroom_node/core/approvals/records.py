@@ -28,7 +28,7 @@ class RequiredFactor(msgspec.Struct, frozen=True):
 
 
 class Participant(msgspec.Struct, frozen=True):
-    """A requester, approver or denier. `time` is when it acted, in Unix seconds; `namespace` issued its token."""
+    """A requester, approver or denier. `time` is when they acted, in Unix seconds. `namespace` is their token's."""
 
     entity_id: str
     entity_name: str

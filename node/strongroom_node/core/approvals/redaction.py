@@ -12,7 +12,10 @@ _VERBATIM_MOUNT_TYPES: Final = frozenset({"kv", "generic"})
 
 
 def select_readable_data(request: Request, data: dict[str, Any], mount: Mount) -> dict[str, Any]:
-    """Return a request's data without the values that no read of its path would return, such as a user's password."""
+    """Return a request's data with write-only values, such as a user's password, redacted.
+
+    Secret and undeclared fields count as write-only. Nothing is redacted for a built-in KV mount.
+    """
     if mount.type in _VERBATIM_MOUNT_TYPES and not (mount.is_auth or mount.is_external):
         return data
     fields = {} if request.declaration is None else request.declaration.fields
@@ -20,7 +23,7 @@ def select_readable_data(request: Request, data: dict[str, Any], mount: Mount) -
 
 
 def redact_values(data: dict[str, Any]) -> dict[str, Any]:
-    """Keep only the names of the fields, and those directly inside an object, such as the keys of a KV v2 secret."""
+    """Redact all values. Keep the field names of the top two levels, which include the keys of a KV v2 secret."""
     return {
         name: dict.fromkeys(value, REDACTED) if isinstance(value, dict) else REDACTED for name, value in data.items()
     }

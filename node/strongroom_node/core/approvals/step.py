@@ -91,7 +91,10 @@ class ApprovalStep:
 
     @property
     def approvers(self) -> Approvers:
-        """Return the current `Approvers`. Do not keep it across an `await`: an ancestor namespace may be closed."""
+        """Return the current `Approvers`.
+
+        Do not keep the result across an `await`, because an ancestor namespace may be closed in the meantime.
+        """
         return Approvers(self._acl_resolver.list_identity_stores())
 
     def emit_event(self, tx: Transaction, action: str, pending: PendingRequest, actor: Participant) -> None:
@@ -158,7 +161,7 @@ class ApprovalStep:
         if state.decision is None:
             raise PermissionDenied
         if _is_report_only(request):
-            return _report_requirement(request)
+            return _build_approval_required_response(request)
         return await self._defer(request, request.auth, mount, state.decision)
 
     async def _defer(self, request: Request, entry: TokenEntry, mount: Mount, decision: Decision) -> Response:
@@ -233,7 +236,7 @@ class ApprovalStep:
         request.approval = ApprovalState(approved=pending)
         try:
             response = await self._run_request(request)
-        except InvalidToken:  # an agent would conclude that its own token has expired
+        except InvalidToken:  # replace the error, or an agent would conclude that its own token has expired
             raise PermissionDenied("permission denied: the requester's token is no longer valid") from None
         if response is None or response.raw is not None:
             return response
@@ -255,8 +258,11 @@ def _is_report_only(request: Request) -> bool:
     return value is not None
 
 
-def _report_requirement(request: Request) -> Response:
-    """Build the response for a request that is not stored. It is encoded, because wrapping would drop its header."""
+def _build_approval_required_response(request: Request) -> Response:
+    """Build the response that reports that approval is required, for a request that is neither stored nor run.
+
+    The response is already encoded, because response wrapping would otherwise drop its header.
+    """
     warning = f"approval required: the request has not run; send it without {APPROVAL_HEADER} to request approval"
     body = msgspec.json.encode(build_envelope_dict(request.id, Response(warnings=[warning])))
     return Response(raw=EncodedResponse(200, body), headers={APPROVAL_HEADER: "required"})

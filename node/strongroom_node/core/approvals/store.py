@@ -1,9 +1,9 @@
 """The storage of requests pending approval.
 
-A request's records are in the cubbyhole of its wrapping token, whose policy cannot read them. They expire, are revoked
-and count towards a namespace's limits with that token, also when the request's mount is disabled or moved.
-`sys/control-group/pending/` indexes the tokens. An entry of the index outlives a token that expires or is revoked,
-until a later request removes it.
+A request's records are in the cubbyhole of its wrapping token, whose policy cannot read them. The records are
+deleted when that token expires or is revoked, and count towards the namespace's limits until then. This holds even if
+the request's mount is disabled or moved. `sys/control-group/pending/` indexes the tokens. The index entry of an
+expired or revoked token is obsolete, and remains until a later request removes it.
 """
 
 from collections.abc import Callable
@@ -93,7 +93,7 @@ class ApprovalStore:
         return msgspec.json.decode(self._cubbyholes.get(pending.key + _DATA_SUFFIX) or b"{}", type=dict[str, Any])
 
     def read_request(self, pending: PendingRequest, token: str) -> bytes:
-        """Return the encoded request, which only its wrapping token decrypts. Raises BadRequest."""
+        """Return the encoded request, which is encrypted with its wrapping token. Raises BadRequest."""
         ciphertext = self._cubbyholes.get(pending.key + _REQUEST_SUFFIX)
         if ciphertext is None:
             raise BadRequest(INVALID_TOKEN)
@@ -110,7 +110,10 @@ class ApprovalStore:
     def create_in_transaction(
         self, tx: Transaction, draft: PendingRequest, ttl: float, encoded_request: bytes, data: dict[str, Any]
     ) -> tuple[WrapInfo, PendingRequest]:
-        """Store a request with a new token, whose key, accessor and expiry complete `draft`. Raises TooManyRequests."""
+        """Create a wrapping token, and store `draft` with that token's key, accessor and expiry.
+
+        Raises TooManyRequests.
+        """
         self._prune_and_require_capacity(tx, draft.client)
         info, entry = self._wrapping.create_token_in_transaction(
             tx, WrapRecord(self._now(), ttl, draft.path), CONTROL_GROUP
@@ -138,17 +141,19 @@ class ApprovalStore:
 
     def _prune_and_require_capacity(self, tx: Transaction, client: str) -> None:
         """Remove obsolete entries of the index, and raise TooManyRequests if there is still no room for a request."""
-        names = tx.list_page(_INDEX_PREFIX, limit=PENDING_MAX)
-        client_names = {name for name in names if f".{client}." in name}
-        candidates = names if len(names) == PENDING_MAX else {*client_names, *names[:_REMOVALS_MAX]}
-        obsolete_names = [name for name in candidates if not self._tokens.is_usable(tx, _get_token_key(name))]
-        if len(client_names.difference(obsolete_names)) >= PENDING_PER_CLIENT_MAX:
+        index_names = tx.list_page(_INDEX_PREFIX, limit=PENDING_MAX)
+        client_index_names = {name for name in index_names if f".{client}." in name}
+        candidates = (
+            index_names if len(index_names) == PENDING_MAX else {*client_index_names, *index_names[:_REMOVALS_MAX]}
+        )
+        obsolete_index_names = [name for name in candidates if not self._tokens.is_usable(tx, _get_token_key(name))]
+        if len(client_index_names.difference(obsolete_index_names)) >= PENDING_PER_CLIENT_MAX:
             raise TooManyRequests(
                 f"a requester can have at most {PENDING_PER_CLIENT_MAX} requests pending approval; withdraw one"
             )
-        if len(names) - len(obsolete_names) >= PENDING_MAX:
+        if len(index_names) - len(obsolete_index_names) >= PENDING_MAX:
             raise TooManyRequests(f"a namespace can have at most {PENDING_MAX} requests pending approval")
-        for name in obsolete_names[:_REMOVALS_MAX]:
+        for name in obsolete_index_names[:_REMOVALS_MAX]:
             tx.delete(_INDEX_PREFIX + name)
 
 

@@ -25,7 +25,7 @@ FIRST_ATTEMPT_TIMEOUT_SECONDS: Final = 5.0
 """How long startup waits for the first attempt. A healthy KMS responds in milliseconds."""
 
 _RETRY_BACKOFF: Final = Backoff(1.0, 30.0)
-"""The backoff for an unreachable seal: the longest delay is about as long as an operator would wait."""
+"""The backoff for an unreachable seal. The maximum is about as long as an operator would wait for a retry."""
 
 _POLL_INTERVAL_SECONDS: Final = 10.0
 """How often to check whether another node has completed a pending seal migration."""
@@ -59,7 +59,8 @@ class AutoUnsealer:
     ) -> None:
         """Create the unsealer without starting it.
 
-        `unseal_barrier` receives the root key and acquires the ceremony lock. It is a no-op once `is_finished` is set.
+        `unseal_barrier` receives the root key and acquires the lock that serializes key ceremonies such as init and
+        unseal. It is a no-op once `is_finished` is set.
         """
         self.failure: AutoUnsealFailure | None = None
         self.is_finished = False

@@ -44,7 +44,7 @@ class RekeyBody(msgspec.Struct):
 
 
 class ShareBody(msgspec.Struct):
-    """One key share and the nonce of its ceremony."""
+    """One key share, and the nonce of the rekey or generate-root attempt that it is submitted to."""
 
     key: str = ""
     nonce: str = ""

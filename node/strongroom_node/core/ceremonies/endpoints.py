@@ -112,7 +112,7 @@ async def _handle_rekey_verify(rekey: Rekey, request: CeremonyRequest) -> Ceremo
     raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
-async def handle_token_attempt(ceremony: GenerateRoot, request: CeremonyRequest) -> CeremonyResponse:
+async def handle_generate_token_attempt(ceremony: GenerateRoot, request: CeremonyRequest) -> CeremonyResponse:
     """Show, start or cancel the generation of a root token or a DR operation token."""
     match request.method:
         case "GET":
@@ -125,7 +125,7 @@ async def handle_token_attempt(ceremony: GenerateRoot, request: CeremonyRequest)
     raise UnsupportedMethod("GET", "POST", "PUT", "DELETE")
 
 
-async def handle_token_update(ceremony: GenerateRoot, request: CeremonyRequest) -> CeremonyResponse:
+async def handle_generate_token_update(ceremony: GenerateRoot, request: CeremonyRequest) -> CeremonyResponse:
     """Submit a key share for the generation of a root token or a DR operation token."""
     return await ceremony.submit_share(*_parse_share(request.body), is_authorized=request.is_authorized)
 
@@ -165,10 +165,12 @@ _HANDLERS: Final[dict[str, Handler]] = {
     "sys/rekey-recovery-key/init": _bind_recovery_rekey(_handle_rekey_init),
     "sys/rekey-recovery-key/update": _bind_recovery_rekey(_handle_rekey_update),
     "sys/rekey-recovery-key/verify": _bind_recovery_rekey(_handle_rekey_verify),
-    "sys/generate-root/attempt": lambda seal_manager, request: handle_token_attempt(
+    "sys/generate-root/attempt": lambda seal_manager, request: handle_generate_token_attempt(
         seal_manager.generate_root, request
     ),
-    "sys/generate-root/update": lambda seal_manager, request: handle_token_update(seal_manager.generate_root, request),
+    "sys/generate-root/update": lambda seal_manager, request: handle_generate_token_update(
+        seal_manager.generate_root, request
+    ),
 }
 
 PATHS: Final = frozenset(_HANDLERS)

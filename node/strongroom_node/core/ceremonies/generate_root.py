@@ -8,12 +8,12 @@ from strongroom_node.core.ceremonies.bodies import GenerateRootBody
 from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.pgp import parse_recipient
 from strongroom_node.core.ceremonies.rekey import require_cancel_permission, require_replaceable
-from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, RootKeyStore
+from strongroom_node.core.ceremonies.root_key_store import NO_KEY_SHARES, RootKeyStore
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_base62, random_uuid
 from strongroom_storage.seal.errors import CeremonyRejected, SealError
 from strongroom_storage.seal.progress import RootGeneration, mask_token
-from strongroom_storage.seal.shares import check_share, combine_shares
+from strongroom_storage.seal.shares import check_share_length_bounds, combine_shares
 
 TOKEN_CHARACTERS: Final = 28
 """The length of a root token: "hvs." and 24 characters. A one-time password has the same length."""
@@ -85,8 +85,8 @@ class GenerateRoot:
     async def submit_share(self, share: bytes, nonce: str, *, is_authorized: bool = False) -> dict[str, Any]:
         """Submit one share. The last one returns the token, XORed with the OTP or PGP-encrypted. Raises BadRequest.
 
-        After a wrong set of shares, collection restarts under the same nonce. Shares that were submitted with a token
-        are kept if they are fewer than the threshold.
+        After a wrong set of shares, collection restarts under the same nonce. If the wrong set also had shares from
+        unauthenticated callers, the shares that were submitted with a token are kept, because they may be correct.
         """
         return await self._key_store.run_exclusive(
             lambda: self._submit_share(share, nonce, is_authorized=is_authorized)
@@ -106,12 +106,12 @@ class GenerateRoot:
     async def _submit_share(self, share: bytes, nonce: str, *, is_authorized: bool) -> dict[str, Any]:
         self._require_unsealed()
         with translate_errors():
-            check_share(share)
+            check_share_length_bounds(share)
             attempt = self._attempt
             if attempt is None:
                 raise CeremonyRejected("no root generation in progress")
             share_plan = self._key_store.read_share_plan()
-            if share_plan == NO_PLAN:
+            if share_plan == NO_KEY_SHARES:
                 raise CeremonyRejected("no recovery key found")
             shares = attempt.submit_share(nonce, share, share_plan.threshold, is_authenticated=is_authorized)
         if shares is None:

@@ -10,7 +10,7 @@ from msgspec import structs
 from strongroom_node.core.ceremonies.bodies import InitBody
 from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.pgp import PGPRecipient, encrypt_shares, parse_recipient, parse_recipients
-from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, RootKeyStore
+from strongroom_node.core.ceremonies.root_key_store import NO_KEY_SHARES, RootKeyStore
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.seal.shares import SharePlan, split_key
 
@@ -117,11 +117,12 @@ def _apply_to_recovery_keys(body: InitBody, seal_type: str) -> tuple[InitBody, t
 async def generate_keys(init_request: InitRequest, key_store: RootKeyStore) -> InitKeys:
     """Generate the keys, store them in one commit, and return the shares. Call with the ceremony lock held.
 
-    Everything that can fail happens before the commit: if the shares were never returned, no one could unseal.
+    Everything that can fail happens before the commit, because an error after it would lose the shares, and then no
+    one could unseal.
     """
     root_key = key_store.generate_key()
-    combined_key = key_store.generate_key()
-    has_shares = init_request.plan != NO_PLAN
+    combined_key = key_store.generate_key()  # the unseal key or recovery key, which is split into shares
+    has_shares = init_request.plan != NO_KEY_SHARES
     shares = split_key(combined_key, init_request.plan, key_store.entropy) if has_shares else []
     encrypted_shares = await encrypt_shares(shares, init_request.recipients)
     with translate_errors():
@@ -139,6 +140,6 @@ def build_key_fields(name: str, shares: Sequence[bytes]) -> dict[str, Any]:
 
 async def _validate_plan(key_kind: str, plan: SharePlan, pgp_keys: Sequence[str]) -> InitRequest:
     with translate_errors(f"invalid {key_kind} configuration: "):
-        if key_kind != "recovery" or plan != NO_PLAN or pgp_keys:
+        if key_kind != "recovery" or plan != NO_KEY_SHARES or pgp_keys:
             plan.check()
         return InitRequest(plan, await parse_recipients(pgp_keys, plan.shares))

@@ -1,7 +1,7 @@
 """Seal migration: from the seal that wrapped the stored keys to the configured one.
 
-Key holders keep their shares. The combined key is the unseal key of a Shamir seal and the recovery key of an
-auto-unseal seal. A migration reuses that key, so no new shares have to be distributed.
+Key holders keep their shares. The key reconstructed from the shares (the combined key) is the unseal key of a Shamir
+seal, or the recovery key of an auto-unseal seal. A migration reuses that key, so no new shares have to be distributed.
 
 All records change in one commit. The root key does not change, so unsealed nodes stay unsealed.
 """
@@ -60,7 +60,7 @@ class SealMigration:
     async def commit(self) -> None:
         """Write the prepared records, if any. A standby keeps them until it can write.
 
-        Call with the barrier unsealed: only then is the root key known to be correct.
+        The barrier must be unsealed, because unsealing verifies that the root key is correct.
         """
         key_store = self._key_store
         if self._records is None:

@@ -8,13 +8,13 @@ from strongroom_node.core.ceremonies.bodies import RekeyBody
 from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.init import build_key_fields
 from strongroom_node.core.ceremonies.pgp import encrypt_shares, parse_recipients
-from strongroom_node.core.ceremonies.root_key_store import NO_PLAN, SEAL_CONFIG_PATH, RootKeyStore
+from strongroom_node.core.ceremonies.root_key_store import NO_KEY_SHARES, SEAL_CONFIG_PATH, RootKeyStore
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_storage import codec
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.seal.errors import CeremonyRejected, ShareInvalid, SharePlanInvalid
 from strongroom_storage.seal.progress import RekeyParameters, RekeyProgress, RootGeneration, group_by_fingerprint
-from strongroom_storage.seal.shares import SharePlan, check_share, combine_shares, split_key
+from strongroom_storage.seal.shares import SharePlan, check_share_length_bounds, combine_shares, split_key
 
 BACKUP_PREFIX: Final = "core/backup/"
 """PGP-encrypted shares, stored behind the barrier in case the response of a rekey is lost."""
@@ -56,7 +56,7 @@ class Rekey:
         """Return the progress of the rekey. Raises Sealed."""
         self._require_unsealed()
         progress = self._progress
-        parameters = RekeyParameters(NO_PLAN) if progress is None else progress.parameters
+        parameters = RekeyParameters(NO_KEY_SHARES) if progress is None else progress.parameters
         status = {
             "nonce": "" if progress is None else progress.nonce,
             "started": progress is not None,
@@ -92,7 +92,11 @@ class Rekey:
     @property
     def lacks_recovery_keys(self) -> bool:
         """Return whether this is the recovery rekey of a cluster that was initialized without recovery keys."""
-        return self._is_recovery and self._key_store.seal.stores_keys and self._key_store.read_share_plan() == NO_PLAN
+        return (
+            self._is_recovery
+            and self._key_store.seal.stores_keys
+            and self._key_store.read_share_plan() == NO_KEY_SHARES
+        )
 
     async def create_first_recovery_keys(self, body: RekeyBody) -> dict[str, Any]:
         """Generate the first recovery keys, for which there are no old shares to collect. Raises BadRequest.
@@ -102,7 +106,7 @@ class Rekey:
         _check_pgp_keys(body)
         parameters = await self._validate_request(body)
 
-        async def step() -> dict[str, Any]:
+        async def generate_keys() -> dict[str, Any]:
             self._require_unsealed()
             if not self.lacks_recovery_keys:
                 raise BadRequest("recovery keys already exist")
@@ -115,7 +119,7 @@ class Rekey:
                 raise
             return response | {"t": parameters.plan.threshold, "n": parameters.plan.shares}
 
-        return await self._key_store.run_exclusive(step)
+        return await self._key_store.run_exclusive(generate_keys)
 
     def add_warning_source(self, list_warnings: Callable[[], list[str]]) -> None:
         """Add a function that returns warnings for the operator who starts a rekey."""
@@ -129,8 +133,8 @@ class Rekey:
     async def submit_share(self, share: bytes, nonce: str, *, is_authorized: bool = False) -> dict[str, Any]:
         """Submit one old share. The last one generates the new key and returns its shares.
 
-        Raises BadRequest. After a wrong set of shares, collection restarts. Shares that were submitted with a token are
-        kept if they are fewer than the threshold.
+        Raises BadRequest. After a wrong set of shares, collection restarts. If the wrong set also had shares from
+        unauthenticated callers, the shares that were submitted with a token are kept, because they may be correct.
         """
         return await self._key_store.run_exclusive(
             lambda: self._submit_share(share, nonce, is_authorized=is_authorized)
@@ -207,10 +211,10 @@ class Rekey:
     async def _submit_share(self, share: bytes, nonce: str, *, is_authorized: bool) -> dict[str, Any]:
         self._require_unsealed()
         with translate_errors():
-            check_share(share)
+            check_share_length_bounds(share)
             progress = self._require_started("recovery rekey" if self._is_recovery else "barrier rekey")
             share_plan = self._key_store.read_share_plan()
-            if share_plan == NO_PLAN:
+            if share_plan == NO_KEY_SHARES:
                 raise CeremonyRejected("no recovery key found")
             operation_name = "rekey" if self._is_recovery else "generation"
             shares = progress.submit_share(
@@ -224,7 +228,7 @@ class Rekey:
     async def _submit_verification_share(self, share: bytes, nonce: str, *, is_authorized: bool) -> dict[str, Any]:
         self._require_unsealed()
         with translate_errors():
-            check_share(share)
+            check_share_length_bounds(share)
             progress = self._require_started("rekey")
             shares = progress.submit_verification_share(nonce, share, is_authenticated=is_authorized)
         if shares is None:
@@ -314,7 +318,7 @@ class Rekey:
             root_key = key_store.generate_key()
             records = await key_store.build_root_records(root_key, None if key_store.seal.stores_keys else new_key)
             records[SEAL_CONFIG_PATH] = key_store.encode_share_plan(plan, key_store.seal.kind)
-            records |= await key_store.rebuild_verifier(root_key)
+            records |= await key_store.rebuild_recovery_verifier(root_key)
             await key_store.barrier.keyring.rekey(root_key, records, await self._on_root_key_change(root_key))
 
     async def _store_backup(self, progress: RekeyProgress, encrypted_shares: Sequence[bytes]) -> None:
@@ -342,13 +346,13 @@ def _check_pgp_keys(body: RekeyBody) -> None:
 
 
 def require_replaceable(attempt: RekeyProgress | RootGeneration | None, name: str, *, is_authorized: bool) -> None:
-    """Raise BadRequest if a ceremony is in progress that this caller may not replace."""
+    """Raise BadRequest if a rekey or root token generation is in progress that this caller may not replace."""
     if attempt is not None and (attempt.requires_token or not is_authorized):
         raise BadRequest(f"{name} already in progress")
 
 
 def require_cancel_permission(attempt: RekeyProgress | RootGeneration | None, *, is_authorized: bool) -> None:
-    """Raise PermissionDenied if an unauthorized caller tries to cancel a ceremony that was started with a token."""
+    """Raise PermissionDenied if an unauthorized caller tries to cancel an attempt that was started with a token."""
     if attempt is not None and attempt.requires_token and not is_authorized:
         raise PermissionDenied("this operation was started with a token, so canceling it requires a token")
 

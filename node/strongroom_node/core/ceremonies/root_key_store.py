@@ -2,6 +2,8 @@
 
 Key hierarchy: key shares -> seal key -> root key -> keyring -> data. With auto-unseal, the shares combine to a recovery
 key instead. It decrypts nothing, but is required to replace keys or generate a root token.
+
+The *verifier* is a stored HMAC of the recovery key. It lets a node check that key without calling the seal.
 """
 
 import asyncio
@@ -40,7 +42,7 @@ _ROOT_PURPOSE: Final = b"root\x00"
 _RECOVERY_PURPOSE: Final = b"recovery\x00"
 _JOIN_PURPOSE: Final = b"join\x00"
 _PROBE_PURPOSE: Final = b"probe\x00"
-NO_PLAN: Final = SharePlan(0, 0)
+NO_KEY_SHARES: Final = SharePlan(0, 0)
 """The share count and threshold when no key shares exist, as in a cluster initialized without recovery keys."""
 
 
@@ -48,7 +50,8 @@ NO_PLAN: Final = SharePlan(0, 0)
 class NodeInfo:
     """The node details in the seal status. The cluster's name and ID are known only while unsealed.
 
-    `is_removed` means that the node was removed from its cluster, so no key can unseal it.
+    `is_removed` means that the node was removed from its cluster, so no key can unseal it. `is_on_hold` means that
+    the cluster was migrated from Vault and is not activated yet, so it changes no external system.
     """
 
     version: str
@@ -70,7 +73,7 @@ class RootKeyStore:
         old_seal: Seal | None = None,
         entropy: Callable[[int], bytes] = random_bytes,
     ) -> None:
-        """Use `seal` as the configured seal. `old_seal` is the source of a migration, if it is still configured."""
+        """Use `seal` as the configured seal. `old_seal` is the seal being migrated from, if still configured."""
         self.barrier = barrier
         self.seal = seal
         self.old_seal = old_seal
@@ -82,8 +85,8 @@ class RootKeyStore:
     async def run_exclusive(self, step: Callable[[], Awaitable[T]]) -> T:
         """Run one ceremony step under the lock and to completion, even if the caller is canceled.
 
-        A rekey that stopped after its commit but before updating the root key in memory would be lost at the next
-        rotation.
+        Otherwise a rekey could stop after its commit but before it updates the root key in memory. The next keyring
+        rotation would then use the old root key, and the rekey would be lost.
         """
         task = asyncio.ensure_future(self._run_locked(step))
         self._step_tasks.add(task)
@@ -97,7 +100,7 @@ class RootKeyStore:
 
     @property
     def active_seal(self) -> Seal:
-        """Return the seal that wrapped the stored keys: the configured one, or the source of a pending migration."""
+        """Return the seal that wrapped the stored keys: the configured seal, or the old seal during a migration."""
         return self._select_active_seal() or self.seal
 
     async def resolve_active_seal(self) -> Seal:
@@ -136,7 +139,7 @@ class RootKeyStore:
         if self.seal.stores_keys:
             records = await self.build_root_records(root_key, None)
             records[SEAL_CONFIG_PATH] = self.encode_share_plan(SharePlan(1, 1), self.seal.kind)
-            if plan != NO_PLAN:
+            if plan != NO_KEY_SHARES:
                 records |= await self.build_recovery_records(self.seal, combined_key, plan, root_key)
         else:
             records = await self.build_root_records(root_key, combined_key)
@@ -150,7 +153,7 @@ class RootKeyStore:
     async def build_recovery_records(
         self, seal: Seal, recovery_key: bytes, plan: SharePlan, root_key: bytes
     ) -> dict[str, bytes]:
-        """Build the records of the recovery key: wrapped by `seal`, its share counts, and its verifier."""
+        """Build the records of the recovery key: the key wrapped by `seal`, its share counts, and its verifier."""
         blob = await _wrap_and_verify(seal, _RECOVERY_PURPOSE + recovery_key)
         return {
             RECOVERY_KEY_PATH: blob,
@@ -174,7 +177,7 @@ class RootKeyStore:
         records[SEAL_CONFIG_PATH] = self.encode_share_plan(plan, seal.kind)
         return records | dict.fromkeys((RECOVERY_KEY_PATH, RECOVERY_CONFIG_PATH, RECOVERY_VERIFIER_PATH))
 
-    async def rebuild_verifier(self, root_key: bytes, blob: bytes | None = None) -> dict[str, bytes]:
+    async def rebuild_recovery_verifier(self, root_key: bytes, blob: bytes | None = None) -> dict[str, bytes]:
         """Build the verifier record of a wrapped recovery key, by default the stored one. Calls the seal.
 
         Returns no record if there is no recovery key.
@@ -308,7 +311,9 @@ class RootKeyStore:
                 with await self.seal.unwrap(blob) as plaintext:
                     records[path] = await _wrap_and_verify(self.seal, plaintext.reveal())
         if RECOVERY_KEY_PATH in records or self._read_current_verifier() is None:
-            records |= await self.rebuild_verifier(self.barrier.keys.root_key(), records.get(RECOVERY_KEY_PATH))
+            records |= await self.rebuild_recovery_verifier(
+                self.barrier.keys.root_key(), records.get(RECOVERY_KEY_PATH)
+            )
         return records
 
     def _read_current_verifier(self) -> bytes | None:
@@ -356,7 +361,7 @@ class RootKeyStore:
     def _read_plan(self, path: str) -> SharePlan:
         config = self._read_config(path)
         if not config:
-            return NO_PLAN
+            return NO_KEY_SHARES
         shares = config.get("shares")
         threshold = config.get("threshold")
         if not isinstance(shares, int) or not isinstance(threshold, int):

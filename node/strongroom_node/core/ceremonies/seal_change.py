@@ -13,7 +13,7 @@ import structlog
 
 from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.root_key_store import (
-    NO_PLAN,
+    NO_KEY_SHARES,
     RECOVERY_KEY_PATH,
     ROOT_KEY_PATH,
     RootKeyStore,
@@ -115,7 +115,7 @@ class SealChange:
             raise BadRequest("a seal change is already in progress")
         if seal is None:
             raise BadRequest(_NOTHING_STAGED_MESSAGE)
-        if self._key_store.read_share_plan() == NO_PLAN:
+        if self._key_store.read_share_plan() == NO_KEY_SHARES:
             raise BadRequest(
                 "the cluster was initialized without recovery keys, which are required to authorize a seal change"
             )
@@ -151,7 +151,7 @@ class SealChange:
         return status, await self._wait_for_nodes_to_apply(attempt)
 
     async def _commit_change(self, attempt: _Attempt, combined_key: bytes) -> None:
-        """Verify the key, and replace all seal records in one commit. Everything else that can fail comes first."""
+        """Verify the key, and replace all seal records in one commit. All checks run before that commit."""
         key_store, barrier = self._key_store, self._key_store.barrier
         old_wrapped_keys = self._read_wrapped_keys()
         with translate_errors("key verification failed, submit all keys again: "):
@@ -173,7 +173,7 @@ class SealChange:
         await self._staged.adopt(attempt.seal)
 
     async def _verify_seal_on_nodes(self, attempt: _Attempt) -> None:
-        """Raise unless the new seal wraps and unwraps a probe here, and every node that is not skipped unwraps it."""
+        """Check that the new seal wraps and unwraps a test value here, and that all non-skipped nodes can unwrap it."""
         try:
             probe = await wrap_probe(attempt.seal)
         except SealError as error:

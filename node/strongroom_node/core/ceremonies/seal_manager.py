@@ -35,7 +35,7 @@ log = structlog.get_logger("core")
 JOIN_TIMEOUT_SECONDS = 30.0
 """How long the last unseal request waits for a joining node's data.
 
-The transfer continues afterwards, but clients time out after a minute.
+The request must return before clients time out, after a minute. The transfer continues in the background.
 """
 
 INVITATION_TIMEOUT_SECONDS = 5.0
@@ -75,8 +75,8 @@ class SealManager:
         unsealed, after every unseal and once during init. `on_sealing` stops serving, including anything that a failed
         `on_unsealed` started; the barrier is sealed when it returns.
 
-        `before_init` makes the log accept writes, if that requires a cluster. `on_root_key_change` is called before a
-        new root key takes effect, and returns the records to replace with it.
+        `before_init` bootstraps the Raft cluster, if there is one, so that init can write. `on_root_key_change` is
+        called before a new root key takes effect, and returns other records to replace in the same commit.
 
         `create_root_token` stores and returns a root token, and `revoke_root_token` revokes one that could not be
         delivered. `old_seal` is the configuration's disabled seal, the source of a migration. `peers` returns the other
@@ -97,7 +97,7 @@ class SealManager:
         """Whether this node is trying to join a cluster."""
         self.describe_self_init: Callable[[], dict[str, Any]] | None = None
         """Returns more fields for the seal status. It is set while the node initializes from its configuration."""
-        self._share_plan_known = asyncio.Event()
+        self._share_config_known = asyncio.Event()
         """Set once the share count and threshold are known, because this node was invited or initialized."""
         self._seal_tasks = LoopSupervisor()  # runs until the node stops or the seal changes
         self._staging_tasks = LoopSupervisor()  # runs until the node stops
@@ -258,7 +258,7 @@ class SealManager:
     async def _wait_for_invitation(self) -> None:
         try:
             async with asyncio.timeout(INVITATION_TIMEOUT_SECONDS):
-                await self._share_plan_known.wait()
+                await self._share_config_known.wait()
         except TimeoutError:
             raise BadRequest("Vault is not initialized, and no member of a cluster has invited this node yet") from None
 
@@ -268,7 +268,7 @@ class SealManager:
         init_request = await validate_init(body, self.key_store)
         await self._before_init()
         keys = await generate_keys(init_request, self.key_store)
-        self._share_plan_known.set()
+        self._share_config_known.set()
         log.info("initialized", seal=self.key_store.seal.kind, shares=init_request.plan.shares)
         token = ""
         warnings = list(init_request.warnings)
@@ -295,7 +295,7 @@ class SealManager:
 
     async def _accept_invitation(self, invited_node: InvitedNode) -> None:
         root_key = await self._share_unsealer.accept_invitation(invited_node)
-        self._share_plan_known.set()
+        self._share_config_known.set()
         if root_key is not None:
             await self._unseal_barrier(root_key)
 
@@ -318,7 +318,8 @@ class SealManager:
 
     async def _use_seal(self, seal: Seal) -> None:
         if seal.stores_keys != self.uses_auto_unseal:
-            # A rekey started for the other kind of shares would leave a single unseal key, or return useless keys.
+            # The seal switches between unseal keys and recovery keys, so cancel any rekey in progress. If it
+            # completed, it would leave a single unseal key, or return useless keys.
             self.rekey.reset()
             self.rekey_recovery.reset()
         self.key_store.use_seal(seal)

@@ -40,7 +40,7 @@ class StagedSeal:
         self._changed.set()
 
     async def run(self) -> None:
-        """Keep the staged seal's credentials alive and try to adopt it, until canceled."""
+        """Keep the staged seal's credentials valid and try to adopt the seal, until canceled."""
         tasks = LoopSupervisor()
         while True:
             self._changed.clear()

@@ -13,7 +13,7 @@ from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.errors import ShareInvalid
 from strongroom_storage.seal.progress import UnsealProgress
-from strongroom_storage.seal.shares import SharePlan, check_share, check_share_length, combine_shares
+from strongroom_storage.seal.shares import SharePlan, check_share_length, check_share_length_bounds, combine_shares
 
 
 class InvitedNode(Protocol):
@@ -67,12 +67,12 @@ class ShareUnsealer:
         return {"t": plan.threshold, "n": plan.shares, "progress": progress.count, "nonce": progress.nonce}
 
     async def submit_share(self, share: bytes, *, migrate: bool) -> bytes | None:
-        """Submit one share, and return the root key at the threshold. Raises BadRequest for wrong shares."""
+        """Submit one share. Return the root key once the threshold is reached. Raises BadRequest for wrong shares."""
         key_store = self._key_store
         if not key_store.is_initialized and self._invited_node is None:
             raise BadRequest("Vault is not initialized")
         with translate_errors("invalid key: "):
-            check_share(share)
+            check_share_length_bounds(share)
         is_migration = await self._migration.check_migrate_option(migrate=migrate)
         threshold = self._get_share_plan().threshold
         if threshold < 1:
@@ -139,7 +139,7 @@ class ShareUnsealer:
         self._invited_node = None
 
     def _get_share_plan(self) -> SharePlan:
-        """Return the share plan in use, which is the inviting cluster's while this node is uninitialized."""
+        """Return the share count and threshold. An invited node that is uninitialized uses those of its cluster."""
         invited_node = self._invited_node
         return (
             self._key_store.read_share_plan()

@@ -19,10 +19,10 @@ from strongroom_node.telemetry.metrics import TENANT_MOUNT_LABEL, Metrics
 from strongroom_storage.errors import StorageError
 
 QUEUED_MAX: Final = 256
-"""Maximum requests queued for one system. A database creates hundreds of accounts a second, so none waits long."""
+"""Maximum requests queued for one system. A database creates hundreds of accounts a second, so the wait is short."""
 
 SLOW_RESPONSE_SECONDS: Final = 1.0
-"""A response that takes longer marks a system as "slow". Most changes take a few milliseconds."""
+"""A response that takes longer marks a system as "slow". Most calls take a few milliseconds."""
 
 PROBE_TIMEOUT_SECONDS: Final = 10.0
 """How long other requests are rejected while one request probes an unreachable system."""
@@ -33,7 +33,7 @@ _MILLISECONDS_PER_SECOND: Final = 1000.0
 
 @renamed_members(asking="track_call", waiting="track_waiting")
 class ExternalSystem:
-    """The implementation of `sdk.connections.Connection`.
+    """The health tracker of one external system. Implements `sdk.connections.Connection`.
 
     `state` is "unused", "ok", "slow", "refused" (the credentials are rejected) or "away" (unreachable).
     `state_changed_at` is when the state was entered, in Unix seconds. `error` gives the reason for a failure state.
@@ -175,7 +175,10 @@ class ExternalSystems:
 
 
 def _list_system_names(route: Route) -> tuple[str, ...]:
-    """Return a mount's system names, or none if its configuration is unreadable; its requests report that error."""
+    """Return the names of a mount's external systems.
+
+    Return no names if the mount's configuration is unreadable. Requests to the mount report that error.
+    """
     try:
         return () if route.type.connections is None else tuple(route.type.connections(route.engine))
     except (StorageError, msgspec.DecodeError):

@@ -9,7 +9,10 @@ from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.engine import Engine
 
 CLOSE_TIMEOUT_SECONDS: Final = 5.0
-"""The timeout for closing one engine. Sealing waits for it, so it equals the requests' grace period at shutdown."""
+"""The timeout for closing one engine.
+
+It equals the grace period for requests at shutdown, because sealing waits until the engines are closed.
+"""
 
 _log = structlog.get_logger("core")
 

@@ -24,9 +24,9 @@ VERSIONS_MAX: Final = 100
 
 _REQUIRED_FORMAT: Final = 4
 _NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
-_IDENTIFIERS: Final = r"[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*"
+_SEMVER_IDENTIFIERS_PATTERN: Final = r"[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*"
 _VERSION_PATTERN: Final = re.compile(
-    rf"v?([0-9]{{1,18}}(?:\.[0-9]{{1,18}}){{0,2}})(-{_IDENTIFIERS})?(\+{_IDENTIFIERS})?"
+    rf"v?([0-9]{{1,18}}(?:\.[0-9]{{1,18}}){{0,2}})(-{_SEMVER_IDENTIFIERS_PATTERN})?(\+{_SEMVER_IDENTIFIERS_PATTERN})?"
 )
 
 
@@ -95,7 +95,8 @@ def _build_not_found_error(name: str, version: str) -> BadRequest:
 class ExternalCatalog:
     """The cluster's external plugins as one namespace sees them. Implements `sdk.external_plugins.ExternalPlugins`.
 
-    A plugin runs with the node's identity, so a tenant sees only the plugins that an operator has allowed for it.
+    A namespace other than root sees only the plugins that an operator has allowed for it, because a plugin process
+    has the same operating system privileges as the node.
     """
 
     def __init__(self, view: StorageView, namespace: Namespace, host: PluginHost) -> None:

@@ -47,7 +47,7 @@ class PeriodicRunner:
         started_tasks = []
         async with asyncio.TaskGroup() as hook_tasks:
             for path in list(self._mounts.all()):
-                mount = self._mounts.all().get(path)  # reread, as earlier mounts may have taken long
+                mount = self._mounts.all().get(path)  # the mount table may have changed while earlier hooks ran
                 if mount is not None and not mount.tainted:
                     hook_task = hook_tasks.create_task(self._run_mount_hook(mount), name=f"periodic {path}")
                     started_tasks.append(hook_task)
@@ -61,7 +61,7 @@ class PeriodicRunner:
                 return math.inf
             hook = route.type.periodic_on_hold if self._is_on_hold() else route.type.periodic
             if hook is None:
-                return 0.0  # on hold; the hook runs in the first round after the cluster is activated
+                return 0.0  # the cluster is on hold after a takeover; the hook runs once the cluster is activated
             async with asyncio.timeout(HOOK_TIMEOUT_SECONDS):
                 return await hook(route.engine) or 0.0
         except TimeoutError:

@@ -15,7 +15,10 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_storage.scope import Scope
 
 _FIXED_STORAGE_PREFIXES = {"cubbyhole": "cubbyhole/", "identity": "identity/"}
-"""Singleton mounts with fixed storage prefixes that other components use: revoking a token deletes its cubbyhole."""
+"""The storage prefixes of singleton mounts, by mount type.
+
+They are fixed because other components access them. For example, revoking a token deletes its cubbyhole.
+"""
 
 
 def get_storage_prefix(mount: Mount) -> str:
@@ -56,7 +59,7 @@ class PluginCatalog:
         self._registered.clear()
 
     def find_mount_type(self, mount: Mount) -> EngineType:
-        """Return a mount's type. An external mount has one even while its plugin is not in the catalog."""
+        """Return a mount's type. For an external plugin, this succeeds even if the plugin is not in the catalog."""
         if not mount.is_external:
             return self.find_type(mount.type, is_auth=mount.is_auth)
         return declare_backend(mount.type, is_auth=mount.is_auth, host=self.external.host, find_binary=self.find_binary)

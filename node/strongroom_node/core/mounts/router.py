@@ -22,12 +22,12 @@ EngineFactory = Callable[[Mount], tuple[EngineType, Engine]]
 PathTables = dict[int, tuple[PathTable, Mapping[int, NamedPath]]]
 """Compiled path declarations, by the `id` of their tuple. All namespaces share them."""
 
-_WRITES = frozenset({Operation.CREATE, Operation.UPDATE, Operation.PATCH})
+_WRITE_OPERATIONS = frozenset({Operation.CREATE, Operation.UPDATE, Operation.PATCH})
 
 
 def trim_trailing_slash(path: str, operation: Operation) -> str:
     """Apply the mount setting `trim_request_trailing_slashes`, which covers only writes, as in Vault."""
-    return path.removesuffix("/") if operation in _WRITES else path
+    return path.removesuffix("/") if operation in _WRITE_OPERATIONS else path
 
 
 @dataclass(slots=True)
@@ -38,8 +38,8 @@ class Route:
     type: EngineType
     engine: Engine
     table: PathTable
-    named_paths: Mapping[int, NamedPath] = field(default_factory=dict)
-    """The table's paths that contain a name with several spellings, keyed by `id(path)`."""
+    canonicalizable_paths: Mapping[int, NamedPath] = field(default_factory=dict)
+    """The paths that capture a name that must be canonicalized, such as a case-insensitive username, by `id(path)`."""
     has_external_systems: bool = field(init=False)
     """A cached copy of `EngineType.has_external_systems`, which is too slow to compute for each request."""
 
@@ -56,18 +56,18 @@ class Route:
     def canonicalize_path(self, path: str) -> str:
         """Return the canonical path that a request for this path has after routing."""
         matched = self.match(path[len(self.mount.path) :], Operation.HELP)
-        named_path = None if matched is None else self.named_paths.get(id(matched[0]))
-        if matched is None or named_path is None:
+        canonicalizable_path = None if matched is None else self.canonicalizable_paths.get(id(matched[0]))
+        if matched is None or canonicalizable_path is None:
             return path
-        return self.mount.path + named_path.build_path(named_path.read(matched[1]))
+        return self.mount.path + canonicalizable_path.build_path(canonicalizable_path.read(matched[1]))
 
     def find_canonicalizer(self, path: Path) -> PathCanonicalizer | None:
         """Return the canonicalizer of a declared path, or None if its names are compared exactly."""
-        named_path = self.named_paths.get(id(path))
+        canonicalizable_path = self.canonicalizable_paths.get(id(path))
         return (
             None
-            if named_path is None or self.engine.has_case_sensitive_names
-            else named_path.spelling.with_mount(self.mount.path)
+            if canonicalizable_path is None or self.engine.has_case_sensitive_names
+            else canonicalizable_path.spelling.with_mount(self.mount.path)
         )
 
     def select_node(self, full_path: str, operation: Operation) -> Where:
@@ -78,9 +78,11 @@ class Route:
         path, captures = match
         if path.writes is None:
             return path.where
-        named_path = self.named_paths.get(id(path))
+        canonicalizable_path = self.canonicalizable_paths.get(id(path))
         try:
-            will_write = path.writes(self.engine, captures if named_path is None else named_path.read(captures))
+            will_write = path.writes(
+                self.engine, captures if canonicalizable_path is None else canonicalizable_path.read(captures)
+            )
         except StorageError:
             return path.where  # the handler will hit the same error, after authorization
         return Where.DEFAULT if will_write else path.where
@@ -138,13 +140,14 @@ class Router:
     def find_built_in(self, path: str, operation: Operation) -> Path | None:
         """Return the declaration of a path below `sys/` or `auth/token/`, or None.
 
-        Only these two mounts are consulted before a request reaches a pipeline. Every namespace has both.
+        Only these two mounts' declarations are needed before a request is passed to its namespace's pipeline. Every
+        namespace has both mounts.
         """
         route = self.find(path) if path.startswith(("sys/", "auth/token/")) else None
         matched = None if route is None else route.match(path[len(route.mount.path) :], operation)
         return None if matched is None else matched[0]
 
-    def list_caller_paths(self) -> frozenset[str]:
+    def list_caller_info_paths(self) -> frozenset[str]:
         """Return the `sys/` paths that return data only about the caller; see `Path.describes_caller`."""
         route = self.find("sys/")
         paths = () if route is None else route.table.paths
@@ -153,7 +156,7 @@ class Router:
     def find_canonicalizer(self, path: str) -> PathCanonicalizer | None:
         """Return `Route.find_canonicalizer` for a full path, outside of a request."""
         route = self.find(path)
-        if route is None or not route.named_paths:
+        if route is None or not route.canonicalizable_paths:
             return None
         matched = route.match(path[len(route.mount.path) :], Operation.HELP)
         return None if matched is None else route.find_canonicalizer(matched[0])
@@ -166,7 +169,7 @@ class Router:
     def get_route(self, mount: Mount) -> Route:
         """Return a mount's current route, even if the mount is tainted, because its leases must still be revoked.
 
-        Raises NotFound if the mount is gone: a route created for it now would serve requests again.
+        Raises NotFound if the mount is gone, because a route created for it now would serve requests again.
         """
         route = self.find(mount.path)
         if route is None or route.mount.accessor != mount.accessor:
@@ -183,7 +186,7 @@ class Router:
             yield route
 
     async def open_routes(self) -> None:
-        """Create the engines of all mounts, one per event loop iteration, unlike `iter_routes`."""
+        """Create the engines of all mounts. Unlike `iter_routes`, yield to the event loop after each new engine."""
         open_count = len(self._routes)
         async for _ in pace(self.iter_routes(), cost=0.2):
             if len(self._routes) != open_count:
@@ -232,6 +235,8 @@ class Router:
         path_table = self._tables.get(id(paths))
         if path_table is None or path_table[0].paths is not paths:
             path_table = self._tables[id(paths)] = PathTable(paths), index_named_paths(paths)
-        route = Route(mount=mount, type=engine_type, engine=engine, table=path_table[0], named_paths=path_table[1])
+        route = Route(
+            mount=mount, type=engine_type, engine=engine, table=path_table[0], canonicalizable_paths=path_table[1]
+        )
         self._routes[mount.path] = route
         return route

@@ -76,7 +76,7 @@ class MountSystemView:
         return MountExternalKeys(self._services.external_keys, self, get_mount)
 
     def require_host_identity(self, advice: str) -> None:
-        """Raise BadRequest outside the root namespace."""
+        """Raise BadRequest outside the root namespace, which alone may use the node's own credentials and files."""
         self.namespace.require_host_identity(advice)
 
     def default_lease_ttl(self) -> float:
@@ -164,7 +164,7 @@ class MountSystemView:
         await self._services.intents.require_active()
 
     def require_no_hold(self) -> None:
-        """Raise ClusterOnHold during the hold after a takeover."""
+        """Raise ClusterOnHold while changes to external systems are suspended after a takeover from Vault."""
         self._services.hold.require_no_hold()
 
     async def retry_removals(self, system: str = "") -> None:

@@ -65,7 +65,7 @@ class MountTable:
 
         `child_names` has a key for each child namespace. No mount's path may start with such a name.
         """
-        self._child_names = child_names
+        self._child_namespace_names = child_names
         self._scope = scope
         self._view = scope.view("core/")
         self.default_limits = default_limits
@@ -81,7 +81,7 @@ class MountTable:
         return self._scope.generation("mounts")
 
     def all(self) -> dict[str, Mount]:
-        """Return all mounts by path, as the same object until a mount changes. Auth paths start with `auth/`."""
+        """Return all mounts by path. The dict is cached until a mount changes. Auth paths start with `auth/`."""
         generation = self._scope.generation("mounts")
         if generation != self._generation:
             self._cached_records = {
@@ -106,8 +106,8 @@ class MountTable:
     def require_live(self, mount: Mount, path: str) -> Mount:
         """Return the mount's current entry. Raises NotFound if the mount is deleted or tainted.
 
-        Call this again before issuing anything that disabling the mount must revoke: the request may have waited a long
-        time since it was routed.
+        Call this again before issuing anything that disabling the mount must revoke, because the mount may have been
+        disabled since the request was routed.
         """
         current_mount = self.get_by_accessor(mount.accessor)
         if current_mount is None or current_mount.tainted:
@@ -115,7 +115,7 @@ class MountTable:
         return current_mount
 
     def get_mount_ttl_limits(self, mount: Mount) -> TTLLimits:
-        """Return the mount's lease TTL limits. A mount may exceed the server's maximum."""
+        """Return the mount's lease TTL limits. A mount's max TTL may exceed the server's."""
         defaults = self.default_limits
         return TTLLimits(mount.config.default_lease_ttl or defaults.default, mount.config.max_lease_ttl or defaults.max)
 
@@ -144,7 +144,11 @@ class MountTable:
         """Write an entry in the caller's transaction. Raises BadRequest if a mount or a namespace has its path."""
         self.require_path_available_in_transaction(tx, mount.path, mount.uuid)
         name = mount.path.partition("/")[0]
-        if self._child_names is not None and name.isascii() and tx.at(self._child_names).get(name) is not None:
+        if (
+            self._child_namespace_names is not None
+            and name.isascii()
+            and tx.at(self._child_namespace_names).get(name) is not None
+        ):
             raise BadRequest(_NAMESPACE_CONFLICT_MESSAGE.format(name))
         tx.at(self._view).put(_build_storage_key(mount), msgspec.msgpack.encode(mount))
 
@@ -187,7 +191,11 @@ class MountTable:
     def is_in_child_namespace(self, path: str) -> bool:
         """Return whether the first segment of a path is the name of a child namespace."""
         name = path.partition("/")[0]
-        return self._child_names is not None and name.isascii() and bool(self._child_names.index_of(name))
+        return (
+            self._child_namespace_names is not None
+            and name.isascii()
+            and bool(self._child_namespace_names.index_of(name))
+        )
 
 
 def _require_free_path(path: str, paths: Iterable[str]) -> None:
@@ -212,7 +220,7 @@ def _decode_mount(value: bytes) -> Mount:
 def normalize_mount_path(path: str, *, is_auth: bool = False) -> str:
     """Normalize a mount path: no repeated slashes, a trailing slash, and the prefix `auth/` for auth methods.
 
-    Raises BadRequest for empty, padded or relative paths.
+    Raises BadRequest if the path is empty, or if a segment is `.` or `..` or has leading or trailing whitespace.
     """
     normalized = "/".join(part for part in path.split("/") if part)
     if not normalized or any(part in {".", ".."} or part != part.strip() for part in normalized.split("/")):

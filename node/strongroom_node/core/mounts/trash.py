@@ -1,4 +1,4 @@
-"""The trash of secrets engines: mounts that were disabled, until their `undo_window` has passed.
+"""The trash, which keeps a disabled secrets engine restorable until its `undo_window` has passed.
 
 An entry at `core/trash/<accessor>` holds the mount. Its data stays in place, where no route can reach it.
 """
@@ -57,7 +57,7 @@ class MountTrash:
         trash_tx.delete(entry.mount.accessor)
 
     async def erase(self, entry: TrashedMount) -> None:
-        """Erase an entry and its data. The entry is expired first, so that a half-erased mount is never restored."""
+        """Erase an entry and its data. Mark it as expired first, so that a half-erased mount is never restored."""
         with self._view.transaction() as tx:
             self.delete_if_unchanged(tx, entry)
             self.put(tx, msgspec.structs.replace(entry, expires_at=0.0))

@@ -23,14 +23,14 @@ from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-FALLBACKS_MAX: Final = 8
+STS_FALLBACK_ENDPOINTS_MAX: Final = 8
 """The maximum number of fallback STS endpoints, which all share the 10 s timeout of one call."""
 
 
 def update_root(before: RootConfig | None, request: Request) -> RootConfig:
     """Apply the fields of a request; omitted ones keep their values. Raises BadRequest.
 
-    The stored secret key is kept only for the same access key, so `access_key=""` removes both.
+    An omitted secret key keeps its value only if the access key is unchanged, so `access_key=""` removes both.
     """
     before = before or RootConfig()
     root = apply_request_fields(before, request)
@@ -78,9 +78,11 @@ _ROOT_FIELDS: Final = {
     "iam_endpoint": Text("Custom IAM endpoint."),
     "sts_endpoint": Text("Custom STS endpoint."),
     "sts_region": Text("Region of STS, if it differs from `region`."),
-    "sts_fallback_endpoints": StringList("Fallback STS endpoints, tried in order.", max_items=FALLBACKS_MAX),
+    "sts_fallback_endpoints": StringList(
+        "Fallback STS endpoints, tried in order.", max_items=STS_FALLBACK_ENDPOINTS_MAX
+    ),
     "sts_fallback_regions": StringList(
-        "Regions of sts_fallback_endpoints, in the same order.", max_items=FALLBACKS_MAX
+        "Regions of sts_fallback_endpoints, in the same order.", max_items=STS_FALLBACK_ENDPOINTS_MAX
     ),
     "max_retries": Int(
         "Maximum retries after throttling or a 5xx response, up to 5; -1 for the default of 3.", default=-1

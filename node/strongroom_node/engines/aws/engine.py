@@ -29,7 +29,10 @@ from strongroom_node.sdk.records import ROLES_MAX, Records
 from strongroom_node.sdk.request import Request
 
 CALL_TIMEOUT_SECONDS: Final = 10.0
-"""Timeout for a call, including retries. Revoking a user that another node is still creating relies on this bound."""
+"""Timeout for an AWS call, including retries.
+
+Revocation relies on this timeout to know how long a call from another node may still be creating an IAM user.
+"""
 
 IAM: Final = "IAM"
 STS: Final = "STS"
@@ -164,7 +167,7 @@ class AWSSecretsEngine(RootKeyEngine):
         return await self.call_aws(root, service, "rotate", action, **parameters)
 
     async def _resolve_credentials(self, root: RootConfig) -> AWSKeys:
-        """Return the root keys, or else the node's. Raises SystemUnreachable while there are none."""
+        """Return the keys of `root`, or else the node's own AWS credentials. Raises SystemUnreachable if absent."""
         if root.access_key:
             return AWSKeys(root.access_key, root.secret_key)
         try:

@@ -43,9 +43,9 @@ _ARN: Final = re.compile(r"arn:[\w-]+:[\w-]*:[\w-]*:(\d{12}|aws)?:\S+", re.ASCII
 _USER_PATH: Final = re.compile(r"/([\x21-\x7e]{0,510}/)?")
 
 
-def build_role(before: Role | None, request: Request) -> Role:
+def build_role(existing_role: Role | None, request: Request) -> Role:
     """Apply a request's fields to a role. Raises BadRequest."""
-    credential_type = request.fields.get("credential_type") or (before.credential_type if before else "")
+    credential_type = request.fields.get("credential_type") or (existing_role.credential_type if existing_role else "")
     if not credential_type:
         raise BadRequest("did not supply credential_type")
     if credential_type not in (IAM_USER, *_SESSION_TYPES):
@@ -54,7 +54,7 @@ def build_role(before: Role | None, request: Request) -> Role:
             f"not one of {', '.join((IAM_USER, *_SESSION_TYPES))}"
         )
     role = apply_request_fields(
-        before or Role(credential_type=credential_type), request, credential_type=credential_type
+        existing_role or Role(credential_type=credential_type), request, credential_type=credential_type
     )
     if request.get("policy_document"):
         role = msgspec.structs.replace(role, policy_document=compact_policy(role.policy_document))

@@ -23,7 +23,10 @@ DURATION_DEFAULT_SECONDS: Final = 3600.0
 
 
 async def create_session(engine: AWSSecretsEngine, request: Request, name: str, role: Role) -> Response:
-    """Issue STS credentials: an access key, a secret key and a session token."""
+    """Issue STS credentials: an access key, a secret key and a session token.
+
+    The intent is a pending lease, which determines the TTL before STS is called. `settle` turns it into the lease.
+    """
     ttl = request.fields.get("ttl") or role.default_sts_ttl or DURATION_DEFAULT_SECONDS
     ttl = min(ttl, role.max_sts_ttl or ttl)
     if ttl < DURATION_SECONDS_MIN:

@@ -1,7 +1,7 @@
 """IAM users that exist for the duration of their lease.
 
 Creating a user takes several calls, and the node may fail after any of them. An intent (a write-ahead record) is
-stored before the first call, and its revocation removes whatever exists by then: see `sdk/intents.py`.
+stored before the first call, and revoking it deletes whatever was created. See `sdk/intents.py`.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ IN_FLIGHT_SECONDS_MAX: Final = CALL_TIMEOUT_SECONDS + 5.0
 """After this time, an earlier call can no longer take effect: AWS handles one in less than 5 seconds."""
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
-"""AWS cannot abort a call that a node sends late, so the revocation runs a second time after this delay."""
+"""The revocation runs a second time after this delay, because a delayed call may create the user after the first."""
 
 PROPAGATION_SECONDS_MAX: Final = 60.0
 """IAM is eventually consistent: "no such user" is conclusive only this long after the user's creation."""
@@ -49,7 +49,7 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
     """Create an IAM user with the role's permissions, and return its access key."""
     template = engine.get_root_config().username_template
     if template and len({render_name(template, "name", name, IAM, now) for now in (0.0, 1.0)}) == 1:
-        # Revoking one lease would delete the user of another.
+        # Leases would share one user, so revoking one lease would delete the user of the others.
         raise BadRequest("username_template generates the same name each time; add (random 20)")
     user = engine.generate_name(request, name, IAM)
     lease_config = LEASE.get(engine.view) or AWSLeaseConfig()

@@ -1,6 +1,7 @@
 """The calls that create and delete an application, its service principal, role assignments and group memberships.
 
-Every name is chosen before its call, so an `Application` record is enough to find whatever exists after a crash.
+The application's name and the role assignment IDs are chosen before the calls that create them. After a crash, the
+`Application` record is therefore enough to find every object that was created.
 """
 
 import uuid
@@ -28,7 +29,7 @@ _UNKNOWN_REFERENCE: Final = "one of the objects being referenced don't exist"
 _NOT_A_MEMBER: Final = "removed object references do not exist"
 
 
-class SendChange(Protocol):
+class WriteCallRunner(Protocol):
     """Runs a call that changes Azure, after checking that this node is still active."""
 
     async def __call__(self, call: Callable[[], Awaitable[T]], /) -> T:
@@ -72,7 +73,7 @@ def build_assignment_id(application: Application, grant: AzureRoleGrant) -> str:
 
 
 async def create_application(
-    client: AzureClient, send: SendChange, application: Application, role: Role
+    client: AzureClient, send: WriteCallRunner, application: Application, role: Role
 ) -> Application:
     """Create the application and its service principal, and return their IDs."""
     try:
@@ -93,7 +94,7 @@ async def create_application(
 
 
 async def _create_registration(
-    client: AzureClient, send: SendChange, application: Application, role: Role, is_retry: bool
+    client: AzureClient, send: WriteCallRunner, application: Application, role: Role, is_retry: bool
 ) -> dict[str, Any]:
     """Create the application, or return the one that an earlier attempt created."""
 
@@ -110,7 +111,7 @@ async def _create_registration(
 
 
 async def _create_principal(
-    client: AzureClient, send: SendChange, application: Application, deadline: float, is_retry: bool
+    client: AzureClient, send: WriteCallRunner, application: Application, deadline: float, is_retry: bool
 ) -> dict[str, Any]:
     """Create the service principal, or return the one that an earlier attempt created."""
     options = {"operation": "create a service principal", "json": {"appId": application.client_id}}
@@ -128,7 +129,7 @@ async def _read_new_object(client: AzureClient, path: str) -> dict[str, Any]:
     return await client.rest.retry_until_consistent(read, is_pending=is_replicating)
 
 
-async def update_application(client: AzureClient, send: SendChange, application: Application, role: Role) -> None:
+async def update_application(client: AzureClient, send: WriteCallRunner, application: Application, role: Role) -> None:
     """Set the tags and the sign-in audience of an existing application."""
     options = {
         "operation": "update an application",
@@ -139,7 +140,7 @@ async def update_application(client: AzureClient, send: SendChange, application:
     await client.rest.retry_until_consistent(partial(send, call), is_pending=is_replicating)
 
 
-async def add_grants(client: AzureClient, send: SendChange, application: Application, role: Role) -> Application:
+async def add_grants(client: AzureClient, send: WriteCallRunner, application: Application, role: Role) -> Application:
     """Assign a role's Azure roles to the service principal, and add it to the role's groups. Idempotent."""
     deadline = client.rest.compute_deadline()
     calls = {
@@ -158,7 +159,7 @@ async def find_application(client: AzureClient, application: Application) -> App
     """Return the application with its IDs, or None if Azure does not find it."""
     graph_object = await client.find_graph_object(_build_application_path(application), operation="read an application")
     if graph_object is None or application.object_id not in {"", graph_object.get("id")}:
-        return None  # another ID is a different application, which took the name after this one was deleted
+        return None  # a different ID means that this application was deleted and another one took its name
     application = replace(
         application, object_id=require_text(graph_object, "id"), client_id=require_text(graph_object, "appId")
     )
@@ -190,7 +191,7 @@ async def delete_application(client: AzureClient, application: Application) -> D
     try:
         is_complete = await remove_grants(client, application)
     except RequestError:
-        await _delete_objects(client, application)  # revoke the credentials even if a scope is locked
+        await _delete_objects(client, application)  # revoke the credentials even if a grant cannot be removed
         raise
     deletion = await _delete_objects(client, application)
     return deletion._replace(is_complete=deletion.is_complete and is_complete)
@@ -205,7 +206,8 @@ def is_replicating(error: CloudError) -> bool:
 def is_ownership_replicating(error: CloudError) -> bool:
     """Return whether a change of a newly created application may succeed later.
 
-    With `Application.ReadWrite.OwnedBy`, a replica that lacks the application's owner denies the change.
+    With `Application.ReadWrite.OwnedBy`, a Graph replica denies the change until the application's owner has been
+    replicated to it.
     """
     return is_replicating(error) or error.code == "Authorization_RequestDenied"
 
@@ -267,7 +269,10 @@ async def _remove_member(client: AzureClient, application: Application, group_id
 
 
 async def _delete_objects(client: AzureClient, application: Application) -> DeletionResult:
-    """Delete the application first: that blocks logins, and Azure deletes the service principal with it."""
+    """Delete the application and its service principal, and purge them if `permanently_delete` is set.
+
+    The application is deleted first, because that blocks logins and Azure deletes the service principal with it.
+    """
     if not application.object_id:
         return DeletionResult(is_application_deleted=False, is_complete=False)
     path = f"/applications/{quote_segment(application.object_id)}"

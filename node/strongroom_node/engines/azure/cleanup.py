@@ -2,7 +2,10 @@
 
 Azure may respond with "not found" for minutes after an object was created or soft-deleted. A deletion that Azure has
 not confirmed therefore stays in `APPLICATIONS`, and a task repeats it ten minutes later. The record also preserves
-the IDs, which a purge needs and which the documented permissions cannot look up after the soft deletion.
+the object IDs, because a purge needs them. With only the documented permissions, the engine cannot look them up after
+the soft deletion.
+
+A grant is an Azure role assignment or a group membership of the application's service principal.
 """
 
 from typing import Final
@@ -61,7 +64,10 @@ async def delete_application(engine: AzureSecretsEngine, application: Applicatio
 
 
 async def clean_up(engine: AzureSecretsEngine, name: str) -> None:
-    """Delete an unused application, or the surplus grants of one that a role uses. The caller holds the role's lock."""
+    """Delete an application that no role uses. If a role uses it, delete only the grants that the role no longer has.
+
+    The caller must hold the role's lock.
+    """
     if (application := APPLICATIONS.get(engine.view, name)) is None:
         return
     await engine.system.require_active()

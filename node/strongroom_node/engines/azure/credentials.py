@@ -20,15 +20,18 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
-INTENT_DUE_SECONDS: Final = 200.0
+INTENT_TIMEOUT_SECONDS: Final = 200.0
 """Time after which an intent (a write-ahead record) is revoked, unless a lease has replaced it.
 
-A creation may wait 80 s for the application to replicate, and again for the service principal.
+Creating credentials may wait 80 s for the application to replicate in Azure, and 80 s more for the service principal.
 """
 IN_FLIGHT_SECONDS_MAX: Final = 15.0
 """How long revocation waits for a call that may be in flight. A call times out after 10 seconds."""
 REPLICATION_DELAY_SECONDS_MAX: Final = 120.0
-"""For this long after the creation, a revocation that finds nothing fails, because the credentials may still work."""
+"""How long new credentials may take to replicate in Azure.
+
+During this time, a revocation fails if it does not find the credentials, because they may exist and still work.
+"""
 EXPIRY_MARGIN_SECONDS: Final = 60.0
 """A password outlasts its lease's maximum TTL by this much, to allow for clock skew."""
 
@@ -36,7 +39,10 @@ _REJECTIONS: Final = (*REJECTIONS, CloudError)
 
 
 class AzureLease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A lease's internal data. It has its own `application`, or a password of the existing application `object_id`."""
+    """A lease's internal data.
+
+    The lease owns either a new `application`, or a password of the existing application `object_id`.
+    """
 
     role: str
     tenant_id: str
@@ -48,6 +54,7 @@ class AzureLease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     object_id: str = ""
     key_id: str = ""
     has_duplicates: bool = False
+    """Whether failed calls may have added other passwords named `password_name`, which revocation must remove too."""
 
 
 async def _create_credentials(engine: AzureSecretsEngine, request: Request) -> Response | None:
@@ -77,7 +84,7 @@ async def _create_credentials(engine: AzureSecretsEngine, request: Request) -> R
         secret,
         wait_seconds=IN_FLIGHT_SECONDS_MAX,
         second_revocation_seconds=cleanup.CLEANUP_RETRY_DELAY_SECONDS,
-        due_seconds=INTENT_DUE_SECONDS,
+        due_seconds=INTENT_TIMEOUT_SECONDS,
     )
     lease, password = await _create_objects(engine, client, intent, lease, role)
     secret.internal = msgspec.to_builtins(lease)
@@ -131,7 +138,7 @@ async def _renew_lease(engine: AzureSecretsEngine, request: Request) -> Response
 
 
 async def _revoke_lease(engine: AzureSecretsEngine, request: Request) -> Response | None:
-    """Delete a lease's application or password. Raises Unavailable while a new one may not be visible yet."""
+    """Delete a lease's application or password. Raises Unavailable if it may not have replicated yet."""
     lease = msgspec.convert(request.secret_data, AzureLease)
     if lease.application is not None:
         did_exist = await cleanup.delete_application(engine, lease.application)

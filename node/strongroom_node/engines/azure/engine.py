@@ -13,7 +13,7 @@ from strongroom_node.sdk.records import ROLES_MAX, Records
 
 
 class Config(AzureConfig, frozen=True, kw_only=True, omit_defaults=True):
-    """The credentials, and the subscription in which role names are looked up."""
+    """The credentials, and the subscription in which Azure role definitions are looked up by name."""
 
     subscription_id: str = ""
 
@@ -72,7 +72,8 @@ class Application(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     client_id: str = ""
     principal_id: str = ""
     imported_assignments: dict[str, str] = {}
-    """The random IDs of the role assignments that Vault created before a takeover, by their derived IDs."""
+    """The role assignments that Vault created before its data was imported. Each key is the lowercase ID that this
+    engine would derive for the assignment, and each value is the random ID that Vault chose."""
 
 
 CONFIG: Final = Records("config", Config)
@@ -82,7 +83,7 @@ APPLICATIONS: Final = Records("application/", Application)
 
 
 class AzureSecretsEngine(AzureEngine[Config]):
-    """A mount of the Azure engine. As in Vault, the environment takes precedence over its configuration."""
+    """A mount of the Azure engine. As in Vault, environment variables override the mount's configuration."""
 
     config_records = CONFIG
     variables: ClassVar = {**ENVIRONMENT_VARIABLES, "subscription_id": "AZURE_SUBSCRIPTION_ID"}

@@ -16,7 +16,7 @@ from strongroom_node.sdk.request import Request
 T = TypeVar("T")
 
 GRANTS_MAX: Final = 256
-"""Maximum length of `azure_roles` and of `azure_groups`. Each item takes one Azure call within a client's request."""
+"""Maximum length of `azure_roles` and of `azure_groups`. Each item costs one Azure call while the client waits."""
 GRANTS_CHARACTERS_MAX: Final = GRANTS_MAX * 1024
 TAG_CHARACTERS_MAX: Final = 256
 """Maximum length of an application's tag in Microsoft Graph."""

@@ -2,6 +2,8 @@
 
 Such an application has no lease. Its record and its cleanup task are stored before Azure is changed, so the task
 removes whatever the stored role does not reference: the entire application, or the grants of a failed write.
+A grant is an Azure role assignment or a group membership. `require_no_hold` rejects changes in Azure while a cluster
+that was migrated from Vault has not been activated.
 """
 
 from collections.abc import Awaitable, Callable
@@ -22,7 +24,7 @@ T = TypeVar("T")
 
 
 async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response | None:
-    """Resolve a role's names in Azure and store it."""
+    """Look up the Azure objects that a role refers to, and store the role."""
     name = ROLES.key(request)
     async with engine.get_role_lock(name):
         before = ROLES.get(engine.view, name)

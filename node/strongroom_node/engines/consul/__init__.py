@@ -1,7 +1,7 @@
 """The Consul engine: ACL tokens that are deleted when their leases expire."""
 
 from strongroom_node.engines.consul import config, credentials, roles
-from strongroom_node.engines.consul.engine import ACCESS, ConsulEngine
+from strongroom_node.engines.consul.engine import ACCESS_CONFIG, ConsulEngine
 from strongroom_node.sdk.api import EngineType
 
 ENGINE = EngineType(
@@ -10,7 +10,7 @@ ENGINE = EngineType(
     create=ConsulEngine,
     paths=(*config.PATHS, *roles.PATHS, *credentials.PATHS),
     secrets=(credentials.TOKEN,),
-    connections=lambda engine: () if ACCESS.get(engine.view) is None else ("",),
+    connections=lambda engine: () if ACCESS_CONFIG.get(engine.view) is None else ("",),
     help="With the token in config/access, the engine creates a Consul token with a role's policies, roles and "
     "identities for each lease, and deletes it when the lease expires.",
 )

@@ -6,7 +6,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from strongroom_node.engines.consul.engine import (
-    ACCESS,
+    ACCESS_CONFIG,
     INVALID_TLS_MESSAGE,
     UNIX_PREFIX,
     Config,
@@ -62,15 +62,15 @@ def _is_tls_valid(config: Config) -> bool:
 
 
 async def _write_config(engine: ConsulEngine, request: Request) -> Response | None:
-    """Store the configuration. The stored token is retained only for the same address, so no other host gets it."""
-    config, before = parse_config(request), ACCESS.get(engine.view)
+    """Store the configuration. The stored token is reused only for the same address, so it is never sent elsewhere."""
+    config, before = parse_config(request), ACCESS_CONFIG.get(engine.view)
     warnings = await engine.system.run_blocking(_list_warnings, config, before)
     if config.address.startswith(UNIX_PREFIX):
         engine.system.require_host_identity("set a TCP address")
     if not config.token:
         is_same_agent = before is not None and (before.address, before.scheme) == (config.address, config.scheme)
         config = replace(config, token=before.token if before and is_same_agent else await _bootstrap(engine, config))
-    await ACCESS.change(engine, request, lambda _before, _request: config)
+    await ACCESS_CONFIG.change(engine, request, lambda _before, _request: config)
     await engine.system.retry_removals()
     return Response(warnings=warnings) if warnings else None
 
@@ -87,7 +87,7 @@ async def _bootstrap(engine: ConsulEngine, config: Config) -> str:
     raise BadRequest(f"token not provided and failed to bootstrap ACLs: {reason}")
 
 
-PATHS = ACCESS.paths(
+PATHS = ACCESS_CONFIG.paths(
     "config/access",
     fields=FIELDS,
     write=_write_config,

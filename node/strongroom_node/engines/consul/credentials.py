@@ -32,7 +32,10 @@ IN_FLIGHT_SECONDS_MAX: Final = RESPONSE_TIMEOUT_SECONDS + 5.0
 """How long revocation waits for a creation request that may be in flight."""
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
-"""Delay before revocation runs a second time, because Consul cannot time out a request that a node sends late."""
+"""Delay before revocation runs a second time.
+
+Consul has no deadline for a creation request, so a delayed request could create the token after the first revocation.
+"""
 
 _NO_SUCH_TOKEN: Final = re.compile(rb"ACL not found|Cannot find token|token (?:does not exist|not found)")
 
@@ -101,7 +104,7 @@ def _decode_object(response: WebResponse) -> dict[str, Any]:
 
 
 async def _revoke_token(engine: ConsulEngine, request: Request) -> Response | None:
-    """Delete a token. Only a response that is certainly Consul's counts as success."""
+    """Delete a token. The status alone does not prove success, because the response may not come from Consul."""
     config, internal = engine.get_config(), request.secret_data
     with engine.system.connection().track_call("remove"):
         path = f"acl/token/{internal['accessor']}"

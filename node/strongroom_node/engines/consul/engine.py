@@ -30,12 +30,12 @@ REASON_CHARACTERS_MAX: Final = 256
 INVALID_TLS_MESSAGE: Final = "ca_cert is not a certificate, or client_key does not match client_cert"
 UNIX_PREFIX: Final = "unix://"
 
-_OUTAGE: Final = re.compile(
+_OUTAGE_MESSAGE_PATTERN: Final = re.compile(
     r"leader|no known consul servers|no path to datacenter|failed to get conn|connection|timed? ?out|EOF|legacy mode",
     re.IGNORECASE,
 )
 """Error texts that indicate an outage. Consul also responds with 500 to an invalid request; only the text differs."""
-_QUOTED: Final = re.compile(r'"[^"]*"')
+_QUOTED_TEXT_PATTERN: Final = re.compile(r'"[^"]*"')
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -73,7 +73,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Config {self.address}>"
 
 
-ACCESS: Final = Records("config/access", Config)
+ACCESS_CONFIG: Final = Records("config/access", Config)
 
 
 class ConsulEngine(Engine):
@@ -86,7 +86,7 @@ class ConsulEngine(Engine):
 
     def get_config(self) -> Config:
         """Return the configuration. Raises BadRequest if there is none."""
-        config = ACCESS.get(self.view)
+        config = ACCESS_CONFIG.get(self.view)
         if config is None:
             raise BadRequest("access credentials for the backend itself haven't been configured; write config/access")
         return config
@@ -109,7 +109,9 @@ class ConsulEngine(Engine):
             )
         except WebRequestFailed as error:
             raise SystemUnreachable(str(error)) from None
-        is_outage = response.status == 500 and _OUTAGE.search(_QUOTED.sub("", describe_failure(response, config)))
+        is_outage = response.status == 500 and _OUTAGE_MESSAGE_PATTERN.search(
+            _QUOTED_TEXT_PATTERN.sub("", describe_failure(response, config))
+        )
         if is_outage or response.status > 500 or response.status == 429:
             raise SystemUnreachable(describe_failure(response, config))
         return response
@@ -118,7 +120,7 @@ class ConsulEngine(Engine):
         if self._tls is None or self._tls[0] != config:
             try:
                 self._tls = config, await self.system.run_blocking(config.create_tls_context)
-            except ValueError:  # like an outage, so that revocations wait for a valid configuration
+            except ValueError:  # report an outage, so that revocations wait until the configuration is valid
                 raise SystemUnreachable(f"{INVALID_TLS_MESSAGE}; correct config/access") from None
         return self._tls[1]
 

@@ -60,15 +60,15 @@ def build_token_permissions(role: Role) -> dict[str, Any]:
         "ServiceIdentities": [_parse_service_identity(text) for text in role.service_identities],
         "NodeIdentities": [_parse_node_identity(text) for text in role.node_identities],
     }
-    return {name: links for name, links in permissions.items() if links}
+    return {name: entries for name, entries in permissions.items() if entries}
 
 
 def _parse_service_identity(text: str) -> dict[str, Any]:
     name, has_datacenters, datacenters = text.partition(":")
-    names = [datacenter.strip() for datacenter in datacenters.split(",")] if has_datacenters else []
-    if not name or "," in name or ":" in datacenters or not all(names):
+    datacenter_names = [datacenter.strip() for datacenter in datacenters.split(",")] if has_datacenters else []
+    if not name or "," in name or ":" in datacenters or not all(datacenter_names):
         raise BadRequest(f"service_identities: {text[:64]!r} must have the form SERVICE or SERVICE:DATACENTER,…")
-    return {"ServiceName": name, "Datacenters": names}
+    return {"ServiceName": name, "Datacenters": datacenter_names}
 
 
 def _parse_node_identity(text: str) -> dict[str, Any]:

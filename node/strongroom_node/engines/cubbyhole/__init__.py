@@ -63,7 +63,7 @@ async def list_names(engine: CubbyholeEngine, request: Request) -> Response | No
 
 
 def secret_exists(engine: CubbyholeEngine, request: Request) -> bool:
-    """Return whether the caller's object exists, or True unless the request has a path and a service token."""
+    """Return whether the caller's object exists. Return True if the request lacks a path or a service token."""
     path, token_entry = _get_path(request), request.auth
     if not path or token_entry is None or token_entry.type != "service":
         return True
@@ -78,7 +78,10 @@ _PATH_FIELDS: Final[dict[str, Field]] = {"path": MountPath("Path of the secret i
 _UNTYPED_PAGE_FIELDS: Final[dict[str, Field]] = {
     name: AnyValue(field.description, query=True) for name, field in PAGE_FIELDS.items()
 }
-"""The paging fields, accepting any type: the API declares them for every operation, and an object may use any key."""
+"""The paging fields, which the API declares for every operation.
+
+They accept any type, because a secret that is being written may have keys with the same names.
+"""
 
 PATHS: Final = (
     Path(

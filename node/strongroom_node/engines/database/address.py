@@ -12,7 +12,10 @@ from strongroom_node.sdk.fields import Bool, FieldInvalid, Int, Text
 
 
 class _TLSFlag(Bool):
-    """The `tls` field. Earlier releases accepted any value, so only plugins that use it reject an invalid one."""
+    """The `tls` field. An invalid value becomes None, because earlier releases accepted any value.
+
+    `parse_address` rejects None only for the plugins that use the field.
+    """
 
     __slots__ = ()
 

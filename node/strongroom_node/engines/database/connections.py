@@ -163,7 +163,8 @@ def update_connection(before: Config | None, request: Request, *, may_percent_de
         )
     if before is not None and before.hide_root:
         config = replace(config, hide_root=True)
-    # A pending rotation's new password needs protection too: it is sent to the server after a failed login.
+    # A stored password must not reach another server. This includes the new password of a pending rotation
+    # (`root.next`), because it is sent to the server after a failed login.
     if before is not None and not before.is_external and (password != config.root.given.password or config.root.next):
         _require_same_server(before, config)
     if config.host and not config.username:
@@ -176,12 +177,12 @@ def update_connection(before: Config | None, request: Request, *, may_percent_de
 
 
 def _require_same_server(before: Config, after: Config) -> None:
-    """Raise BadRequest if a protected password, which the request does not contain, could reach another server.
+    """Raise BadRequest if the update could send a stored password that the request omits to another server.
 
-    A connection with `host` (Redis) is always protected. One with `connection_url` is protected only with `hide_root`,
-    because earlier releases allowed its host to change. A change from `host` to `connection_url` is rejected too,
-    because it would lift the protection. Without `hide_root`, a Redis server's port may change, because Terraform does
-    not send the password again for that change.
+    The check always applies to a connection with `host` (Redis). It applies to a connection with `connection_url` only
+    if `hide_root` is set, because earlier releases allowed its host to change. A change from `host` to `connection_url`
+    is rejected too, because it would bypass the check. Without `hide_root`, a Redis server's port may change, because
+    Terraform does not send the password again for that change.
     """
     hint = "provide the password again, because the stored password is never sent to a different host"
     if before.hide_root and parse_address(before).address.hosts != parse_address(after).address.hosts:
@@ -197,7 +198,8 @@ def _choose_credentials(
     username, password = request.get("username", config.root.given.username), request.get("password")
     vault_skips_escaping = url.is_never_escaped or (url.is_percent_encoded and config.disable_escaping)
     is_encoded = may_percent_decode and url.password == PASSWORD and vault_skips_escaping
-    # Earlier releases stored the password undecoded. Decoding it now would overwrite the working or rotated one.
+    # Earlier releases stored the password without percent-decoding it. If a client sends that password again, it is
+    # not decoded, because the result would overwrite the stored password, which works or has since been rotated.
     if password and is_encoded and password != config.root.given.password and not config.was_replaced(password):
         password = unquote(password)  # Vault inserts the password unescaped, so its driver percent-decodes it
     return (
@@ -239,7 +241,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         except BadRequest:
             if undecoded_config.root == config.root:
                 raise
-            # Earlier releases ignored disable_escaping.
+            # Retry without percent-decoding the password, because earlier releases ignored disable_escaping.
             await _verify_connection(engine.create_database_client(name, undecoded_config))
             may_percent_decode = False
     with engine.view.transaction() as tx:
@@ -290,7 +292,8 @@ def _put_connection(engine: DatabaseEngine, tx: Transaction, name: str, before: 
         next_rotation = config.rotation_times.compute_due_time_after_step(config.root, now)
         task = engine.system.task(ROTATION_TASK.name, name)
         if before and before.root == config.root and task and task.at <= now + ROTATE_AFTER_READ_SECONDS:
-            next_rotation = min(next_rotation or task.at, task.at)  # `root-creds` may have disclosed the password
+            # Do not postpone an imminent rotation, because `root-creds` may have disclosed the password.
+            next_rotation = min(next_rotation or task.at, task.at)
         engine.system.schedule(tx, ROTATION_TASK.name, name, next_rotation, name)
 
 

@@ -35,10 +35,17 @@ EXPIRY_GRACE_SECONDS: Final = 5.0
 """Grace period between a lease's expiry and the user's expiry in the database, in case the database clock is ahead."""
 
 EXTRA_STATEMENT_TIMEOUTS: Final = 2
-"""Revocation waits one statement timeout per creation statement, plus this many: for initial idle time and COMMIT."""
+"""Statement timeouts added for the idle time before the first creation statement, and for COMMIT.
+
+Before an unfinished user is revoked, its creation must have ended. The revocation therefore waits one statement timeout
+per creation statement, plus this many.
+"""
 
 AWAITED_STATEMENTS_MAX: Final = 16
-"""Maximum number of creation statements that an intent's revocation waits for. With more, revocation runs twice."""
+"""Maximum number of creation statements that the revocation of an unfinished user waits for.
+
+If the role has more statements, the user is revoked a second time after a delay.
+"""
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """Delay before a second revocation, for servers that may complete a change after it should have timed out."""
@@ -67,7 +74,7 @@ async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Respon
 
 
 async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name: str, role: Role) -> Response:
-    """Create a user, in the order of steps that `sdk/intents.py` describes."""
+    """Create a user, guarded by an intent (a write-ahead record of the lease). `sdk/intents.py` lists the steps."""
     database = engine.get_database(role.db_name)
     statement_count = len(_parse_creation_statements(role, database))
     if not statement_count:
@@ -82,10 +89,10 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     password, verifier = engine.generate_user_password(role.credential_config, database.config)
     internal = {**_build_revocation_data(role_name, role, username), **_build_location_data(role, database)}
     secret = Secret(USER_SECRET.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
-    statement_seconds = database.plugin.statement_seconds
+    statement_timeout = database.plugin.statement_seconds
     may_outlast_timeout = server.may_outlast_timeout or statement_count > AWAITED_STATEMENTS_MAX
-    wait_seconds = statement_seconds * (min(statement_count, AWAITED_STATEMENTS_MAX) + EXTRA_STATEMENT_TIMEOUTS)
-    delay_seconds = max(SECOND_REVOCATION_DELAY_SECONDS, statement_seconds * statement_count)
+    wait_seconds = statement_timeout * (min(statement_count, AWAITED_STATEMENTS_MAX) + EXTRA_STATEMENT_TIMEOUTS)
+    delay_seconds = max(SECOND_REVOCATION_DELAY_SECONDS, statement_timeout * statement_count)
     intent = engine.system.intend(
         request,
         secret,
@@ -95,7 +102,7 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     )
     mark = engine.mark_prefix + intent.lease_id
     if not is_username_random:
-        secret.internal["mark"] = mark  # ownership mark: another user may have the same name
+        secret.internal["mark"] = mark  # identifies this lease's user, because another may have the same name
         secret.internal["lease"] = intent.lease_id
     values = {"name": username, "password": password, "expiration": format_expiration(intent.expire_time)}
     key = build_user_key(role.db_name, username)
@@ -233,7 +240,7 @@ async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> 
     for connection, users in by_connection.items():
         if engine.get_config(connection, include_deleted=True).is_external:
             for user in users:
-                if not user.get("mark"):  # an external plugin cannot check a partial user's ownership mark
+                if not user.get("mark"):  # an external plugin cannot check an unfinished user's ownership mark
                     statements = _get_revocation_statements(engine, user)
                     await external_users.revoke_user(engine, connection, user["username"], statements)
             continue

@@ -40,7 +40,9 @@ class OperationRunner(Protocol):
 class Database:
     """Applies changes to a database serially, through one session.
 
-    A change is the statements of one operation, such as a user's creation; a transaction, where supported.
+    A change consists of the statements of one operation, such as creating a user. It runs as one transaction if the
+    database supports that.
+
     Concurrent changes would conflict: in PostgreSQL, two simultaneous `GRANT`s on one table fail.
     """
 
@@ -146,7 +148,10 @@ class Database:
         return self._session
 
     async def log_in(self) -> DatabaseSession:
-        """Log in as the root user, trying the pending password too during a rotation. Raises as `connect` does."""
+        """Log in as the root user. Raises the same errors as `connect`.
+
+        Try the current credentials (`root.given`) first. During a rotation, also try the new password (`root.next`).
+        """
         root = self.config.root
         try:
             return await self.connect(root.given)

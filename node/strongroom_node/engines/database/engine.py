@@ -52,7 +52,10 @@ class DatabaseEngine(Engine):
 
     @property
     def mark_prefix(self) -> str:
-        """Return this mount's prefix of the ownership marks that are stored with users. The lease ID follows it."""
+        """Return the prefix of this mount's ownership marks.
+
+        An ownership mark is a text that is stored with a database user. It consists of this prefix and the lease ID.
+        """
         return f"strongroom {self.mount.accessor} lease "
 
     def get_config(self, name: str, *, include_deleted: bool = False) -> Config:
@@ -182,7 +185,7 @@ class DatabaseEngine(Engine):
     # --- closing
 
     def evict_connection(self, name: str) -> None:
-        """Evict a connection from the cache and close its session. The next change reconnects."""
+        """Evict a connection from the cache and close its session. The next operation reconnects."""
         cached = self._databases.pop(name, None)
         if cached is not None:
             cached[1].close()
@@ -199,7 +202,7 @@ class DatabaseEngine(Engine):
             await self._background_tasks.join()
 
     async def close_idle_sessions(self) -> float:
-        """Close idle sessions. Return when to check again."""
+        """Close idle sessions, and return the Unix time of the next check: infinity if no session is open."""
         for _, database in list(self._databases.values()):
             await database.close_if_idle()
         is_open = any(database.has_session for _, database in self._databases.values())

@@ -1,4 +1,7 @@
-"""Build and verify the configuration of a connection that an external plugin serves."""
+"""Build and verify the configuration of a connection that an external plugin serves.
+
+`config.root.given` is the current root account. `config.root.next` is the pending password of an unfinished rotation.
+"""
 
 from typing import Any, Final
 
@@ -24,7 +27,7 @@ _NON_PLUGIN_FIELDS: Final = frozenset({*ENGINE_SETTINGS, "name", "plugin_version
 
 
 def select_external_version(engine: DatabaseEngine, before: Config | None, request: Request) -> str | None:
-    """Return the version of the external plugin that a written connection uses, or None for a built-in plugin.
+    """Return the version of the external plugin that a connection uses after this request; None if it is built in.
 
     A connection keeps its plugin until a request names another plugin or version; catalog changes have no effect.
     """
@@ -59,7 +62,7 @@ def update_external_connection(before: Config | None, request: Request, version:
     is_password_protected = config.hide_root and password and updated.root.given.password == password
     is_password_provided = details.get("password") == password and not config.root.next
     if is_password_protected and not is_password_provided and updated.details != config.details:
-        # Any of the plugin's settings may name the server.
+        # Any changed setting counts as a change of host, because the engine cannot tell which one holds the address.
         raise BadRequest(
             "hide_root is set: provide the password again, "
             "because the stored password is never sent to a different host"

@@ -36,7 +36,7 @@ class _PluginRotation:
         self._credential_type = credential_type
         self._credential = credential
         self._store = store
-        self._was_set = False
+        self._was_password_set = False
         self._rejection_reason = ""
 
     async def run(self, passwords: Passwords) -> None:
@@ -64,10 +64,10 @@ class _PluginRotation:
         except PluginRejected as error:
             self._rejection_reason = "; ".join(error.messages)
             raise PasswordRejected from None
-        self._was_set = True
+        self._was_password_set = True
 
-    async def log_in(self, username: str, password: str) -> None:  # noqa: ARG002  -- see the class
-        if not self._was_set:
+    async def log_in(self, username: str, password: str) -> None:  # noqa: ARG002  -- plugins cannot test this login
+        if not self._was_password_set:
             raise PasswordRejected
 
 
@@ -86,15 +86,14 @@ class _RootRotation(_PluginRotation):
                 raise
             if old_password_works or not new_password_works:
                 raise build_unknown_outcome_error(self._rejection_reason) from None
-            self._was_set = True
+            self._was_password_set = True
 
     async def log_in(self, username: str, password: str) -> None:  # noqa: ARG002  -- always the root user
         old_password_works, new_password_works = await self._try_logins(password)
-        if new_password_works and (
-            self._was_set or not old_password_works
-        ):  # a plugin that verifies nothing accepts both
+        # A plugin that does not verify logins accepts both passwords, so a login alone does not prove the change.
+        if new_password_works and (self._was_password_set or not old_password_works):
             return
-        if not self._was_set:
+        if not self._was_password_set:
             raise PasswordRejected
         raise build_unknown_outcome_error("login with the new password failed; check root_rotation_statements")
 
@@ -113,7 +112,7 @@ class _RootRotation(_PluginRotation):
 
 
 async def rotate_static_role(engine: DatabaseEngine, role: StaticRole, store: StorePasswords) -> None:
-    """Rotate a role's password or key. The private key replaces the password in the role's record."""
+    """Rotate a role's password or RSA key. A private key is stored in the password field of the role's record."""
     config = engine.get_config(role.db_name)
     if role.credential_type == "password":
         credential = engine.generate_password(role.credential_config, config)

@@ -1,4 +1,4 @@
-"""Dynamic credentials of connections that an external plugin serves.
+"""Dynamic credentials for database connections that use an external plugin.
 
 The plugin chooses the username, so no intent (write-ahead record) can be stored first. If the node stops during
 `NewUser`, the user may remain in the database without a lease.
@@ -39,7 +39,7 @@ _log = structlog.get_logger("database")
 async def issue_credentials(
     engine: DatabaseEngine, request: Request, role: Role, secret: Secret, grace_seconds: float
 ) -> Response:
-    """Create a user, and lease it as `secret`. The user expires `grace_seconds` after its lease."""
+    """Create a database user and a lease for `secret`. The user expires `grace_seconds` after the lease does."""
     engine.system.connection(role.db_name).require()
     intent = engine.system.intend(request, secret, system=role.db_name)
     username_config = messages.UsernameConfig(
@@ -109,7 +109,7 @@ async def _create_user(
             await _delete_user(database, username, secret.internal["revocation_statements"])
         except RequestError as error:
             _log.error(
-                "cannot delete a database user that has no lease",
+                "cannot delete a new database user after its lease could not be stored",
                 mount=engine.mount.path,
                 user=username,
                 error=str(error),

@@ -43,14 +43,14 @@ class Dialect:
     has_nested_comments: bool
 
 
-def _define_quoting(opening_quote: str, *, escapes_quote: bool = False) -> tuple[str, Quoting]:
+def _define_quoting(opening_quote: str, *, backslash_escapes_quote: bool = False) -> tuple[str, Quoting]:
     quote = opening_quote[-1]
-    parts = [rf"[^{quote}\\]++", r"\\."] if escapes_quote else [f"[^{quote}]++"]
+    parts = [rf"[^{quote}\\]++", r"\\."] if backslash_escapes_quote else [f"[^{quote}]++"]
     parts.append(quote * 2)
     if opening_quote == "E'":
         parts.append(r"'[ \t\f]*+(?:--[^\n\r]*+)?[\n\r](?:\s|--[^\n\r]*+)*'")  # continued on the next line
     body = re.compile(f"(?:{'|'.join(parts)})*", re.DOTALL)  # possessive groups are broken before Python 3.11.5
-    return opening_quote, Quoting(body, has_escapes=escapes_quote or opening_quote.startswith("U&"))
+    return opening_quote, Quoting(body, has_escapes=backslash_escapes_quote or opening_quote.startswith("U&"))
 
 
 _PLACEHOLDER: Final = re.compile(r"(?P<placeholder>\{\{ *+\.?[A-Za-z_][\w.-]*+ *+\}\})")
@@ -63,7 +63,7 @@ POSTGRESQL: Final = Dialect(
         rf"""{_PLACEHOLDER.pattern}|(?P<dollar>{_WORD_START}\$(?:[{_LETTER}][{_LETTER}0-9]*+)?\$)"""
         rf"""|(?P<quote>{_WORD_START}(?:[eE]'|[uU]&['"])|['"])|(?P<line>--[^\n\r]*)|(?P<block>/\*)|(?P<end>;)"""
     ),
-    dict([*map(_define_quoting, ("'", '"', "U&'", 'U&"')), _define_quoting("E'", escapes_quote=True)]),
+    dict([*map(_define_quoting, ("'", '"', "U&'", 'U&"')), _define_quoting("E'", backslash_escapes_quote=True)]),
     has_nested_comments=True,
 )
 MYSQL: Final = Dialect(
@@ -72,7 +72,7 @@ MYSQL: Final = Dialect(
         rf"""{_PLACEHOLDER.pattern}|(?P<quote>['"`])|(?P<line>(?:#|--(?![^\x00-\x20\x7f]))[^\n]*)"""
         r"|(?P<block>/\*(?!M?!))|(?P<end>;)"  # the server executes what is inside /*! */ and /*M! */
     ),
-    dict([_define_quoting("`"), *(_define_quoting(quote, escapes_quote=True) for quote in "'\"")]),
+    dict([_define_quoting("`"), *(_define_quoting(quote, backslash_escapes_quote=True) for quote in "'\"")]),
     has_nested_comments=False,
 )
 PLAIN_TEXT: Final = Dialect("", _PLACEHOLDER, {}, has_nested_comments=False)
@@ -84,8 +84,8 @@ _PASSWORD_CLAUSE: Final = re.compile(
     re.IGNORECASE,
 )
 _ROLE_STATEMENT: Final = re.compile(r"\b(?:CREATE|ALTER)\s++(?:ROLE|USER|GROUP)\s++(?!MAPPING\b)", re.IGNORECASE)
-_BEFORE_CODE: Final = re.compile(r"\b(?:(?:DO|AS|LANGUAGE\s++\S++)\s*+\Z|EXECUTE\b)", re.IGNORECASE)
-_BEFORE_LITERAL: Final = re.compile(r"\b(?:PASSWORD|UNTIL|IS)\s*+\Z", re.IGNORECASE)
+_KEYWORD_BEFORE_CODE: Final = re.compile(r"\b(?:(?:DO|AS|LANGUAGE\s++\S++)\s*+\Z|EXECUTE\b)", re.IGNORECASE)
+_KEYWORD_BEFORE_LITERAL: Final = re.compile(r"\b(?:PASSWORD|UNTIL|IS)\s*+\Z", re.IGNORECASE)
 _SQL_START: Final = re.compile(
     r"\s*+(?:--|/\*|(?:ALTER|BEGIN|CALL|COMMENT|CREATE|DECLARE|DELETE|DO|DROP|GRANT|INSERT|REASSIGN|REVOKE|SELECT|SET"
     r"|UPDATE|WITH)[\s;])",
@@ -120,7 +120,10 @@ Fragment = str | Placeholder | DollarQuoted
 
 
 def split_statements(text: str, dialect: Dialect) -> list[tuple[str, tuple[Fragment, ...]]]:
-    """Return each statement's beginning without comments, and its fragments. Raises StatementInvalid."""
+    """Split SQL into statements, and return a (head, fragments) pair for each. Raises StatementInvalid.
+
+    The head is the first `CONTEXT_CHARACTERS` characters of the statement, without comments.
+    """
     scanner = _Scanner(text, dialect, depth=0)
     scanner.scan()
     scanner.end_statement()
@@ -128,7 +131,7 @@ def split_statements(text: str, dialect: Dialect) -> list[tuple[str, tuple[Fragm
 
 
 class _Scanner:
-    """Scans one text from left to right. Dollar-quoted code gets a scanner of its own, which accepts any text."""
+    """Scans one text from left to right. Dollar-quoted code gets a nested scanner, which allows unclosed quotes."""
 
     def __init__(self, text: str, dialect: Dialect, *, depth: int) -> None:
         self.statements: list[tuple[str, tuple[Fragment, ...]]] = []
@@ -218,9 +221,9 @@ class _Scanner:
 
     def _is_code(self, body: str) -> bool:
         """Return whether the server parses a dollar-quoted string as code, whose own quotes then need escaping."""
-        if _PLACEHOLDER.fullmatch(body) or _BEFORE_LITERAL.search(self._tail):
+        if _PLACEHOLDER.fullmatch(body) or _KEYWORD_BEFORE_LITERAL.search(self._tail):
             return False
-        return bool(_BEFORE_CODE.search(self._tail) or _SQL_START.match(body))
+        return bool(_KEYWORD_BEFORE_CODE.search(self._tail) or _SQL_START.match(body))
 
     def _consume_unterminated(self, token: re.Match[str]) -> int:
         if not self._depth:

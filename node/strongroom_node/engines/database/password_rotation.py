@@ -36,21 +36,22 @@ class PasswordRotation:
     ) -> None:
         """Prepare a rotation. Empty `statements` select the plugin's default; `store` writes the record."""
         self.warning = ""
-        """Set if the rotation succeeded with a problem."""
+        """A warning for the caller if the rotation succeeded despite a problem, otherwise empty."""
         self._store = store
         self._engine = engine
         self._database = database
         plugin = database.plugin
         self._statements = parse_statements(statements or [plugin.password_statement], plugin.dialect)
         self._credential_config = credential_config
-        self._is_resumed = self._was_set = False
+        self._is_resumed = self._was_password_set = False
         self._rejection_reason = ""
         self._old_account = Account(username="")
 
     async def run(self, passwords: Passwords) -> Passwords:
         """Rotate the password, or resume a rotation. Raises BadRequest if the database rejects it."""
         self._old_account = passwords.next_account
-        if passwords.next and passwords.refusals and self._old_account.password:  # the pending password was not set
+        # `next` is the pending password, and `refusals` counts the database's rejections. A rejected one was not set.
+        if passwords.next and passwords.refusals and self._old_account.password:
             rejected_passwords, passwords = passwords, replace(passwords, next="", refusals=0)
             await self.store(rejected_passwords, passwords)
         self._is_resumed = bool(passwords.next)
@@ -60,7 +61,7 @@ class PasswordRotation:
             raise BadRequest(f"error setting credentials: {self._rejection_reason or error}") from None
 
     def make_password(self) -> str:
-        """Generate a password by the role's policy, or else the connection's."""
+        """Generate a password from the role's password policy, or from the connection's if the role has none."""
         return self._engine.generate_password(self._credential_config, self._database.config)
 
     async def store(self, before: Passwords, after: Passwords) -> None:
@@ -84,11 +85,11 @@ class PasswordRotation:
             ):
                 raise build_unknown_outcome_error(self._rejection_reason) from None
             self.warning = f"the password was changed, but a rotation statement failed: {self._rejection_reason}"
-        self._was_set = True
+        self._was_password_set = True
 
     async def log_in(self, username: str, password: str) -> None:
         """Verify the new password. For a static role, a failure is only a warning unless the old password works."""
-        if not self._was_set:
+        if not self._was_password_set:
             raise PasswordRejected  # set the password again: with trust authentication, a login proves nothing
         is_root = username == self._database.config.username
         if not (is_root or self._database.config.verify_connection):
@@ -97,7 +98,7 @@ class PasswordRotation:
         if not failure:
             return
         if await self._can_log_in_with_old_password():
-            # The statements changed another account, or a pooler has its own copy of the old password.
+            # The statements changed another account, or a connection pooler has its own copy of the old password.
             try:
                 await self._run_statements(username, self._old_account.password)
             except (StatementRejected, PartlyApplied):
@@ -107,7 +108,8 @@ class PasswordRotation:
                 f"check the rotation statements: {failure}"
             )
             raise PasswordRejected
-        if is_root:  # the connection tries both passwords, and a wrong root password cannot be reset
+        # Keep both root passwords, because the engine could not reset a lost one. The connection tries both.
+        if is_root:
             raise build_unknown_outcome_error(failure)
         self.warning = f"the password was changed, but the verification login as {username} failed: {failure}"
 

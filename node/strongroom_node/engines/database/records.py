@@ -51,7 +51,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     replaced_password_hash: bytes = msgspec.field(name="written", default=b"")
     """Salt and digest of the last operator-provided password, set once a rotation has replaced it."""
     moved_from: tuple[str, ...] = ()
-    """Former servers, as `host:port`, whose users the operator has declared to be moved or gone."""
+    """Former servers, as `host:port`. The operator has confirmed that their database users were migrated or deleted."""
     disable_automated_rotation: bool = False
     skip_static_role_import_rotation: bool = False
     host: str = ""
@@ -61,7 +61,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     insecure_tls: bool = False
     ca_cert: str = ""
     written_username: str | None = None
-    """The `username` field as written, which reads return; None unless a user in `connection_url` overrides it."""
+    """The submitted `username` field, which a config read returns. Set only if `connection_url` overrides the user."""
     details: dict[str, Any] | None = None
     """The settings of an external plugin, without the root password; None for a built-in plugin."""
     external_version: str = ""

@@ -1,4 +1,4 @@
-"""Redact the values that were substituted into statements from a database's error messages."""
+"""Redact a database's error messages, which may echo the values that were substituted into a statement."""
 
 import re
 from collections.abc import Collection
@@ -10,7 +10,7 @@ REDACTED: Final = "[…]"
 REDACTED_CHARACTERS_MAX: Final = 512
 """Maximum length of a message after redaction."""
 MESSAGE_CHARACTERS_MAX: Final = 4096
-"""Maximum length before redaction. A longer message is replaced entirely: finding quotes takes quadratic time."""
+"""Maximum length before redaction. A longer message is replaced entirely, because `_QUOTED` takes quadratic time."""
 _QUOTED: Final = re.compile("(?s)(?<!\\w)(?:\"(.*?)\"|'(.*?)')(?!\\w)")
 _NEAR: Final = re.compile(r"(?s)(\bnear ')(.*)('(?: at line \d+)?\s*)$")
 

@@ -115,6 +115,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         ROLES.put(tx, name, before, _build_role(engine, before, request))
         emit_events(engine, tx, name, "role-create" if before is None else "role-update")
     await tx.commit()
+    # Retry the connection's irrevocable leases, because the role's revocation statements may have been fixed.
     await engine.system.retry_removals(role.db_name)
     return build_warning_response("; ".join(warnings)) if warnings else None
 
@@ -147,11 +148,13 @@ def _validate_and_list_warnings(name: str, role: Role, config: Config | None) ->
         if not matches_any(name, config.allowed_roles):
             warnings.append(f'allowed_roles of the connection "{role.db_name}" does not include this role')
         return warnings
-    missing_warning = f'connection "{role.db_name}" does not exist: check db_name, or write config/{role.db_name}'
+    missing_connection_warning = (
+        f'connection "{role.db_name}" does not exist: check db_name, or write config/{role.db_name}'
+    )
     for dialect in (POSTGRESQL, MYSQL):
         with suppress(StatementInvalid):
-            return [missing_warning, *check_fields(dialect)]
-    return [missing_warning]
+            return [missing_connection_warning, *check_fields(dialect)]
+    return [missing_connection_warning]
 
 
 PATHS = ROLES.paths(

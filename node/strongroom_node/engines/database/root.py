@@ -30,7 +30,7 @@ SCHEDULER: Final = RotationScheduler(
 
 
 async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> str:
-    """Rotate the password, and return a warning or ""."""
+    """Rotate the root password of a connection. Return a warning, or an empty string if there is none."""
     async with SCHEDULER.get_lock(engine, name), report_failure(engine, name, "rotate-root-fail"):
         config = CONFIGS.get(engine.view, name)
         if config is None:
@@ -69,8 +69,8 @@ async def _read_password_and_schedule_rotation(engine: DatabaseEngine, request: 
         with engine.view.transaction() as tx:
             engine.system.schedule(tx, ROTATION_TASK.name, name, rotate_at, name)
         await tx.commit()
-    account, next_password = config.root.given, config.root.next
-    data = {"username": account.username, "password": account.password}
+    current_account, next_password = config.root.given, config.root.next
+    data = {"username": current_account.username, "password": current_account.password}
     return Response(data={**data, "next_password": next_password} if next_password else data)
 
 

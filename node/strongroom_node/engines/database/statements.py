@@ -67,8 +67,9 @@ class Statement:
         return [fragment for fragment in _flatten(self.fragments) if isinstance(fragment, Placeholder)]
 
     def fill(self, values: Mapping[str, str], verifier: str = "") -> str:
-        """Return the statement with its values. A `verifier` replaces the password where a role's password is set.
+        """Return the statement with its placeholders replaced by the escaped `values`.
 
+        If `verifier`, a SCRAM verifier, is given, it replaces the password where the statement sets a role's password.
         Raises StatementInvalid.
         """
         return "".join(self._render(fragment, values, verifier) for fragment in self.fragments)

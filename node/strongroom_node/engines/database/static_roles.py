@@ -96,7 +96,7 @@ def _build_role(engine: DatabaseEngine, before: StaticRole | None, request: Requ
     return role
 
 
-def _require_usable(name: str, role: StaticRole, config: Config) -> None:
+def _require_role_allowed_and_not_root(name: str, role: StaticRole, config: Config) -> None:
     """Raise RoleNotAllowed if the connection does not allow the role, or BadRequest if the role names the root user."""
     require_allowed(name, config)
     if config.username in {role.username, role.second_username}:
@@ -116,7 +116,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
             raise BadRequest("Role and Static Role names must be unique")
         config = engine.get_config(role.db_name)
         database = None if config.is_external else engine.get_database(role.db_name)
-        _require_usable(name, role, config)
+        _require_role_allowed_and_not_root(name, role, config)
         statements = () if database is None else parse_statements(role.rotation_statements, database.plugin.dialect)
         warnings = list(list_statement_warnings("rotation_statements", statements))
         warnings.append(check_password_policy(engine.system, role.credential_config.get("password_policy", "")))
@@ -125,7 +125,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         skip_import_rotation = request.get("skip_import_rotation", config.skip_static_role_import_rotation)
         needs_initial_rotation = is_new and not (may_skip_rotation and skip_import_rotation)
         if needs_initial_rotation:
-            engine.system.require_no_hold()
+            engine.system.require_no_hold()  # after a takeover, the database must not change until activation
         if is_new:
             account = Account(
                 username=role.username, password="" if needs_initial_rotation else request.get("password", "")
@@ -152,7 +152,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
 
 
 async def _build_membership_warning(database: Database, role: StaticRole) -> str:
-    """Return a warning if the two alternating users have different role memberships, as far as these are readable."""
+    """Return a warning if the two alternating users have different role memberships. Ignore query errors."""
     names = role.username, role.second_username
     try:
         async with database.open_change() as execute:
@@ -188,7 +188,10 @@ async def _replace_existing(engine: DatabaseEngine, name: str, role: StaticRole 
 
 
 async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> str:
-    """Rotate a role's password, and return a warning or "". Raises BadRequest if the database rejects it."""
+    """Rotate a role's password, and return a warning or "". Raises BadRequest if the database rejects it.
+
+    `is_task` is true for a scheduled rotation, and false for a rotation that a request triggered.
+    """
     async with (
         SCHEDULER.get_lock(engine, name),
         report_failure(engine, name, "static-creds-create-fail", "rotate-fail"),
@@ -198,7 +201,7 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
             return ""
         store = partial(SCHEDULER.store_step, engine, name, is_task=is_task)
         config = engine.get_config(role.db_name)
-        _require_usable(name, role, config)
+        _require_role_allowed_and_not_root(name, role, config)
         require_credential_type(role.credential_type, config)
         engine.suspended_roles.pop(name, None)
         if config.is_external:

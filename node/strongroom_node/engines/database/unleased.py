@@ -25,8 +25,8 @@ async def _find_unleased_users(engine: DatabaseEngine, connection: str, database
     has no fixed prefix, any name could match, so only users recorded in this mount count.
     """
     template, now = database.config.username_template, engine.system.now()
-    names = [generate_username(template, database.plugin, sample, sample, now).name for sample in "abcdefgh"]
-    name_prefix = commonprefix(names)  # noqa: RUF071  -- these are not paths
+    sample_usernames = [generate_username(template, database.plugin, sample, sample, now).name for sample in "abcdefgh"]
+    name_prefix = commonprefix(sample_usernames)  # noqa: RUF071  -- these are not paths
     async with database.open_change() as execute:
         marks = await execute(
             "list", lambda session: session.list_marked_users(engine.mark_prefix, name_prefix, USERS_MAX)

@@ -15,7 +15,7 @@ ENGINE = EngineType(
         *(*rolesets.PATHS, *static_accounts.PATHS, *impersonation.PATHS),
         *(*tokens.PATHS, *keys.PATHS),
     ),
-    secrets=(keys.KEY,),
+    secrets=(keys.KEY_SECRET_TYPE,),
     tasks=(*gcp_mount.TASKS, cleanup.TASK),
     tear_down=cleanup.clean_up_mount,
     connections=lambda engine: () if CONFIG.get(engine.view) is None else ("",),

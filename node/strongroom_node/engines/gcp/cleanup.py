@@ -52,6 +52,7 @@ class Garbage(NamedTuple):
     grants: Bindings
     key_ids: tuple[str, ...]
     key_attempts: tuple[float, ...]
+    """Unix times of the key creation requests whose responses may have been lost."""
     includes_account: bool
 
 
@@ -73,7 +74,7 @@ def find_garbage(ledger: Ledger, referencing_records: dict[str, ManagedAccount])
 
 
 def was_created_during_attempt(key: KeyResource, attempts: Iterable[float]) -> bool:
-    """Return whether GCP generated a key during one of the requests whose response was lost."""
+    """Return whether GCP generated a key during a request whose response was lost. `attempts` are the request times."""
     if key.key_origin != "GOOGLE_PROVIDED" or key.valid_after_time is None:
         return False
     created_at = key.valid_after_time.timestamp()
@@ -91,7 +92,7 @@ class _CleanupRun:
         self.errors: list[CloudError] = []
 
     async def delete(self, garbage: Garbage) -> None:
-        """Delete the garbage. The account is deleted last, because GCP then renames it in all policies."""
+        """Delete the garbage. The account is deleted last, because GCP renames a deleted account in all policies."""
         await self._identify_account()
         for resource, roles in garbage.grants.items():
             await self._try_step(partial(self._remove_roles, resource, roles))

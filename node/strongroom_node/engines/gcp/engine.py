@@ -17,7 +17,7 @@ from strongroom_storage.transaction import Transaction
 T = TypeVar("T")
 
 REQUEST_SECONDS_MAX: Final = 120.0
-"""Maximum duration of a client request, which times out after 90 s, plus a GCP call that it leaves in flight."""
+"""Maximum duration of a client request (90 s), plus a GCP call still in flight when the request times out."""
 PROPAGATION_SECONDS_MAX: Final = 600.0
 """After this time, every created object is visible in GCP, even if a stalled node sent its call late."""
 
@@ -55,7 +55,7 @@ class GCPSecretsEngine(GCPMount):
 
     @contextmanager
     def track_request(self, operation: str) -> Iterator[None]:
-        """Track GCP's health during a client's request, and report GCP's rejections as BadRequest."""
+        """Record whether GCP is reachable during a client's request, and translate CloudError to BadRequest."""
         connection = self.system.connection()
         connection.require()
         try:

@@ -1,4 +1,7 @@
-"""The fields that rolesets, static accounts and impersonated accounts share."""
+"""The fields that rolesets, static accounts and impersonated accounts share.
+
+A *managed account* is a roleset or a static account. The engine manages its IAM bindings.
+"""
 
 import re
 from collections.abc import Sequence
@@ -25,7 +28,7 @@ _SCOPE: Final = re.compile(r"[!#-\[\]-~]{1,256}")  # RFC 6749, section 3.3
 
 EMAIL_FIELD: Final = Text("Email of an existing service account. It cannot be changed.", common=True)
 SCOPES_FIELD: Final = StringList("OAuth scopes of the access tokens.", max_items=SCOPES_MAX, common=True)
-MANAGED_FIELDS: Final[dict[str, Field]] = {
+MANAGED_ACCOUNT_FIELDS: Final[dict[str, Field]] = {
     "secret_type": Text(
         "Type of secret to generate. Default: access_token. It cannot be changed.",
         choices=(ACCESS_TOKEN, ACCOUNT_KEY),
@@ -39,8 +42,8 @@ MANAGED_FIELDS: Final[dict[str, Field]] = {
     ),
     "token_scopes": SCOPES_FIELD,
 }
-MANAGED_RESPONSE: Final[dict[str, Field]] = {
-    "secret_type": MANAGED_FIELDS["secret_type"],
+MANAGED_ACCOUNT_RESPONSE_FIELDS: Final[dict[str, Field]] = {
+    "secret_type": MANAGED_ACCOUNT_FIELDS["secret_type"],
     "bindings": Map("IAM roles by resource."),
     "token_scopes": SCOPES_FIELD,
     "service_account_email": Text("Email of the service account."),
@@ -85,10 +88,13 @@ async def fetch_existing_account(engine: GCPSecretsEngine, email: str, stored_pr
         ) from None
 
 
-async def apply_managed_fields(
+async def apply_managed_account_fields(
     engine: GCPSecretsEngine, request: Request, account: ManagedAccount
 ) -> tuple[ManagedAccount, list[str]]:
-    """Return the record updated with the request's `MANAGED_FIELDS`, and warnings. A new one has no `secret_type`."""
+    """Return the account updated with the request's `MANAGED_ACCOUNT_FIELDS`, and any warnings.
+
+    An account that is being created is passed with an empty `secret_type`.
+    """
     secret_type = request.get("secret_type", "") or account.secret_type or ACCESS_TOKEN
     if secret_type not in {ACCESS_TOKEN, ACCOUNT_KEY}:
         raise BadRequest(f'invalid "secret_type" value: use {ACCESS_TOKEN} or {ACCOUNT_KEY}')
@@ -105,7 +111,7 @@ async def apply_managed_fields(
 
 
 def describe_managed_account(account: ManagedAccount) -> dict[str, Any]:
-    """Return the fields of a read that rolesets and static accounts share."""
+    """Return the response fields that rolesets and static accounts have in common."""
     fields = {"secret_type": account.secret_type, "service_account_email": account.email}
     optional = {"bindings": account.bindings, "token_scopes": account.token_scopes}
     return fields | {name: value for name, value in optional.items() if value}

@@ -1,4 +1,4 @@
-"""Impersonated accounts: the mount's own credentials request their access tokens, so they need no key."""
+"""Impersonated accounts, which need no key, because the mount requests their access tokens with its own credentials."""
 
 from datetime import datetime
 from typing import Any, Final
@@ -49,12 +49,16 @@ async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response
 
 
 def _describe_account(account: ImpersonatedAccount) -> dict[str, Any]:
-    names = {"service_account_email": account.email, "service_account_project": account.project}
-    return {**names, "token_scopes": account.token_scopes, "ttl": account.ttl}
+    account_fields = {"service_account_email": account.email, "service_account_project": account.project}
+    return {**account_fields, "token_scopes": account.token_scopes, "ttl": account.ttl}
 
 
 def compute_lifetime(account: ImpersonatedAccount, config: Config) -> float:
-    """Return a token's lifetime in seconds. The mount's `ttl` also applies to keys, so it is capped at one hour."""
+    """Return an access token's lifetime in seconds.
+
+    An account without a `ttl` uses the mount's `ttl`, capped at one hour. The cap is needed because the mount's `ttl`
+    also applies to service account keys, and may be longer than GCP allows for a token.
+    """
     requested = account.ttl or min(config.ttl or TTL_SECONDS_DEFAULT, TTL_SECONDS_DEFAULT)
     return max(1.0, min(requested, config.max_ttl or TTL_SECONDS_DEFAULT))
 

@@ -4,6 +4,8 @@ GCP chooses a key's ID, and a key has no label, so the intent (the write-ahead r
 account and the time. If the response to a creation is lost, the key is unusable, because the private key is lost too,
 but it counts against the account's limit. Cleanup deletes such a key from a roleset's account. On a static account it
 could be an operator's key, so it is only listed in the error that reports the key limit.
+
+An account's ledger is the stored record of what this mount has created for that account. Cleanup works from it.
 """
 
 import hashlib
@@ -106,18 +108,18 @@ async def _issue_key(records: Records[ManagedAccount], engine: GCPSecretsEngine,
 
 
 async def _create_leased_key(
-    engine: GCPSecretsEngine, request: Request, record: str, account: ManagedAccount
+    engine: GCPSecretsEngine, request: Request, storage_key: str, account: ManagedAccount
 ) -> Response:
     config = engine.get_config()
     lease = KeyLease(
-        record=record,
+        record=storage_key,
         project=account.project,
         email=account.email,
         bindings_digest=compute_bindings_digest(account),
         requested_at=engine.system.now(),
     )
     ttl = request.get("ttl", 0.0) or config.ttl
-    secret = Secret(KEY.name, ttl=ttl, max_ttl=config.max_ttl, internal=msgspec.to_builtins(lease))
+    secret = Secret(KEY_SECRET_TYPE.name, ttl=ttl, max_ttl=config.max_ttl, internal=msgspec.to_builtins(lease))
     intent = engine.system.intend(request, secret, due_seconds=REQUEST_SECONDS_MAX)
     options = [request.get(field) or choices[0] for field, choices in _CHOICES.items()]
     async with Creation(intent, rejections=REJECTIONS) as creation:
@@ -146,7 +148,7 @@ async def _delete_leased_key(engine: GCPSecretsEngine, lease: KeyLease) -> None:
     """Delete a key. If its ID is unknown, or it may still be propagating, leave it to cleanup."""
     consistent_at = lease.requested_at + PROPAGATION_SECONDS_MAX
 
-    def edit(ledger: Ledger) -> Ledger:
+    def add_key_to_clean_up(ledger: Ledger) -> Ledger:
         if not lease.key_id:
             return add_key_attempt(ledger, lease.requested_at)
         return replace(
@@ -161,7 +163,7 @@ async def _delete_leased_key(engine: GCPSecretsEngine, lease: KeyLease) -> None:
             ):
                 return
     with engine.view.transaction() as tx:
-        engine.edit_ledger(tx, lease.account, edit)
+        engine.edit_ledger(tx, lease.account, add_key_to_clean_up)
         schedule_cleanup(engine, tx, lease.email, POLL_INTERVAL_SECONDS)
     await tx.commit()
 
@@ -182,10 +184,10 @@ async def _renew_key(engine: GCPSecretsEngine, request: Request) -> Response:
         with engine.track_request("renew"):
             if not await gcp_iam.has_key(engine.gcp, lease.account, lease.key_id):
                 raise BadRequest("the key no longer exists in GCP")
-    return Response(secret=Secret(KEY.name, ttl=config.ttl, max_ttl=config.max_ttl))
+    return Response(secret=Secret(KEY_SECRET_TYPE.name, ttl=config.ttl, max_ttl=config.max_ttl))
 
 
-KEY: Final = SecretType(ACCOUNT_KEY, _revoke_key, renew=_renew_key, account_field="email")
+KEY_SECRET_TYPE: Final = SecretType(ACCOUNT_KEY, _revoke_key, renew=_renew_key, account_field="email")
 
 
 def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:

@@ -106,7 +106,11 @@ def is_conflict(error: CloudError) -> bool:
 async def retry_edit(
     gcp: GCPClient, edit: Callable[[], Awaitable[T]], *, is_pending: Callable[[CloudError], bool], deadline: float
 ) -> T:
-    """Retry a policy edit after `is_pending` errors and server errors. Each attempt rereads the policy first."""
+    """Run a policy edit, and retry it after server errors and after errors for which `is_pending` returns true.
+
+    `is_pending` identifies temporary errors, such as those caused by eventual consistency. Each attempt rereads the
+    policy first.
+    """
     rest = gcp.rest
     return await rest.retry_unknown_outcomes(
         lambda _is_retry: rest.retry_until_consistent(edit, is_pending=is_pending, deadline=deadline)

@@ -38,7 +38,7 @@ DISPLAY_NAME_CHARACTERS_MAX: Final = 100
 
 
 class AccountChange:
-    """A change of the record `name` in progress. `account` is the record that `commit` stores."""
+    """An update in progress of the roleset or static account `name`. `account` is the record that `commit` stores."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class AccountChange:
         self.warnings: list[str] = []
 
     async def start(self) -> None:
-        """Register the record in the ledger, and schedule a cleanup in case the change never completes."""
+        """Add the record's storage key to the ledger, and schedule a cleanup in case the change never completes."""
         engine, record_key = self._engine, self._records.prefix + self._name
         consistent_at = engine.system.now() + PROPAGATION_SECONDS_MAX
         with engine.view.transaction() as tx:
@@ -174,10 +174,10 @@ async def change_account(
     account: ManagedAccount,
     deadline: float | None = None,
 ) -> AsyncIterator[AccountChange]:
-    """Yield a change on which the caller runs steps. Then store the record, and delete what it no longer needs.
+    """Yield an `AccountChange` for the caller's provisioning steps. Then store the record, and clean up in GCP.
 
-    After a rejected step, delete what the earlier ones created. The caller holds the record's lock, and passes
-    a `deadline` if the request has already waited for GCP.
+    The cleanup deletes what the record no longer needs. After a rejected step, it deletes what the earlier steps
+    created. The caller holds the record's lock, and passes a `deadline` if the request has already waited for GCP.
     """
     change = AccountChange(engine, records, name, account, deadline or engine.gcp.rest.compute_deadline())
     async with engine.lock(account.email):

@@ -13,7 +13,7 @@ ACCESS_TOKEN: Final = "access_token"
 ACCOUNT_KEY: Final = "service_account_key"
 
 IMPORTED_TAG: Final = "imported"
-"""The `creation_tag` of a roleset's account that Vault created before a takeover. Only its email identifies it."""
+"""The `creation_tag` of a roleset's service account that was migrated from Vault. Only its email identifies it."""
 
 Bindings = dict[str, tuple[str, ...]]
 """Sorted IAM roles by resource name."""
@@ -38,7 +38,7 @@ class ManagedAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     token_key: ServiceAccountKey | None = None
     """The key that is exchanged for access tokens."""
     changed_at: float = 0.0
-    """When the account or its token key was last replaced, in Unix seconds. Propagation can take a minute."""
+    """When the account or its token key was last replaced, in Unix seconds. GCP can take a minute to apply this."""
 
     @property
     def name(self) -> AccountName:
@@ -79,7 +79,7 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     key_attempts: tuple[float, ...] = ()
     """Unix times of the key creation requests whose responses may have been lost. Only for a roleset's account."""
     consistent_at: float = msgspec.field(name="settles_at", default=0.0)
-    """Until this time, an object that GCP does not find may still appear."""
+    """GCP is eventually consistent. Until this Unix time, an object that it reports as not found may still appear."""
 
     @property
     def name(self) -> AccountName:

@@ -94,7 +94,10 @@ def list_resource_types() -> tuple[ResourceType, ...]:
 
 @cache
 def _index_types() -> dict[tuple[int, str], list[tuple[list[str], ResourceType]]]:
-    """Index the types' patterns by length and penultimate part. Compute Engine's `global` is optional, as in Vault."""
+    """Index the resource types by their pattern's number of segments and its second-to-last segment.
+
+    As in Vault, a Compute Engine name may omit the `global` segment, so such a pattern is also indexed without it.
+    """
     index = defaultdict(list)
     for resource_type in list_resource_types():
         for pattern in dict.fromkeys((resource_type.pattern, resource_type.pattern.replace("/global/", "/"))):

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from strongroom_node.engines.gcp.bindings import canonicalize_bindings
 from strongroom_node.engines.gcp.engine import GCPSecretsEngine
 from strongroom_node.engines.gcp.fields import (
-    MANAGED_FIELDS,
-    MANAGED_RESPONSE,
-    apply_managed_fields,
+    MANAGED_ACCOUNT_FIELDS,
+    MANAGED_ACCOUNT_RESPONSE_FIELDS,
+    apply_managed_account_fields,
     build_response,
     describe_managed_account,
     require_account,
@@ -30,7 +30,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_base62
 
 ACCOUNT_ID_CHARACTERS_MAX: Final = 30
-RANDOM_CHARACTERS: Final = 10
+ACCOUNT_ID_SUFFIX_LENGTH: Final = 10
 """Length of the random suffix of an account ID, about 50 bits. Vault uses the Unix time instead."""
 
 _PROJECT_ID: Final = re.compile(r"(?:[a-z][a-z0-9.-]{0,99}:)?[a-z][a-z0-9-]{0,62}")
@@ -39,9 +39,8 @@ _PROJECT_ID: Final = re.compile(r"(?:[a-z][a-z0-9.-]{0,99}:)?[a-z][a-z0-9-]{0,62
 def generate_email(roleset: str, project: str) -> str:
     """Choose the email of a new account. It starts with `vault`, as in Vault, because IAM conditions may require it."""
     stem = "vault" + re.sub(r"[^a-z0-9-]+", "-", roleset.lower())
-    account_id = (
-        f"{stem[: ACCOUNT_ID_CHARACTERS_MAX - RANDOM_CHARACTERS - 1]}-{random_base62(RANDOM_CHARACTERS).lower()}"
-    )
+    suffix = random_base62(ACCOUNT_ID_SUFFIX_LENGTH).lower()
+    account_id = f"{stem[: ACCOUNT_ID_CHARACTERS_MAX - ACCOUNT_ID_SUFFIX_LENGTH - 1]}-{suffix}"
     return f"{account_id}@{'.'.join(reversed(project.split(':')))}{ACCOUNT_DOMAIN}"
 
 
@@ -59,7 +58,7 @@ async def _write_roleset(engine: GCPSecretsEngine, request: Request) -> Response
     async with engine.lock(ROLESETS.prefix + name):
         before = ROLESETS.get(engine.view, name)
         blank_account = ManagedAccount(secret_type="", project=_read_project(request, before), email="")
-        roleset, warnings = await apply_managed_fields(engine, request, before or blank_account)
+        roleset, warnings = await apply_managed_account_fields(engine, request, before or blank_account)
         if not roleset.bindings:
             raise BadRequest("bindings are required for a role set")
         if before is not None and canonicalize_bindings(before.bindings) == canonicalize_bindings(roleset.bindings):
@@ -95,9 +94,9 @@ _PROJECT: Final = {"project": Text("ID of the service account's project. It cann
 PATHS = (
     *ROLESETS.paths(
         "roleset/{name}",
-        fields={"name": Text("Name of the roleset."), **_PROJECT, **MANAGED_FIELDS},
+        fields={"name": Text("Name of the roleset."), **_PROJECT, **MANAGED_ACCOUNT_FIELDS},
         describe=_describe_roleset,
-        response_fields=_PROJECT | MANAGED_RESPONSE,
+        response_fields=_PROJECT | MANAGED_ACCOUNT_RESPONSE_FIELDS,
         write=_write_roleset,
         delete=partial(delete_record, ROLESETS),
         has_create=True,

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from strongroom_node.engines.gcp.engine import GCPSecretsEngine
 from strongroom_node.engines.gcp.fields import (
     EMAIL_FIELD,
-    MANAGED_FIELDS,
-    MANAGED_RESPONSE,
-    apply_managed_fields,
+    MANAGED_ACCOUNT_FIELDS,
+    MANAGED_ACCOUNT_RESPONSE_FIELDS,
+    apply_managed_account_fields,
     build_response,
     describe_managed_account,
     fetch_existing_account,
@@ -30,7 +30,7 @@ async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response
         blank_account = ManagedAccount(secret_type="", project="", email="", changed_at=engine.system.now())
         before = STATIC_ACCOUNTS.get(engine.view, name) or blank_account
         email = read_email(request, before.email)
-        account, warnings = await apply_managed_fields(engine, request, before)
+        account, warnings = await apply_managed_account_fields(engine, request, before)
         with engine.track_request("make"):
             deadline = engine.gcp.rest.compute_deadline()
             existing = await fetch_existing_account(engine, email, before.project)
@@ -50,9 +50,16 @@ def _describe_account(account: ManagedAccount) -> dict[str, Any]:
 PATHS = (
     *STATIC_ACCOUNTS.paths(
         "static-account/{name}",
-        fields={"name": Text("Name of the static account."), "service_account_email": EMAIL_FIELD, **MANAGED_FIELDS},
+        fields={
+            "name": Text("Name of the static account."),
+            "service_account_email": EMAIL_FIELD,
+            **MANAGED_ACCOUNT_FIELDS,
+        },
         describe=_describe_account,
-        response_fields={**MANAGED_RESPONSE, "service_account_project": Text("Project of the service account.")},
+        response_fields={
+            **MANAGED_ACCOUNT_RESPONSE_FIELDS,
+            "service_account_project": Text("Project of the service account."),
+        },
         write=_write_account,
         delete=partial(delete_record, STATIC_ACCOUNTS),
         has_create=True,

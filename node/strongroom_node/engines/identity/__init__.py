@@ -31,6 +31,7 @@ def declare_identity_engine(
     """Declare the `identity/` engine on top of a node's identity store.
 
     `find_mount` looks up a mount by accessor, and `auth_types` returns the available auth method types.
+    `find_vault_grant` looks up an OIDC access token that Vault issued before its data was imported into this cluster.
     """
     return EngineType(
         name="identity",

@@ -122,7 +122,7 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
             _set_member_groups(engine, tx, request, base.id)
         if request.has("member_entity_ids"):
             member_changes = groups.compute_member_changes(tx, base.id, request.fields["member_entity_ids"])
-            if member_changes and group_type == "external":  # an empty list would remove the auth method's members
+            if member_changes and group_type == "external":  # an empty list would remove the members added at login
                 raise BadRequest(_EXTERNAL_MEMBERS_ERROR)
             groups.change_members(tx, base.id, member_changes[:_MEMBERSHIP_BATCH_SIZE], engine.store.ancestors)
         written_index = _require_group(tx, base.id).modify_index
@@ -163,7 +163,7 @@ def _set_member_groups(engine: IdentityEngine, tx: Transaction, request: Request
         groups.set_children(tx, group_id, children)
 
 
-async def write(engine: IdentityEngine, request: Request) -> Response | None:
+async def create_or_update_group(engine: IdentityEngine, request: Request) -> Response | None:
     """Update the group with the provided ID or name, or create a group."""
 
     def find(tx: Transaction) -> Group | None:
@@ -267,7 +267,7 @@ PATHS = (
     Path(
         "group",
         fields={**_FIELDS, **_ID},
-        update=write,
+        update=create_or_update_group,
         response_fields=responses.GROUP,
         help="Create or update a group.",
         title="Create a group",

@@ -81,13 +81,16 @@ def _build_aliases(
 
 
 def _reject_id_used_by_ancestor(engine: IdentityEngine, record_id: str, *prefixes: str) -> None:
-    """Reject an ID that an ancestor namespace uses: its entities and groups can be members of groups here, by ID."""
+    """Reject an ID that an ancestor namespace uses.
+
+    Groups refer to their members by ID, and a member may belong to an ancestor, so a duplicate ID would be ambiguous.
+    """
     if any(view.index_of(prefix + record_id) for view in engine.store.ancestors for prefix in prefixes):
         raise BadRequest("the ID is already in use in a parent namespace")
 
 
 async def put_entity(engine: IdentityEngine, fields: dict[str, Any]) -> None:
-    """Create or replace an entity and its aliases. Its group memberships stay. Raises BadRequest."""
+    """Create or replace an entity and its aliases. Its group memberships are unchanged. Raises BadRequest."""
     entity_id, now = _require_id(fields["id"]), engine.store.now()
     changes = _parse_common_fields(fields, now)
     _reject_id_used_by_ancestor(engine, entity_id, keys.ENTITY, keys.ENTITY_MERGED)
@@ -103,7 +106,7 @@ async def put_entity(engine: IdentityEngine, fields: dict[str, Any]) -> None:
 
 
 async def put_group(engine: IdentityEngine, fields: dict[str, Any]) -> None:
-    """Create or replace a group and its alias. Its members stay. Raises BadRequest."""
+    """Create or replace a group and its alias. Its members are unchanged. Raises BadRequest."""
     group_id, now, group_type = _require_id(fields["id"]), engine.store.now(), fields.get("type", "internal")
     changes = _parse_common_fields(fields, now)
     _reject_id_used_by_ancestor(engine, group_id, keys.GROUP)

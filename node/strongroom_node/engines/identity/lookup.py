@@ -11,7 +11,10 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 _VALUE_CHARACTERS_MAX: Final = 4096
-"""Maximum length of a lookup value, above that of any name, ID or accessor. Normalizing takes 0.2 us per character."""
+"""Maximum length of a lookup value. No valid name, ID or accessor is this long.
+
+The limit bounds CPU time, because normalizing a name takes 0.2 microseconds per character.
+"""
 
 
 def _parse_query(request: Request) -> tuple[str, str, str]:

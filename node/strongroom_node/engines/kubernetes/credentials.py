@@ -1,8 +1,8 @@
 """Service account tokens, and the objects that exist for the duration of their leases.
 
 The RBAC permissions in Vault's documentation do not allow reading accounts, roles or bindings, so the engine cannot
-check who owns an object. It therefore deletes an object only if the name was unused and is reserved for the lease, and
-if the object still has the UID that its creation returned.
+check who owns an object. It therefore deletes an object only if the name was unused before the lease was created, the
+name is still reserved for that lease, and the object still has the UID that the API returned when creating it.
 """
 
 from collections.abc import Mapping, Sequence
@@ -24,7 +24,7 @@ from strongroom_node.engines.kubernetes.objects import (
     is_namespace,
     plan_objects,
 )
-from strongroom_node.engines.kubernetes.roles import AUDIENCES_MAX, TOKEN_SECONDS_MIN
+from strongroom_node.engines.kubernetes.roles import AUDIENCES_MAX, TOKEN_TTL_SECONDS_MIN
 from strongroom_node.sdk import web
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
@@ -61,7 +61,7 @@ async def _issue_token(engine: KubernetesSecretsEngine, request: Request) -> Res
     intent = engine.system.intend(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
-    if intent.ttl < TOKEN_SECONDS_MIN:
+    if intent.ttl < TOKEN_TTL_SECONDS_MIN:
         raise BadRequest(f"Kubernetes requires a token TTL of at least 10 minutes, but the TTL is {intent.ttl:.0f} s")
     client = engine.build_client()
     engine.system.connection().require()
@@ -130,7 +130,7 @@ async def _require_unused_names(
     for manifest in manifests:
         try:
             await engine.call(client, "lookup", "POST", f"{manifest.collection}?dryRun=All", manifest.body)
-        except CallRejected as error:  # other rejections may be due to the objects that the dry run did not create
+        except CallRejected as error:  # other errors may only mean that an earlier dry run created no object
             if error.status == _CONFLICT:
                 raise BadRequest(f"{error}; add (random 10) or (uuid) to name_template") from None
 

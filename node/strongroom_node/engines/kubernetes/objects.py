@@ -18,7 +18,7 @@ STANDARD_LABELS: Final = {
     "app.kubernetes.io/managed-by": "HashiCorp-Vault",
     "app.kubernetes.io/created-by": "vault-plugin-secrets-kubernetes",
 }
-"""Vault's labels, which admission policies and clean-up jobs select."""
+"""The labels that Vault sets. Admission policies and clean-up jobs select objects by them."""
 
 NAME_CHARACTERS_MAX: Final = 253
 NAMESPACE_CHARACTERS_MAX: Final = 63

@@ -21,7 +21,7 @@ from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_warning_response
 
-TOKEN_SECONDS_MIN: Final = 600
+TOKEN_TTL_SECONDS_MIN: Final = 600
 """Minimum TTL of a token, which the Kubernetes API enforces."""
 
 NAMESPACES_MAX: Final = 5000
@@ -125,7 +125,7 @@ async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response 
 
     role = await ROLES.change(engine, request, update)
     warnings = [_check_name_template(role, engine.system.now())]
-    if any(0 < ttl < TOKEN_SECONDS_MIN for ttl in (role.token_default_ttl, role.token_max_ttl)):
+    if any(0 < ttl < TOKEN_TTL_SECONDS_MIN for ttl in (role.token_default_ttl, role.token_max_ttl)):
         warnings.append("Kubernetes requires a token TTL of at least 10 minutes; requests with a shorter TTL will fail")
     warning = "; ".join(filter(None, warnings))
     return build_warning_response(warning) if warning else None

@@ -59,7 +59,8 @@ def validate_secret_json(raw: bytes) -> bytes:
     """Return the JSON unchanged, or raise BadRequest if it exceeds a size, depth or key limit."""
     if len(raw) > BODY_BYTES_MAX:
         raise BadRequest(f"the secret is larger than {BODY_BYTES_MAX} bytes")
-    # Counting brackets bounds the depth, and counting commas and brackets bounds the members, without parsing.
+    # Parse only if a limit may be exceeded. The number of opening brackets is an upper bound on the depth. The number
+    # of commas and opening brackets is an upper bound on the number of keys and list items.
     brackets = count(raw, b"{", DEPTH_MAX + 1) + count(raw, b"[", DEPTH_MAX + 1)
     if brackets > DEPTH_MAX or (len(raw) > KEYS_MAX and count(raw, b",", KEYS_MAX + 1) + brackets > KEYS_MAX):
         _check_depth_and_keys(raw)

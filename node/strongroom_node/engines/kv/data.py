@@ -100,7 +100,10 @@ def add_and_trim_versions(
     origin: tuple[int, int] | None = None,
     operation: str = "data-write",
 ) -> SecretMetadata:
-    """Write a new version, and delete the versions that exceed `max_versions`."""
+    """Write a new version, and delete the versions that exceed `max_versions`.
+
+    Only undo passes `origin`. It is the number and creation time of the version that first had the restored data.
+    """
     now = engine.now()
     after, trimmed_versions = record.add_version(config, secret or new_secret(now), now, author, origin)
     erased_keys = [build_data_key(after, version_number) for version_number in trimmed_versions]
@@ -175,18 +178,18 @@ async def rebuild_response(engine: KVEngine, request: Request) -> Response | Non
     return Response(data=secret.describe_version(max(numbers), version))
 
 
-async def reject_bare_prefix(_engine: KVEngine, _request: Request) -> Response | None:
-    """Respond with a 404 and a warning that the bare prefix is not a secret."""
+async def reject_missing_secret_path(_engine: KVEngine, _request: Request) -> Response | None:
+    """Respond with a 404 and a warning to a request that has no secret path, such as `data/`."""
     return Response(warnings=["Non-listing operations on the root of a K/V v2 mount are not supported."], missing=True)
 
 
 PATHS = (
     Path(
         "data",
-        read=reject_bare_prefix,
-        update=reject_bare_prefix,
-        patch=reject_bare_prefix,
-        delete=reject_bare_prefix,
+        read=reject_missing_secret_path,
+        update=reject_missing_secret_path,
+        patch=reject_missing_secret_path,
+        delete=reject_missing_secret_path,
         help="The prefix of all secrets' data.",
     ),
     Path(

@@ -19,7 +19,7 @@ CONFIG: Final = "config"
 METADATA: Final = "metadata/"
 VERSIONS: Final = "versions/"
 UNVERSIONED: Final = "unversioned/"
-"""Prefix of KV v1 secrets. It is not shorter than `METADATA`, so every key still fits after an upgrade."""
+"""Prefix of KV v1 secrets. It is at least as long as `METADATA`, so no key becomes too long in an upgrade to v2."""
 
 _CONFIG_DEFAULT: Final = Config()
 _ID_CHARACTERS: Final = 20  # 119 bits: two secrets never share a storage prefix.
@@ -43,7 +43,7 @@ class KVEngine(Engine):
     """
 
     def __init__(self, context: MountContext) -> None:
-        """Initialize the mount. The first request checks whether an upgrade is pending."""
+        """Initialize the mount. The first request checks whether an upgrade from v1 to v2 is pending."""
         super().__init__(context)
         self.is_upgraded = False
         self.upgrade_lock = asyncio.Lock()

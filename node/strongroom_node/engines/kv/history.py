@@ -80,11 +80,13 @@ def digest_metadata(secret: SecretMetadata | None) -> str:
     return "" if secret is None else hashlib.sha256(msgspec.json.encode(secret.describe(), order="sorted")).hexdigest()
 
 
-def build_record(history: ImportedHistory, before: SecretMetadata) -> tuple[SecretMetadata, list[tuple[int, bytes]]]:
-    """Return the record that replaces `before`, and the data to store. Raises BadRequest if a version lacks data."""
+def build_record(
+    history: ImportedHistory, old_metadata: SecretMetadata
+) -> tuple[SecretMetadata, list[tuple[int, bytes]]]:
+    """Return the new metadata record and the version data to store. Raises BadRequest if a version lacks data."""
     bodies = []
     for number, version in enumerate(history.versions, history.current_version - len(history.versions) + 1):
-        stored = before.get_version(number)
+        stored = old_metadata.get_version(number)
         if version.data is not None:
             bodies.append((number, version.data.encode()))
         elif not version.destroyed and (stored is None or stored.destroyed or stored.created != version.created):
@@ -95,7 +97,7 @@ def build_record(history: ImportedHistory, before: SecretMetadata) -> tuple[Secr
         ),
         "custom_metadata": history.custom_metadata or None,
     }
-    return SecretMetadata(id=before.id, arrived_at=before.arrived_at, **fields), bodies
+    return SecretMetadata(id=old_metadata.id, arrived_at=old_metadata.arrived_at, **fields), bodies
 
 
 async def replace_history(engine: KVEngine, path: str, history: ImportedHistory, cas: str) -> None:
@@ -106,8 +108,8 @@ async def replace_history(engine: KVEngine, path: str, history: ImportedHistory,
         stored = load_secret(tx, path)
         if digest_metadata(stored) != cas:
             raise BadRequest("check-and-set parameter did not match the current metadata")
-        before = stored or msgspec.structs.replace(new_secret(engine.now()), arrived_at=engine.now())
-        after, bodies = build_record(history, before)
-        erased_keys = set(list_data_keys(before)).difference(list_data_keys(after))
-        store_secret(engine, tx, path, after, bodies=bodies, erased_keys=sorted(erased_keys))
+        old_metadata = stored or msgspec.structs.replace(new_secret(engine.now()), arrived_at=engine.now())
+        new_metadata, bodies = build_record(history, old_metadata)
+        erased_keys = set(list_data_keys(old_metadata)).difference(list_data_keys(new_metadata))
+        store_secret(engine, tx, path, new_metadata, bodies=bodies, erased_keys=sorted(erased_keys))
     await tx.commit()

@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.kv import custom_metadata
-from strongroom_node.engines.kv.data import reject_bare_prefix
+from strongroom_node.engines.kv.data import reject_missing_secret_path
 from strongroom_node.engines.kv.engine import (
     LIST_FIELDS,
     METADATA,
@@ -101,7 +101,10 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def rebuild_response(engine: KVEngine, request: Request) -> Response | None:
-    """Rebuild the response to a committed write. Raises NotFound if the keys belong to another write."""
+    """Rebuild the response to a committed write.
+
+    Raises NotFound if the storage keys that were written do not match this request.
+    """
     await rebuild_empty_response(engine, request)
     return _build_write_response(_parse_changes(request), engine.get_config().cas_required)
 
@@ -180,10 +183,10 @@ PATHS = (
     Path(
         "metadata",
         fields={**PAGE_FIELDS, "exclude_deleted": _EXCLUDE_DELETED},
-        read=reject_bare_prefix,
-        update=reject_bare_prefix,
-        patch=reject_bare_prefix,
-        delete=reject_bare_prefix,
+        read=reject_missing_secret_path,
+        update=reject_missing_secret_path,
+        patch=reject_missing_secret_path,
+        delete=reject_missing_secret_path,
         list=require_upgraded(list_keys),
         scan=require_upgraded(scan_keys),
         listing=_build_listing_prefix,

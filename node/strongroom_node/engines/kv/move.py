@@ -12,7 +12,7 @@ from strongroom_node.engines.kv.store import list_data_keys, load_body, store_se
 from strongroom_storage.transaction import Transaction
 
 _RECORD_GROWTH_BYTES: Final = 16
-"""Upper bound for the bytes that setting `arrived_at` adds to a record."""
+"""Upper bound for the bytes that a metadata record grows by when it gets `arrived_at`, the time of the move or copy."""
 
 
 class MountTransaction(NamedTuple):
@@ -37,7 +37,10 @@ class SecretMover:
 
     @property
     def is_rename(self) -> bool:
-        """Return whether only records move. Data is stored under the secret's ID, so a rename does not touch it."""
+        """Return whether this is a move within one mount.
+
+        Only the metadata record moves then, because the data of each version is stored under the secret's ID.
+        """
         return not self.is_copy and self.is_same_mount
 
     def estimate_size(self, name: str, target_name: str, secret: SecretMetadata, record_bytes: int) -> tuple[int, int]:

@@ -22,7 +22,7 @@ AUTHORS_MAX: Final = 500
 GAPS_MAX: Final = 100
 """Maximum gaps (past periods of deletion) stored per secret, at 22 bytes each.
 
-Older gaps are dropped, and undo cannot revert to a time before a dropped gap ended.
+Older gaps are dropped. An undo operation cannot restore the secret to a time before the end of a dropped gap.
 """
 
 
@@ -43,7 +43,8 @@ class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One version: when it was created, when it is or will be deleted (0: never), whether its data are destroyed.
 
     `created_by` and `deleted_by` are keys of `SecretMetadata.authors`, 0 if unknown. `destroyed_at` is 0 if unknown
-    too. If undo wrote the version, `origin` is the number and creation time of the version that first had its data.
+    too. If an undo operation created this version by restoring earlier data, `origin` is the number and creation time
+    of the version that first had that data.
     """
 
     created: int
@@ -63,7 +64,7 @@ class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return self.destroyed or 0 < self.deletion_time <= now
 
     def describe(self, authors: Mapping[int, dict[str, str]]) -> dict[str, Any]:
-        """Describe the version for a metadata read. `authors` holds the secret's described authors."""
+        """Describe the version for a metadata read. `authors` maps author keys to `Author.describe()` results."""
         return {
             "created_by": authors.get(self.created_by),
             "created_time": format_micros(self.created),

@@ -28,7 +28,7 @@ def load_config(tx: Transaction) -> Config:
 
 
 def load_secret(tx: Transaction, path: str) -> SecretMetadata | None:
-    """Read a secret's record within a transaction."""
+    """Read a secret's metadata within a transaction."""
     return tx.get_checked(METADATA + path, record.decode_secret)
 
 
@@ -43,10 +43,11 @@ def store_secret(
     config: Config | None = None,
     operation: str = "data-write",
 ) -> None:
-    """Write the record of the secret at `path`, or delete it if `secret` is None. `tx` is on the engine's view.
+    """Write the metadata of the secret at `path`, or delete it if `secret` is None. `tx` is on the engine's view.
 
-    `bodies` holds the number and JSON of each version whose data is not stored yet. `erased_keys` names the data to
-    delete, from `build_data_key` or `list_data_keys`. Other data is not touched, so a rename moves only the record.
+    `bodies` holds the number and JSON of each version whose data is not stored yet. `erased_keys` holds the storage
+    keys of the version data to delete, from `build_data_key` or `list_data_keys`. Other version data is not touched, so
+    renaming a secret moves only its metadata record.
     A caller that has loaded the mount's `config` in this transaction passes it, which saves a lookup.
     `operation` selects the type of the event to emit; "" emits no event.
     """

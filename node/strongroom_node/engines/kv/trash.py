@@ -1,6 +1,7 @@
 """The trash of a KV v2 mount: secrets whose metadata was deleted, until their `undo_window` has passed.
 
-An entry at `trash/<expiry>-<id>` holds the secret's record. Its data stays in place, where no path can reach it.
+An entry at `trash/<expiry>-<id>` holds the secret's record. The version data keeps its storage keys, but no API
+path leads to it.
 """
 
 import math
@@ -17,7 +18,7 @@ from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, micros
 from strongroom_storage.transaction import Transaction
 
 TRASH: Final = "trash/"
-PAGE_ENTRIES: Final = 256
+LIST_PAGE_SIZE: Final = 256
 PURGE_KEYS_MAX: Final = 1000
 """Number of deleted keys after which a purge starts another transaction. Deleting them takes a few milliseconds."""
 
@@ -55,7 +56,7 @@ def restore_secret(engine: KVEngine, tx: Transaction, key: str, trashed: Trashed
 def iter_trash(engine: KVEngine) -> Iterator[tuple[str, TrashedSecret]]:
     """Yield the storage key and content of each entry that has not expired."""
     after = f"{engine.now() + 1:016x}"
-    while names := engine.view.walk(TRASH, after, PAGE_ENTRIES):
+    while names := engine.view.walk(TRASH, after, LIST_PAGE_SIZE):
         for name in names:
             if (packed := engine.view.get(TRASH + name)) is not None:
                 yield TRASH + name, decode_trashed(packed)
@@ -64,7 +65,7 @@ def iter_trash(engine: KVEngine) -> Iterator[tuple[str, TrashedSecret]]:
 
 async def purge_expired(engine: KVEngine) -> float:
     """Erase the expired entries with their data. Return the next expiry in Unix seconds, or infinity."""
-    while names := engine.view.walk(TRASH, limit=PAGE_ENTRIES):
+    while names := engine.view.walk(TRASH, limit=LIST_PAGE_SIZE):
         now, key_count = engine.now(), 0
         if _parse_expiry(names[0]) > now:
             return _parse_expiry(names[0]) / MICROSECONDS

@@ -26,16 +26,20 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 _OVERHEAD_BYTES: Final = 200
-"""Upper bound for the size of a storage key without the secret's name, and for a record's growth besides its author."""
+"""Upper bound for the bytes per record that `estimate_bytes` does not measure.
+
+They are the storage key, excluding the secret's name, and the fields that an undo adds, excluding the author.
+"""
 
 
 @dataclass(slots=True, repr=False)
-class SnapshotFolder:
+class SnapshotRecords:
     """Decrypted records from a snapshot, by mount-relative key, and the snapshot's time in microseconds."""
 
     time: int = 0
     records: dict[str, bytes] = field(default_factory=dict)
     names: list[str] = field(default_factory=list)
+    """The mount-relative paths of the secrets in `records`, sorted."""
 
 
 class PlannedUndo(NamedTuple):
@@ -59,14 +63,15 @@ class PlannedUndo(NamedTuple):
 class SecretUndoer:
     """Reverts secrets to their state at `time`, or to the snapshot if `time` is None.
 
-    `trash_keys` maps a name to the trash entry of the secret that had the name at that time.
+    `trash_keys` maps a secret's path to the storage key of a trash entry. That entry holds the secret that was at the
+    path at `time`.
     """
 
     engine: KVEngine
     author: Author
     time: int | None
     trash_keys: Mapping[str, str]
-    snapshot: SnapshotFolder
+    snapshot: SnapshotRecords
 
     def plan(self, reader: StorageView | Transaction, name: str) -> PlannedUndo:
         """Plan the undo of one secret. Reads bypass the cache, so that a scan does not evict records in use."""

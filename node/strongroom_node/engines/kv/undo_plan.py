@@ -59,7 +59,10 @@ NO_CHANGE = UndoPlan()
 
 
 class PastState(NamedTuple):
-    """The version that a read returned at some time, or 0 if it returned none. `problem` prevents a restore."""
+    """The version that a read returned at some time, or 0 if it returned none.
+
+    `problem`, if set, is the reason why this state cannot be restored.
+    """
 
     version: int = 0
     problem: UndoProblem | None = None
@@ -81,7 +84,7 @@ def find_past_state(secret: SecretMetadata, time: int, now: int) -> PastState:
         return PastState(problem=UndoProblem.OUT_OF_ORDER)  # the clock stepped back, so `time` may be ambiguous
     if not existed_at(secret, time):
         return PastState()
-    if time < secret.gaps_known_from:
+    if time < secret.gaps_known_from:  # deletions before that time are not all recorded
         return PastState(problem=UndoProblem.HISTORY_INCOMPLETE)
     number = secret.current_version - newer_count
     if (version := secret.get_version(number)) is None:
@@ -202,4 +205,8 @@ def _is_readable(secret: SecretMetadata, now: int) -> bool:
 
 
 def _is_in_gap(secret: SecretMetadata, number: int, time: int) -> bool:
+    """Return whether `time` is in a gap, which is a past period in which version `number` was deleted.
+
+    Number 0 stands for the periods in which the whole secret was in the trash.
+    """
     return any(gap.number == number and gap.start <= time < gap.end for gap in secret.gaps)

@@ -22,7 +22,7 @@ from strongroom_storage.transaction import Transaction
 BATCH_SECRETS_MAX: Final = 256
 BATCH_BYTES_MAX: Final = 2 << 20
 """Limits of one upgrade transaction: a few milliseconds on the event loop, and well below the maximum of 8 MiB."""
-REQUEST_SECONDS_MAX: Final = 0.5
+UPGRADE_TIMEOUT_SECONDS: Final = 0.5
 """Time that one request spends on the upgrade before it tells the caller to retry."""
 
 _UPGRADING_ERROR: Final = (
@@ -45,7 +45,7 @@ def require_upgraded(handler: Handler) -> Handler:
     return run
 
 
-async def finish_upgrade(engine: KVEngine, timeout_seconds: float = REQUEST_SECONDS_MAX) -> None:
+async def finish_upgrade(engine: KVEngine, timeout_seconds: float = UPGRADE_TIMEOUT_SECONDS) -> None:
     """Upgrade until the deadline, or wait for the request that is upgrading. Raises BadRequest if secrets remain."""
     is_other_request_upgrading = engine.upgrade_lock.locked()
     async with engine.upgrade_lock:

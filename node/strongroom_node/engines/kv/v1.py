@@ -71,7 +71,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
 
 
 async def rebuild_response(engine: KVEngine, request: Request) -> Response | None:
-    """Rebuild the response to a committed write. Raises NotFound if the written storage keys are for another path."""
+    """Rebuild the lost response to a committed write. Raises NotFound if that write was to another path."""
     if list_written_keys(engine, request) != [UNVERSIONED + request.fields["path"]]:
         raise NotFound
     return None

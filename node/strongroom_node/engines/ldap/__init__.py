@@ -9,7 +9,7 @@ ENGINE = EngineType(
     name="ldap",
     summary="Manages accounts and passwords in an LDAP directory.",
     create=LDAPSecretsEngine,
-    # `library/<name>/status` also matches the pattern of a set, so the check-out paths come first.
+    # `library/<name>/status` also matches the path pattern of a library set, so the check-out paths come first.
     paths=(
         *config.PATHS,
         *root.PATHS,

@@ -69,7 +69,10 @@ async def find_by_bind_name(engine: LDAPSecretsEngine, name: str) -> str:
 
 
 async def find_managed_account(engine: LDAPSecretsEngine, username: str, dn: str = "") -> str:
-    """Return the current DN of a static role's or a library's account. Raises BadRequest, also for the bind account."""
+    """Return the current DN of a static role's or a library's account.
+
+    Raises BadRequest if the search fails, if it does not find exactly one entry, or if that entry is the bind account.
+    """
     config = engine.get_config()
     dn = await (find_by_bind_name(engine, dn) if dn else _find_by_attribute(engine, config.settings.userattr, username))
     try:
@@ -99,9 +102,9 @@ def _require_one_dn(entry_dns: list[str], description: str) -> str:
 class AccountRotation:
     """Implements `sdk.rotation.RotationTarget` for the entry `dn`.
 
-    One request sets a password atomically, so its result is reliable. Only the bind account also has to log in
-    afterwards: other accounts may be disabled or locked. An interrupted rotation sends its password again instead of
-    trying a login, because failed logins lock an account.
+    One request sets a password atomically, so its result is reliable. The new password is verified by a login only for
+    the bind account, because other accounts may be disabled or locked. An interrupted rotation sends its password again
+    instead of trying a login, because failed logins lock an account.
     """
 
     engine: LDAPSecretsEngine
@@ -140,7 +143,7 @@ class AccountRotation:
         except LDAPRequestRejected as error:
             if self.is_resumed and error.result.code in _ACCESS_ERRORS:
                 raise  # the earlier attempt may have set the password, so it stays pending
-            # A password history rejects the password that the earlier attempt has set.
+            # If the earlier attempt set this password, the directory's password history policy rejects it as reused.
             if not (self.is_resumed and await self._is_password_accepted(password)):
                 if self.is_resumed and self.is_root:  # the password may be set but not replicated yet
                     await self.engine.store_fallback_password(password)

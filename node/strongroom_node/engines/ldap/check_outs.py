@@ -1,4 +1,4 @@
-"""Check the accounts of a library set out and in. A check-in rotates the password, and so does the lease's expiry."""
+"""Check-out and check-in of a library set's accounts. A check-in or the lease's expiry rotates the password."""
 
 from functools import partial
 from typing import Any, Final
@@ -68,7 +68,10 @@ async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | 
 
 
 async def _check_in(engine: LDAPSecretsEngine, request: Request, *, is_forced: bool) -> Response | None:
-    """Check in the named accounts or, without names, the only one that the caller may check in."""
+    """Check in the accounts in `service_account_names`.
+
+    If that field is empty, check in the account that the caller may check in. Raise BadRequest if there are several.
+    """
     library_set, accounts = _read_set(engine.view, SETS.key(request))
     names = list(dict.fromkeys(request.get("service_account_names", ())))
     for username in names:

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 from strongroom_node.engines.ldap import root
 from strongroom_node.engines.ldap.accounts import DN_CHARACTERS_MAX
 from strongroom_node.engines.ldap.engine import (
-    CONNECT_SECONDS_MAX,
+    CONNECTION_TIMEOUT_SECONDS_MAX,
     PASSWORD_CHARACTERS,
-    RESPONSE_SECONDS_MAX,
+    REQUEST_TIMEOUT_SECONDS_MAX,
     LDAPSecretsEngine,
     is_bind_accepted,
 )
@@ -66,8 +66,10 @@ _SETTINGS_FIELDS: Final[dict[str, Field]] = {
         "Attribute that holds an account's name. Default: cn, or userPrincipalName for ad.", label="User attribute"
     ),
     "upndomain": Text("Domain that is appended to `binddn` to form a user principal name (UPN).", label="UPN domain"),
-    "connection_timeout": Duration(f"Connection timeout for each server, capped at {CONNECT_SECONDS_MAX:.0f} s."),
-    "request_timeout": Duration(f"Timeout of each request, capped at {RESPONSE_SECONDS_MAX:.0f} s."),
+    "connection_timeout": Duration(
+        f"Connection timeout for each server, capped at {CONNECTION_TIMEOUT_SECONDS_MAX:.0f} s."
+    ),
+    "request_timeout": Duration(f"Timeout of each request, capped at {REQUEST_TIMEOUT_SECONDS_MAX:.0f} s."),
     **{name: field for name, field in settings.FIELDS.items() if "tls" in name},
     **{name: settings.FIELDS[name] for name in ("certificate", "dereference_aliases")},
 }
@@ -170,7 +172,8 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
             )
         if await is_bind_accepted(config, config.bind_name, before.passwords.given.password, before.passwords.next):
             return replace(with_stored_passwords, fallback_password=written_password), _BOTH_ACCEPTED_WARNING
-    # Another `binddn` may be another name of the same account, and a replica may not have the rotated password yet.
+    # Keep the rotated password as a fallback, because it may still be needed. A different `binddn` may name the same
+    # account, and a directory replica that rejected the rotated password may not have received it yet.
     return replace(config, fallback_password=before.passwords.next or before.passwords.given.password), ""
 
 
@@ -207,7 +210,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
                 next_rotation = config.rotation_times.compute_due_time_after_step(config.passwords, now)
                 engine.system.schedule(tx, root.ROTATE.name, root.TASK_NAME, next_rotation)
         await tx.commit()
-    await engine.system.retry_removals()
+    await engine.system.retry_removals()  # failed lease revocations may succeed with the new configuration
     warning = "; ".join(filter(None, (warning, check_password_policy(engine.system, config.password_policy))))
     return build_warning_response(warning) if warning else None
 

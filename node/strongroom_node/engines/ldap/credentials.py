@@ -4,7 +4,7 @@ from functools import partial
 from typing import Final
 
 from strongroom_node.engines.ldap.accounts import search_entries
-from strongroom_node.engines.ldap.engine import RESPONSE_SECONDS_MAX, LDAPRequestRejected, LDAPSecretsEngine
+from strongroom_node.engines.ldap.engine import REQUEST_TIMEOUT_SECONDS_MAX, LDAPRequestRejected, LDAPSecretsEngine
 from strongroom_node.engines.ldap.records import ROLES
 from strongroom_node.engines.ldap.revocation import apply_record, list_tracked_dns, read_entry_ids, undo_creation
 from strongroom_node.engines.ldap.templates import build_template_values, generate_username, plan_account
@@ -20,7 +20,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.reservations import Reservation, release_reservation
 from strongroom_node.sdk.response import Response, Secret
 
-IN_FLIGHT_SECONDS_MAX: Final = RESPONSE_SECONDS_MAX + 5.0
+IN_FLIGHT_SECONDS_MAX: Final = REQUEST_TIMEOUT_SECONDS_MAX + 5.0
 """How long revocation waits for a change that may be in flight."""
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
@@ -37,6 +37,7 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
     display_name = "" if request.auth is None else request.auth.display_name
     username = generate_username(role, name, display_name, now)
     secret = Secret(ACCOUNT.name, ttl=role.default_ttl, max_ttl=role.max_ttl)
+    # The intent is a write-ahead record of the account. `intent.settle` replaces it with the lease.
     intent = engine.system.intend(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
@@ -49,7 +50,8 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
     reservation = Reservation(intent.lease_id, list(dict.fromkeys(map(normalize_dn, added_dns))))
     tracked_dns = list_tracked_dns([*plan.deletion.records, *plan.rollback.records])
     entry_ids = await read_entry_ids(engine, [dn for dn in tracked_dns if normalize_dn(dn) not in reservation.names])
-    # An interrupted creation may be partial or complete. The lease holds rendered LDIF, so it outlives its role.
+    # Store both the rollback and the deletion LDIF, because an interrupted creation may be partial or complete.
+    # The LDIF is stored already rendered, so that the lease can be revoked after its role is deleted.
     secret.internal = {
         "name": name,
         "ldif": [plan.rollback.text, plan.deletion.text],

@@ -18,9 +18,13 @@ from strongroom_storage.crypto.entropy import random_base62
 
 T = TypeVar("T")
 
-CONNECT_SECONDS_MAX: Final = 5.0
-RESPONSE_SECONDS_MAX: Final = 10.0
-"""Caps on the configured timeouts. A client is waiting, and a change must finish before a failover completes."""
+CONNECTION_TIMEOUT_SECONDS_MAX: Final = 5.0
+REQUEST_TIMEOUT_SECONDS_MAX: Final = 10.0
+"""Caps on the configured timeouts.
+
+They are short because a client is waiting, and because a write to the directory must finish before another node
+becomes active after a failover.
+"""
 
 PASSWORD_CHARACTERS: Final = 64
 PASSWORD_ATTEMPTS_MAX: Final = 20
@@ -92,7 +96,7 @@ class LDAPSecretsEngine(Engine):
                 await self.close()
 
     async def store_fallback_password(self, password: str) -> None:
-        """Store a password that the bind account may have, to be tried once the directory rejects the current one."""
+        """Store a password that the bind account may have. It is tried if the directory rejects the current one."""
         with self.view.transaction() as tx:
             if (config := CONFIG.get(tx)) is not None and config.passwords.next == password:
                 CONFIG.put(tx, "", config, replace(config, fallback_password=password))
@@ -156,8 +160,10 @@ async def is_bind_accepted(config: Config, name: str, *passwords: str) -> bool:
 def _limit_timeouts(settings: Settings) -> Settings:
     return replace(
         settings,
-        connection_timeout=min(settings.connection_timeout or CONNECT_SECONDS_MAX, CONNECT_SECONDS_MAX),
-        request_timeout=min(settings.request_timeout or RESPONSE_SECONDS_MAX, RESPONSE_SECONDS_MAX),
+        connection_timeout=min(
+            settings.connection_timeout or CONNECTION_TIMEOUT_SECONDS_MAX, CONNECTION_TIMEOUT_SECONDS_MAX
+        ),
+        request_timeout=min(settings.request_timeout or REQUEST_TIMEOUT_SECONDS_MAX, REQUEST_TIMEOUT_SECONDS_MAX),
     )
 
 

@@ -32,7 +32,7 @@ from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
 
 ACCOUNTS_MAX: Final = 250
-"""Maximum accounts of one set, which one request writes and rotates. Sets usually have fewer than 20."""
+"""Maximum accounts per set, because a single request stores and rotates them all. Sets usually have fewer than 20."""
 
 _RESERVED_SUFFIXES: Final = ("/status", "/check-in", "/check-out")
 
@@ -40,7 +40,10 @@ SCHEDULER: Final = RotationScheduler("rotate-account", ACCOUNTS, noun="account")
 
 
 async def rotate_account(engine: LDAPSecretsEngine, key: str, *, check_out_id: str = "", is_task: bool = False) -> None:
-    """Rotate an account's password if it needs rotation or, with `check_out_id`, if that check-out is still open."""
+    """Rotate an account's password if it needs rotation.
+
+    With `check_out_id`, the condition is instead that the account is still checked out under that ID.
+    """
     async with SCHEDULER.get_lock(engine, key):
         account = ACCOUNTS.get(engine.view, key)
         if account is None:

@@ -37,7 +37,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     rotation_window: float = 0.0
     disable_automated_rotation: bool = False
     fallback_password: str = ""
-    """A second candidate for the bind account's password, after a write or an interrupted rotation.
+    """A second candidate for the bind account's password, after a configuration write or an interrupted rotation.
 
     Active Directory accepts the previous password for an hour, so a bind does not show which of the two stays valid.
     """
@@ -77,8 +77,9 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def with_swapped_passwords(self, now: float) -> Self:
         """Return the configuration that binds with the fallback first.
 
-        The rejected password stays as the fallback: the server that rejected it may not have replicated it yet.
-        `changed_at` is set because the fallback may be a rotated password, which a later write could otherwise replace.
+        The rejected password becomes the fallback, because it may not have been replicated to the rejecting server yet.
+        `changed_at` is set because the newly preferred password may come from a rotation. Without `changed_at`, a later
+        configuration write could replace that password with an outdated `bindpass`.
         """
         account = msgspec.structs.replace(self.passwords.given, password=self.fallback_password)
         passwords = msgspec.structs.replace(self.passwords, given=account, changed_at=self.passwords.changed_at or now)
@@ -161,7 +162,7 @@ class LibraryAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
     @property
     def rotation_times(self) -> RotationTimes:
-        """Return a retry interval while the first password is unset. Afterwards, only a check-in starts a rotation."""
+        """Return a retry interval until the first rotation succeeds. Afterwards, only a check-in starts a rotation."""
         return RotationTimes(0.0 if self.passwords.changed_at else RESUME_DELAY_SECONDS)
 
     def with_rotation_step(self, passwords: Passwords) -> Self:
@@ -185,7 +186,7 @@ def validate_nested_name(name: str) -> str:
 def _index_managed_entry(
     tx: Transaction, _key: str, before: StaticRole | LibraryAccount | None, after: StaticRole | LibraryAccount | None
 ) -> None:
-    """Allow one static role or library account per entry: two would overwrite each other's passwords."""
+    """Allow one static role or library account per LDAP entry, because two would overwrite each other's passwords."""
     if before is not None:
         tx.delete(f"managed/{hash_name(before.normalized_dn)}")
     if after is not None:

@@ -1,4 +1,4 @@
-"""Apply the deletion or rollback of a dynamic account, to entries that may have been changed, moved or deleted."""
+"""Apply a dynamic account's `deletion_ldif` or `rollback_ldif`, even if entries were changed, moved or deleted."""
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -127,7 +127,8 @@ async def _find_moves(engine: LDAPSecretsEngine, entry_dns: Iterable[str], entry
 def _follow_moves(record: ModifyRecord | DeleteRecord, new_dns: Mapping[str, str]) -> ChangeRecord:
     """Return the record for the entries' new DNs.
 
-    A moved member is deleted under both DNs: Active Directory updates the value, and plain OpenLDAP does not.
+    A group member that has moved is removed under both its old and its new DN, because Active Directory updates the
+    group's member attribute after a move and plain OpenLDAP does not.
     """
     dn = new_dns.get(record.dn, record.dn)
     if isinstance(record, DeleteRecord):
@@ -169,7 +170,7 @@ async def _apply_idempotently(engine: LDAPSecretsEngine, record: ChangeRecord, p
         if code not in _ALREADY_IN_EFFECT and not is_unwilling_to_perform:
             raise
         parts = _split_modifications(record.modifications) if isinstance(record, ModifyRecord) else []
-        if len(parts) > 1:  # one value that is already gone fails the whole request, and the others would stay
+        if len(parts) > 1:  # retry each value separately, because one absent value fails the whole request
             for part in parts:
                 await _apply_idempotently(engine, ModifyRecord(record.dn, (part,)), password)
         elif is_unwilling_to_perform and not (parts and await _deletes_absent_value(engine, record.dn, parts[0])):

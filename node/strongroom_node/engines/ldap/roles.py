@@ -77,7 +77,7 @@ PATHS = with_nested_listing(
         describe=msgspec.structs.asdict,
         write=_write,
         has_create=True,
-        works_on_hold=True,
+        works_on_hold=True,  # allowed during the hold after a takeover, because LDAP is not changed
         help="Manage roles, which create an account for each lease.",
         list_help="List roles.",
     ),

@@ -19,8 +19,8 @@ SCHEDULER: Final = RotationScheduler("rotate-root", CONFIG, noun="configuration"
 async def _rotate(engine: LDAPSecretsEngine, name: str, *, is_task: bool = False) -> None:
     async with SCHEDULER.get_lock(engine, name):
         dn = await find_by_bind_name(engine, engine.get_config().bind_name)
-        store = partial(SCHEDULER.store_step, engine, name, is_task=is_task)
-        await AccountRotation(engine, dn, store, is_root=True).run(engine.get_config().passwords)
+        store_passwords = partial(SCHEDULER.store_step, engine, name, is_task=is_task)
+        await AccountRotation(engine, dn, store_passwords, is_root=True).run(engine.get_config().passwords)
 
 
 async def _rotate_now(engine: LDAPSecretsEngine, _request: Request) -> Response | None:
@@ -36,7 +36,7 @@ PATHS = (
         "rotate-root",
         update=_rotate_now,
         where=Where.ACTIVE,
-        help="Rotate the password of binddn. Afterwards, only this mount knows it.",
+        help="Rotate the password of binddn. Only this mount has the new password.",
         title="Rotate the bind password",
     ),
 )

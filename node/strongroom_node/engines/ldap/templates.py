@@ -51,7 +51,7 @@ class AccountPlan(NamedTuple):
 
 
 def sanitize_display_name(display_name: str) -> str:
-    """Replace the characters that could have a meaning in LDIF, a DN or a filter: callers may choose their names."""
+    """Replace characters that are special in LDIF, a DN or a filter, because callers can choose their display name."""
     return _UNSAFE_CHARACTER.sub("_", display_name)
 
 
@@ -81,7 +81,10 @@ def build_template_values(
 
 
 def plan_account(role: Role, values: dict[str, Any]) -> AccountPlan:
-    """Render and parse a role's LDIF templates. Raises BadRequest. The largest take 50 ms, so use a thread."""
+    """Render and parse a role's LDIF templates. Raises BadRequest.
+
+    Call this on a thread, because the largest templates take 50 ms.
+    """
     return AccountPlan(
         render_ldif("creation_ldif", role.creation_ldif, values),
         render_ldif("deletion_ldif", role.deletion_ldif, values),

@@ -1,6 +1,7 @@
 """Dynamic Nomad tokens.
 
-Nomad chooses a token's accessor, so the intent (the write-ahead record) identifies the token by a unique name.
+An intent (a write-ahead record) is stored before a token is created, and is settled (replaced with a lease) afterwards.
+The intent identifies the token by a unique name, because the accessor is unknown until Nomad responds.
 """
 
 from functools import partial
@@ -29,7 +30,7 @@ IN_FLIGHT_SECONDS_MAX: Final = RESPONSE_TIMEOUT_SECONDS + 5.0
 """How long revocation waits for a creation request that may be in flight."""
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
-"""Delay before revocation runs again: a delayed request to Nomad may create the token after the first revocation."""
+"""Delay before a second revocation, which is needed because a late request may create the token after the first."""
 
 SUFFIX_BYTES: Final = 10
 """Number of random bytes in the suffix of a token's name. Vault appends a timestamp instead."""

@@ -112,7 +112,7 @@ class NomadEngine(Engine):
         if self._tls is None or self._tls[0] != config:
             try:
                 self._tls = config, await self.system.run_blocking(config.create_tls_context)
-            except ValueError:  # like an outage, so that revocations wait for a valid configuration
+            except ValueError:  # reported as an outage, so that revocations wait for a valid configuration
                 raise SystemUnreachable(f"{INVALID_TLS_MESSAGE}; correct config/access") from None
         return self._tls[1]
 
@@ -122,7 +122,10 @@ class NomadEngine(Engine):
 
 
 def decode_response(response: WebResponse, response_type: type[T]) -> T:
-    """Decode the body of a successful response. Raises SystemUnreachable if invalid: the outcome is unknown."""
+    """Decode the body of a successful response.
+
+    Raises SystemUnreachable if the body is invalid, because the outcome of the request is then unknown.
+    """
     try:
         return msgspec.json.decode(response.body, type=response_type)
     except JSON_ERRORS:

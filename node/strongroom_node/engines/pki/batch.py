@@ -17,7 +17,9 @@ class SignatureRequest(NamedTuple):
 
 
 Steps = Generator[SignatureRequest | None, Any, T]
-"""A job that yields between steps. It runs outside the request's task, possibly in a thread, so it uses no store.
+"""A job that yields between steps.
+
+The job must not access the store, because it runs outside the request's task, possibly in a thread.
 
 Only a job with an external key yields a `SignatureRequest`. `PKIEngine.run_steps` resumes it with the signature.
 """

@@ -1,4 +1,4 @@
-"""Turn the fields of a request for a CA certificate into its subject, key usages and constraints. Pure."""
+"""Turn the fields of a request for a CA certificate into its subject, key usages and constraints. No I/O."""
 
 from collections.abc import Iterable
 from typing import Any, Final
@@ -62,7 +62,7 @@ _CA_USAGES: Final = frozenset({"CertSign", "CRLSign"})
 
 
 def build_ca_role(request: Request) -> Role:
-    """Build a role that allows every name: the operator who creates a CA chooses its name."""
+    """Build a role that allows every name, because the operator who creates a CA chooses its name."""
     list_fields: dict[str, Any] = {
         name: tuple(request.get(name, ()))
         for name in (*_SUBJECT_FIELDS, "key_usage", "ext_key_usage", "ext_key_usage_oids")

@@ -1,4 +1,4 @@
-"""Convert a request and its CSR into the single form that `evaluate_request` accepts."""
+"""Convert a request and its CSR into a `CertificateRequest`, which `evaluate_request` checks against a role."""
 
 from collections.abc import Awaitable, Mapping
 from ipaddress import ip_address
@@ -21,7 +21,7 @@ from strongroom_node.sdk.request import Request
 
 _INLINE_CSR_CHARACTERS_MAX: Final = 4 << 10
 """Maximum size of a CSR that is parsed on the event loop, which takes up to about 2 ms. Most CSRs are under 2 KiB."""
-_GLOB: Final = "*"
+_WILDCARD: Final = "*"
 _UNSUPPORTED_TYPES: Final = {
     OTHER_NAME: "otherName (not UTF-8)",
     0xA3: "x400Address",
@@ -157,7 +157,7 @@ def expand_role_templates(engine: PKIEngine, request: Request, role: Role) -> Ro
     if not (role.allowed_domains_template or role.allowed_uri_sans_template):
         return role
     entity_id = "" if request.auth is None else request.auth.entity_id
-    forbidden_characters = "" if role.allow_globs_in_identity_templates else _GLOB
+    forbidden_characters = "" if role.allow_globs_in_identity_templates else _WILDCARD
     changes = {}
     for field, is_templated in (
         ("allowed_domains", role.allowed_domains_template),

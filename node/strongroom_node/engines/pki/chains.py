@@ -1,4 +1,4 @@
-"""Build the chain from each issuer to its root. Pure."""
+"""Build the chain from each issuer to its root. No I/O."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -21,8 +21,8 @@ def find_chains(
     """Return for each issuer the ids from the issuer itself up to its most distant ancestor.
 
     A cross-signed CA gives its children several possible parents: a self-signed one is preferred, then the one that
-    expires last. `previous_chains` are from before issuers were added or removed. They record which signatures
-    were verified, so an issuer whose parent still exists is only verified against the new issuers.
+    expires last. `previous_chains` is this function's result from before issuers were added or removed. It shows
+    which signatures were verified, so an issuer whose parent still exists is only verified against the new issuers.
     `signature_checks` is a cache that this function reads and fills.
     """
     previous_chains = previous_chains or {}

@@ -1,9 +1,12 @@
 """CRL building, scheduling and storage.
 
-A CRL belongs to a CA: a subject and key, shared by all its issuer certificates. Encoded entries are stored in parts,
-grouped by the week in which their certificates expire. Parts are append-only, and the CRL's head records how many bytes
-of each part it includes. The old CRL therefore stays intact until the new head is written, and a rebuild writes few
-records.
+Each CA has one CRL. Issuers with the same subject and key count as one CA.
+
+A CRL's encoded entries are stored in append-only chunks called parts, grouped by the week in which their certificates
+expire. The head is a record with the rest of the CRL and the number of bytes that the CRL includes from each part. The
+old CRL therefore stays intact until the new head is written, and a rebuild writes few records.
+
+A pending entry is a revocation that no complete CRL includes yet.
 """
 
 import asyncio
@@ -53,7 +56,7 @@ DELTA_ENTRIES_MAX: Final = 15_000
 """Number of entries at which the complete CRL is rebuilt instead of the delta CRL, which would save nothing."""
 
 _PARTS_PER_YIELD: Final = 8
-"""Parts that are read before yielding to other requests: 0.5 ms."""
+"""The number of parts that are read before yielding to other requests. Reading them takes 0.5 ms."""
 _CONFLICTS_MAX: Final = 10
 NO_CRL_SIGNER_ERROR: Final = (
     "Issuer equivalency set with associated keys lacked an issuer with CRL Signing KeyUsage; refusing to rebuild CRL "
@@ -203,10 +206,10 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
     """Attempt one rebuild. Return whether it included all pending entries, or None if a concurrent rebuild won."""
     prefix, config, now = f"{CRL_PREFIX}{ca_id}/", engine.get_crl_config(), engine.now()
     previous_head = load_crl_head(engine, ca_id)
-    pending_names = [] if config.disable else engine.view.walk(prefix + "new", limit=PENDING_ENTRIES_MAX)
-    selected_names = _select_entries_of_earliest_weeks(pending_names)
-    changed_parts, sizes = _append_entries(engine, ca_id, previous_head, selected_names)
-    expired_weeks = _find_expired_weeks(previous_head) - {name.partition("/")[0] for name in selected_names}
+    pending_entry_keys = [] if config.disable else engine.view.walk(prefix + "new", limit=PENDING_ENTRIES_MAX)
+    selected_entry_keys = _select_entries_of_earliest_weeks(pending_entry_keys)
+    changed_parts, sizes = _append_entries(engine, ca_id, previous_head, selected_entry_keys)
+    expired_weeks = _find_expired_weeks(previous_head) - {name.partition("/")[0] for name in selected_entry_keys}
     parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in expired_weeks)
     number = _compute_next_crl_number(engine, ca_id, previous_head)
     next_update = now + int(parse_duration(config.expiry))
@@ -238,7 +241,7 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
         _require_crl_issuer(tx, revocation_signer, ca_id)
         for key, content in changed_parts.items():
             tx.put(f"{prefix}part/{key}", content)
-        for key in selected_names:
+        for key in selected_entry_keys:
             tx.delete(f"{prefix}new/{key}")
         for key in sizes.keys() - dict(parts).keys():
             tx.delete(f"{prefix}part/{key}")
@@ -248,7 +251,7 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
         else:
             tx.delete(prefix + "delta")
     await tx.commit()
-    return len(selected_names) == len(pending_names) < PENDING_ENTRIES_MAX
+    return len(selected_entry_keys) == len(pending_entry_keys) < PENDING_ENTRIES_MAX
 
 
 def _is_superseded(tx: Transaction, ca_id: str, head: CRLHead | None, number: int) -> bool:
@@ -287,7 +290,7 @@ def _find_expired_weeks(head: CRLHead | None) -> set[str]:
     """Return the expiry weeks that had already passed when the last CRL was built.
 
     An entry must remain until it has appeared on a CRL issued after its certificate expired (RFC 5280, section 3.3).
-    The caller therefore keeps a week for one more CRL if it receives new entries.
+    If an expired week receives new entries, the caller therefore keeps that week's entries for one more CRL.
     """
     if head is None or head.is_disabled:
         return set()
@@ -296,7 +299,7 @@ def _find_expired_weeks(head: CRLHead | None) -> set[str]:
 
 
 def _append_entries(
-    engine: PKIEngine, ca_id: str, head: CRLHead | None, pending_names: list[str]
+    engine: PKIEngine, ca_id: str, head: CRLHead | None, pending_entry_keys: list[str]
 ) -> tuple[dict[str, bytes], dict[str, int]]:
     """Append pending entries to their parts, and return the changed parts and the sizes of all parts."""
     sizes = {} if head is None else dict(head.parts)
@@ -305,7 +308,7 @@ def _append_entries(
     for key in sizes:
         week, _, number = key.partition("/")
         last_part_numbers[week] = max(last_part_numbers.get(week, 0), int(number, 16))
-    for name in pending_names:
+    for name in pending_entry_keys:
         week = name.partition("/")[0]
         key = f"{week}/{last_part_numbers.setdefault(week, 0):04x}"
         if sizes.get(key, 0) >= PART_BYTES_MAX:
@@ -321,8 +324,9 @@ def _append_entries(
 def import_crl(engine: PKIEngine, ca_id: str, head: CRLHead, pending_keys: Iterable[str]) -> None:
     """Store a CRL that Vault or OpenBao signed, during a takeover. The store must have no concurrent users.
 
-    `pending_keys` yields the pending keys of its entries. They move to the parts now, because a rebuild takes only
-    `PENDING_ENTRIES_MAX` entries, and the first CRLs would lack the others.
+    `pending_keys` yields the storage keys of the CRL's entries, which are stored as pending entries. All of them are
+    moved to the parts now. A rebuild handles only `PENDING_ENTRIES_MAX` pending entries, so the first rebuilt CRLs
+    would otherwise be incomplete.
     """
     prefix, keys = f"{CRL_PREFIX}{ca_id}/", iter(pending_keys)
     while batch := list(islice(keys, PENDING_ENTRIES_MAX)):
@@ -396,8 +400,8 @@ async def refresh_crls(engine: PKIEngine) -> float:
         if find_revocation_signer(engine, ca_id) is None:
             continue
         head, delta = load_crl_head(engine, ca_id), load_delta_crl(engine, ca_id)
-        is_scheduled = config.auto_rebuild or config.disable
-        has_pending_entries = not is_scheduled and bool(engine.view.walk(f"{CRL_PREFIX}{ca_id}/new", limit=1))
+        defers_rebuilds = config.auto_rebuild or config.disable
+        has_pending_entries = not defers_rebuilds and bool(engine.view.walk(f"{CRL_PREFIX}{ca_id}/new", limit=1))
         if head is None or has_pending_entries or head.next_update - now < rebuild_lead_seconds:
             await _rebuild_or_log(engine, ca_id, publish_crl(engine, ca_id))
             due = now
@@ -416,6 +420,6 @@ async def refresh_crls(engine: PKIEngine) -> float:
 
 
 async def _rebuild_or_log(engine: PKIEngine, ca_id: str, rebuild: Awaitable[None]) -> None:
-    """Await a rebuild. The failure of one CA's HSM must not stop the CRLs of the others, nor the tidy."""
+    """Await a rebuild and log an HSM failure, so that it does not stop the other CAs' rebuilds or the tidy."""
     if error := await catch_external_key_error(engine, ca_id, rebuild):
         _log.warning("CRL was not rebuilt, its external key cannot sign", error=str(error))

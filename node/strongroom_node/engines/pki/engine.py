@@ -47,7 +47,7 @@ ISSUER_PREFIX: Final = "issuer/"
 CERTIFICATE_PREFIX: Final = "cert/"
 """`cert/<serial number>`."""
 URLS: Final = Records("config/urls", CertificateURLs)
-CLUSTER: Final = Records("config/cluster", ClusterURLs)
+CLUSTER_CONFIG: Final = Records("config/cluster", ClusterURLs)
 CRL_CONFIG: Final = Records("config/crl", CRLConfig)
 KEY_DIRECTORY: Final = "config/keys"
 ISSUER_DIRECTORY: Final = "config/issuers"
@@ -58,7 +58,7 @@ ISSUERS_MAX: Final = 256
 OCSP_SIGNATURES_MAX: Final = 4
 """Maximum concurrent HSM calls for a mount's OCSP responses, so that anonymous clients leave capacity for issuance."""
 
-ISSUING: Final = "issuing-certificates"
+ISSUING_CERTIFICATES: Final = "issuing-certificates"
 CRL_SIGNING: Final = "crl-signing"
 _EMPTY_DIRECTORY: Final = NameDirectory()
 _NO_URLS: Final = CertificateURLs()
@@ -117,7 +117,10 @@ class LoadedIssuer:
 
     @cached_property
     def ca_id(self) -> str:
-        """Return the ID of the CA that revocations belong to: a hash of subject and key, shared by its certificates."""
+        """Return the ID of the CA that revocations belong to.
+
+        The ID is a hash of the subject and the public key, so all certificates of one CA have the same ID.
+        """
         return hashlib.sha256(self.certificate.subject.public_bytes() + self.public_key_der).hexdigest()[:16]
 
     @cached_property
@@ -166,7 +169,7 @@ class PKIEngine(Engine):
         self.empty_deltas: dict[str, tuple[CRLHead, DeltaCRL]] = {}
         """For each CA without a stored delta CRL: its complete CRL, and the empty delta CRL signed for it."""
         self.file_versions: dict[str, Any] = {}
-        """The version of each public file by path, and when this node first saw it; see `conditional.py`."""
+        """For If-Modified-Since: the version of each CA certificate or CRL by path, and when this node first saw it."""
 
     def now(self) -> int:
         """Return the current time in Unix seconds."""
@@ -235,11 +238,12 @@ class PKIEngine(Engine):
 
     def get_cluster_config(self) -> ClusterURLs:
         """Return the mount's external URLs."""
-        return CLUSTER.get(self.view) or _NO_CLUSTER_URLS
+        return CLUSTER_CONFIG.get(self.view) or _NO_CLUSTER_URLS
 
     def run_steps(self, key: object, steps: Steps[T]) -> Awaitable[T]:
-        """Run steps that use a key: in a thread for a slow key, otherwise interleaved with those of other requests.
+        """Run a job that uses a key. `steps` is a generator that yields between the steps of the job.
 
+        If the key is slow to use, the job runs in a thread. Otherwise it is interleaved with other requests' jobs.
         With an external key, this waits for the HSM and raises the errors of `ExternalKeys.sign`.
         """
         if isinstance(key, ExternalKey):

@@ -3,7 +3,7 @@
 import msgspec
 
 from strongroom_node.engines.pki.batch import Steps
-from strongroom_node.engines.pki.engine import ISSUING, LoadedIssuer, PKIEngine, load_issuer
+from strongroom_node.engines.pki.engine import ISSUING_CERTIFICATES, LoadedIssuer, PKIEngine, load_issuer
 from strongroom_node.engines.pki.inventory import (
     build_storage_entries,
     extract_indexed_names,
@@ -44,7 +44,10 @@ def resolve_signing_issuer(engine: PKIEngine, reference: str) -> SigningIssuer:
     """Resolve an issuer reference for signing. Raise BadRequest if it is unknown or cannot issue certificates."""
     issuer_id = engine.find_issuer(reference)
     issuer = engine.get_issuer(issuer_id)
-    signer, urls = engine.get_signer(issuer_id, issuer, ISSUING), resolve_issuer_urls(engine, issuer_id, issuer)
+    signer, urls = (
+        engine.get_signer(issuer_id, issuer, ISSUING_CERTIFICATES),
+        resolve_issuer_urls(engine, issuer_id, issuer),
+    )
     return SigningIssuer(issuer_id, issuer, signer, engine.get_chain(issuer), urls, engine.now())
 
 
@@ -117,5 +120,5 @@ def sign_certificate(
 
 def require_unrevoked_issuer(store: StorageView | Transaction, issuer_id: str) -> None:
     """Raise BadRequest if the issuer was revoked between signing a certificate and storing or returning it."""
-    if ISSUING not in load_issuer(store, issuer_id).stored.usage:
+    if ISSUING_CERTIFICATES not in load_issuer(store, issuer_id).stored.usage:
         raise BadRequest("the issuer was revoked during the request; nothing was issued")

@@ -1,4 +1,8 @@
-"""Add and remove keys and issuers in a transaction, and keep their names, defaults and chains consistent."""
+"""Add and remove keys and issuers in a transaction, and keep their names, defaults and chains consistent.
+
+A directory (`NameDirectory`) is one record that maps the IDs of a mount's keys, or of its issuers, to their names. It
+also holds the default. A `path` parameter is that record's storage key: `KEY_DIRECTORY` or `ISSUER_DIRECTORY`.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
@@ -84,7 +88,7 @@ def remove_from_directory(tx: Transaction, path: str, record_id: str) -> bool:
     """Remove a key or an issuer from its directory. If it was the default, clear the default and return True."""
     directory = load_directory(tx, path)
     was_default = directory.default == record_id
-    names = {other: name for other, name in directory.names.items() if other != record_id}
+    names = {other_id: name for other_id, name in directory.names.items() if other_id != record_id}
     default = "" if was_default else directory.default
     tx.put(path, records.encode(msgspec.structs.replace(directory, names=names, default=default)))
     return was_default
@@ -105,7 +109,7 @@ def add_key(tx: Transaction, key: SigningKey, name: str = "") -> tuple[str, bool
 
 
 def add_keys(tx: Transaction, keys: Sequence[SigningKey], name: str = "") -> dict[str, bool]:
-    """Store keys and link them to issuers with the same public key. Return by ID whether each key is new."""
+    """Store keys and link them to issuers with the same public key. Map each key's ID to whether it is new."""
     key_ids, is_new_by_id = _map_public_keys_to_ids(tx), dict[str, bool]()
     for record in map(build_key_record, keys):
         key_id = key_ids.get(record.public)
@@ -130,7 +134,10 @@ def add_keys(tx: Transaction, keys: Sequence[SigningKey], name: str = "") -> dic
 
 
 def _update_external_reference(tx: Transaction, key_id: str, record: CAKey) -> None:
-    """Store the new reference of an external key. A key never moves silently between an HSM and the mount."""
+    """Store the new reference of an external key.
+
+    Raise BadRequest if that would turn an external (HSM) key into a private key stored in the mount, or the reverse.
+    """
     stored = records.decode_key(tx.get(KEY_PREFIX + key_id) or b"")
     if bool(stored.external_key_ref) != bool(record.external_key_ref):
         form = "an external key" if stored.external_key_ref else "a private key"
@@ -251,7 +258,7 @@ async def precompute_chain_signatures(
 ) -> SignatureChecks:
     """Verify in a thread the signatures that `update_chains` will need after issuers are added or removed.
 
-    If another request changes the issuers in the meantime, `update_chains` verifies the few missing ones itself.
+    If another request changes the issuers in the meantime, `update_chains` verifies the missing signatures itself.
     """
     issuers = {
         issuer_id: issuer for issuer_id, issuer in _load_issuers(engine.view).items() if issuer_id not in removed

@@ -65,7 +65,10 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, cache_
     serial_number_source: str = "json-csr"
     allow_backdating: bool = False
     unused_key_bits: int = 0
-    """The requested `key_bits` if the key type has no size. Stored separately, as older nodes would enforce it."""
+    """The requested `key_bits` if the key type has no configurable size.
+
+    The value is not stored in `key_bits`, because nodes that run an older version would enforce it.
+    """
 
 
 class CertificateURLs(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -98,7 +101,7 @@ class ClusterURLs(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 class NameDirectory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A mount's issuers or keys: their names by ID ("" if unnamed), and the default."""
+    """An index of a mount's issuers or keys: the name for each ID ("" if unnamed), and the ID of the default."""
 
     names: dict[str, str] = {}
     default: str = ""
@@ -115,7 +118,7 @@ class NameDirectory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 
     def list_ids(self, after: str, limit: int) -> list[str]:
         """Return the sorted IDs that are greater than `after`, at most `limit` of them (-1: all)."""
-        return sorted(name for name in self.names if name > after)[: None if limit < 0 else limit]
+        return sorted(record_id for record_id in self.names if record_id > after)[: None if limit < 0 else limit]
 
 
 class CAKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -180,7 +183,7 @@ class RevocationRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
 
 
 class CRLHead(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The root record of a complete CRL, whose encoded entries are stored separately, in chunks called parts.
+    """The main record of a complete CRL, whose encoded entries are stored separately, in chunks called parts.
 
     The CRL's DER is `header`, then the parts, then `trailer`. `parts` holds each part's key, relative to the CA's
     prefix, and how many of its bytes belong to this CRL. While CRLs are disabled, the parts are retained but not

@@ -73,7 +73,7 @@ async def revoke_certificate(
     """Revoke a certificate and, unless `auto_rebuild` is set, wait for a CRL that lists it. Idempotent."""
     serial, config, now = format_serial_key(certificate.serial_number), engine.get_crl_config(), engine.now()
     not_after = int(certificate.not_valid_after_utc.timestamp())
-    # A deleted issuer's certificates are revoked by another issuer of the same CA.
+    # If the certificate's issuer was deleted, use another issuer of the same CA (same subject and key).
     signer_id = (
         issuer_id
         if issuer_id in engine.get_issuer_directory().names

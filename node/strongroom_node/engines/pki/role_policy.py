@@ -1,4 +1,4 @@
-"""Role evaluation: the only module that decides whether a name is allowed. Pure.
+"""Role evaluation: the only module that decides whether a name is allowed. No I/O.
 
 Every issuance path calls `evaluate_request`, which collects all violations in the order in which Vault checks them.
 """
@@ -39,14 +39,17 @@ from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.parsing.globs import GlobIndex, matches_any
 
 NAMES_MAX: Final = 100
-"""Maximum names per certificate. Each name adds an entry to the inventory."""
+"""Maximum names per certificate. Each name adds an entry to the index of issued certificates."""
 
 URI_BYTES_MAX: Final = 2048
 COMMON_NAME_CHARACTERS_MAX: Final = 64
 """Maximum length of a common name: ub-common-name in RFC 5280, appendix A.1."""
 
 TOTAL_NAME_CHARACTERS_MAX: Final = 64 << 10
-"""Limit on all names of a request together, equal to the CSR limit. Each name is compared with each role pattern."""
+"""Maximum total length of a request's names, equal to the maximum size of a CSR.
+
+The limit bounds CPU time, because each name is compared with each of the role's patterns.
+"""
 
 
 _INLINE_COMPARISONS_MAX: Final = 500

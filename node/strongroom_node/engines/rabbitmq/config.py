@@ -34,7 +34,11 @@ Each virtual host costs one request to RabbitMQ for every new user.
 """
 
 _REGEX_CHARACTER_REPLACEMENTS: Final = str.maketrans(dict.fromkeys("\\^$|*+?()[]{}", "_"))
-"""Regex characters to replace: callers choose display names, and RabbitMQ puts `{username}` in patterns unescaped."""
+"""Replaces regex metacharacters in a display name with `_`.
+
+Callers choose their display names, which become part of the username. RabbitMQ substitutes the username for
+`{username}` in permission patterns without escaping it.
+"""
 
 T = TypeVar("T")
 

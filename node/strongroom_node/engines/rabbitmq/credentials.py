@@ -41,6 +41,7 @@ async def _create_user(engine: RabbitMQEngine, request: Request) -> Response | N
     password = engine.system.generate_password(connection.password_policy)
     lease_config = LEASE.get(engine.view) or RabbitMQLeaseConfig()
     secret = Secret(USER.name, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl, internal={"username": username})
+    # The intent is a write-ahead record, so that the user is revoked even if this request never stores its lease.
     intent = engine.system.intend(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
@@ -73,7 +74,7 @@ def plan_creation_requests(
 
 
 async def _delete_user(engine: RabbitMQEngine, username: str) -> None:
-    """Delete a user if it exists. RabbitMQ closes its connections."""
+    """Delete a user if it exists. RabbitMQ then closes the user's connections."""
     with suppress(ResourceNotFound):
         await engine.call_api("remove", "DELETE", "users", username)
 

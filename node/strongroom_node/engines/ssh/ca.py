@@ -65,13 +65,13 @@ async def create_stored_ca(engine: SSHEngine, request: Request) -> StoredCA:
         key_spec = keypair.parse_key_spec(request.get("key_type"), request.get("key_bits"), RSA_BITS_DEFAULT)
         private = await engine.system.run_long(key_spec.generate_key)
     elif reference := request.get("external_key_ref"):
-        return await _pin_external_key(engine, reference)
+        return await _build_ca_with_external_key(engine, reference)
     else:
         private = await engine.system.run_blocking(import_key_pair, private_text, public_text)
     return build_stored_ca(private, public_text)
 
 
-async def _pin_external_key(engine: SSHEngine, reference: str) -> StoredCA:
+async def _build_ca_with_external_key(engine: SSHEngine, reference: str) -> StoredCA:
     """Build the record of an issuer with an external key. External keys require storage format 4."""
     public = await engine.system.external_keys.fetch_public_key(reference)
     is_curve_supported = not isinstance(public, ec.EllipticCurvePublicKey) or public.curve.name in keypair.CURVE_NAMES
@@ -131,7 +131,8 @@ async def read_public_key_file(engine: SSHEngine, _request: Request) -> Response
 
 def encode_public_key_file(stored: StoredCA) -> Response:
     """Return an issuer's public key as one line of plain text."""
-    line = stored.public.splitlines()[0]  # only the first line was checked, and sshd would trust them all
+    # Only the first line of an imported key is validated, and sshd would trust the key on every line.
+    line = stored.public.splitlines()[0]
     return Response(raw=EncodedResponse(200, line.strip().encode() + b"\n", "text/plain"))
 
 

@@ -42,7 +42,7 @@ class StoredCA(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def id(self) -> str:
-        """The issuer's ID. It is derived from the key, so that all nodes agree on it for a CA of an earlier release."""
+        """The issuer's ID. It is derived from the key, because a CA from an earlier release has no stored ID."""
         return self.inherited_id or str(UUID(bytes=hashlib.sha256(self.public_without_comment.encode()).digest()[:16]))
 
     @property
@@ -168,7 +168,7 @@ def check_issuer_limit(tx: Transaction) -> None:
 
 
 def require_multi_issuer_support(view: StorageView) -> None:
-    """Raise BadRequest while a node of the cluster would ignore `issuer_ref` and sign with the default issuer."""
+    """Raise BadRequest until all nodes support multiple issuers. An older node would sign with the default issuer."""
     if not view.is_format_readable(_MULTIPLE_ISSUERS_FORMAT):
         raise BadRequest(
             f"multiple or named SSH issuers require storage format {_MULTIPLE_ISSUERS_FORMAT}, "

@@ -175,7 +175,8 @@ async def select_default(engine: SSHEngine, request: Request) -> Response | None
     return response
 
 
-def _locate_record(engine: SSHEngine, captures: Mapping[str, str]) -> str | int:
+def _find_issuer_storage_key(engine: SSHEngine, captures: Mapping[str, str]) -> str | int:
+    """Return the storage key that a watch on this path observes, or the index 0 if the issuer does not exist."""
     issuer = find_issuer(engine.view, captures["issuer_ref"])
     return 0 if issuer is None else locate_issuer(engine.view, issuer.id)
 
@@ -215,7 +216,7 @@ PATHS = (
         read=read_issuer,
         update=rename_issuer,
         delete=delete_issuer,
-        record=_locate_record,
+        record=_find_issuer_storage_key,
         response_fields=_RESPONSE_FIELDS,
         help="Read, rename or delete an issuer.",
     ),
@@ -224,7 +225,7 @@ PATHS = (
         fields={"issuer_ref": _REFERENCE},
         read=read_public_key_file,
         unauthenticated=True,
-        record=_locate_record,
+        record=_find_issuer_storage_key,
         help="Read an issuer's public key.",
     ),
     Path(

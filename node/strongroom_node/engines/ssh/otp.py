@@ -21,11 +21,12 @@ from strongroom_node.sdk.response import Response, Secret
 from strongroom_storage.crypto.entropy import generate_uuid7
 from strongroom_storage.transaction import Transaction
 
-OTPS: Final = "otp/"
-"""Prefix of OTP records. The key is the OTP's timestamp and its SHA-256 hash, as storage paths are not encrypted.
+OTP_PREFIX: Final = "otp/"
+"""Storage prefix of OTP records. A record's key is the OTP's timestamp followed by the OTP's SHA-256 hash.
 
-The timestamp makes OTPs that expire together adjacent. An OTP has 74 random bits, so the hash needs no salt. OTPs of
-earlier releases are fully random and keyed by their hash alone; a node of such a release cannot find timestamped OTPs.
+The OTP is hashed because storage paths are not encrypted. An OTP has 74 random bits, so the hash needs no salt. The
+timestamp comes first so that OTPs that expire together are adjacent in storage. OTPs of earlier releases are fully
+random and keyed by their hash alone; a node of such a release cannot find timestamped OTPs.
 """
 _TIMESTAMPED_OTP: Final = re.compile("([0-9a-f]{8})-([0-9a-f]{4})-7")
 _OTP_CHARACTERS_MAX: Final = 64
@@ -99,7 +100,7 @@ def build_otp_path(password: str) -> str:
         _TIMESTAMPED_OTP.match(password),
         hashlib.sha256(password.encode(errors="replace")).hexdigest(),
     )
-    return OTPS + "".join(timestamp_match.groups() if timestamp_match else ()) + digest
+    return OTP_PREFIX + "".join(timestamp_match.groups() if timestamp_match else ()) + digest
 
 
 def put_otp(tx: Transaction, path: str, record: OTPRecord) -> None:

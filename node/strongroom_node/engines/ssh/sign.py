@@ -180,14 +180,14 @@ def _select_principals(engine: SSHEngine, request: Request, role: SigningRole) -
         raise BadRequest(f"a certificate can have at most {PRINCIPALS_MAX} principals")
     if not requested or allowed.strip() == "*":
         return requested
-    names = frozenset(split_comma_list(allowed))
+    allowed_names = frozenset(split_comma_list(allowed))
     if is_templated:
-        names = frozenset(filter(None, (engine.expand_template(request, text) for text in names)))
-    if not names:
+        allowed_names = frozenset(filter(None, (engine.expand_template(request, text) for text in allowed_names)))
+    if not allowed_names:
         raise BadRequest("role is not configured to allow any principals")
-    max_domain_length = max(map(len, names)) if is_host else 0
+    max_domain_length = max(map(len, allowed_names)) if is_host else 0
     for name in requested:
-        if not (_is_host_allowed(name, names, max_domain_length, role) if is_host else name in names):
+        if not (_is_host_allowed(name, allowed_names, max_domain_length, role) if is_host else name in allowed_names):
             raise BadRequest(f"{name} is not a valid value for valid_principals")
     return requested
 

@@ -40,8 +40,8 @@ async def validate_code(engine: TOTPEngine, request: Request) -> Response | None
         if matching_time_steps.intersection(key.used_time_steps):
             raise BadRequest("code already used; wait until the next time period")
         if matching_time_steps:
-            oldest = key.totp.counter(now) - key.totp.skew
-            used = sorted(matching_time_steps.union(number for number in key.used_time_steps if number >= oldest))
+            oldest_time_step = key.totp.counter(now) - key.totp.skew
+            used = sorted(matching_time_steps.union(step for step in key.used_time_steps if step >= oldest_time_step))
             KEYS.put(tx, name, key, msgspec.structs.replace(key, used_time_steps=tuple(used)))
     await tx.commit()
     return Response(data={"valid": bool(matching_time_steps)})

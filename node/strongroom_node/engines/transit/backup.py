@@ -36,7 +36,7 @@ _INCOMPATIBILITY_WARNINGS: Final = {
 
 
 async def backup(engine: TransitEngine, request: Request) -> Response | None:
-    """Return a plaintext backup if the key's configuration allows it, and note the backup in the key's record."""
+    """Return a plaintext backup if the key's configuration allows it, and store the time in the key's `backup_info`."""
     name = validate_name(request.fields["name"])
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)

@@ -15,14 +15,17 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 ITEMS_MAX: Final = 10_000
-"""Maximum items per batch. The listener's JSON limits allow this many. With RSA-4096, they take 30 s on one thread."""
+"""Maximum items per batch. The listener's JSON limits allow this many.
+
+With RSA-4096, a full batch takes 30 s on one thread.
+"""
 
 EXTERNAL_ITEMS_MAX: Final = 1000
 """Maximum items per batch for an external key. They go to the HSM one at a time, so other requests are not starved."""
 
 SLICE_ITEMS: Final = 16
 """Items per slice. A slice of slow operations occupies a pool thread for up to 50 ms before other jobs can run."""
-SLICE_ITEMS_LARGE: Final = 128
+FAST_OPERATION_SLICE_ITEMS: Final = 128
 """Slice size for fast operations that run on a thread only because the request is large."""
 YIELD_INTERVAL_SECONDS: Final = 0.001
 """How long a batch runs on the event loop before it yields to other requests."""
@@ -129,7 +132,7 @@ async def run_batch(
     `build_error` converts an error message to a result.
     """
     is_off_loop = is_slow or len(request.body) > INLINE_BYTES_MAX
-    size = SLICE_ITEMS_LARGE if is_off_loop and not is_slow else SLICE_ITEMS
+    size = FAST_OPERATION_SLICE_ITEMS if is_off_loop and not is_slow else SLICE_ITEMS
     yield_at = time.perf_counter() + YIELD_INTERVAL_SECONDS
     results: list[Result] = []
     failure_count = 0

@@ -26,7 +26,7 @@ TEXT_BYTES_MAX: Final = 64 << 10
 CHAIN_LENGTH_MAX: Final = 16
 """Maximum certificates in a chain, which is stored in the version's record. No known verifier accepts more."""
 
-_NO_VERSION: Final = "no such key version"
+_NO_SUCH_VERSION_MESSAGE: Final = "no such key version"
 
 
 def format_chain(chain: Iterable[bytes]) -> str:
@@ -48,7 +48,7 @@ def _get_signing_key(engine: TransitEngine, request: Request) -> TransitKey:
 def _select_version(key: TransitKey, request: Request) -> int:
     version_number = int(request.get("version", key.latest_version))
     if not record.may_decrypt_or_verify(key, version_number):
-        raise BadRequest(_NO_VERSION)
+        raise BadRequest(_NO_SUCH_VERSION_MESSAGE)
     return version_number
 
 

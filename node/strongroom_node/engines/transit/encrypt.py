@@ -54,7 +54,7 @@ class EncryptItem(BatchItem, frozen=True, kw_only=True, gc=False):
 
 
 class EncryptionTarget(msgspec.Struct, frozen=True):
-    """The key version that a request encrypts with, its ciphertext prefix, and the source of nonces."""
+    """The key version that a request encrypts with, its number and ciphertext prefix, and the source of nonces."""
 
     key: TransitKey
     version: KeyVersion
@@ -248,7 +248,7 @@ PATHS = (
         update=encrypt,
         exists=key_exists,
         where=Where.ANY,
-        writes=lambda engine, names: engine.get_key(names["name"]) is None,
+        writes=lambda engine, path_fields: engine.get_key(path_fields["name"]) is None,
         response_fields=responses.CIPHERTEXT,
         help="Encrypt a plaintext or a batch of them.",
         title="Encrypt",

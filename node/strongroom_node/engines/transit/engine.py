@@ -68,7 +68,7 @@ class TransitEngine(Engine):
         return version
 
     def open_external_version(self, key: TransitKey, version_number: int) -> ExternalVersion:
-        """Return a version of an external key, for one request. Raises BadRequest unless the mount has the grant."""
+        """Return a version of an external key, for one request. Raises BadRequest unless the mount may use the key."""
         return ExternalVersion(self.system.external_keys, self.get_version(key, version_number))
 
     def read_version_record(self, key: TransitKey, version_number: int) -> VersionRecord:
@@ -78,7 +78,10 @@ class TransitEngine(Engine):
     async def generate_material(
         self, key_type: KeyType, key_size: int = 0, external_key_ref: str = ""
     ) -> VersionRecord:
-        """Generate key material, off the event loop for RSA, or pin an external key. Raises BadRequest."""
+        """Generate key material, off the event loop for RSA. Raises BadRequest.
+
+        For an external key, only its reference and public key are recorded, with a locally generated HMAC key.
+        """
         self.check_all_nodes_support_key_type(key_type)
         if key_type.is_external:
             if not external_key_ref:

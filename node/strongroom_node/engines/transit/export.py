@@ -25,7 +25,10 @@ _PUBLIC_EXPORT_TYPES: Final = frozenset({"public-key", "certificate-chain"})
 
 
 def select_versions(key: TransitKey, text: str | None) -> list[int]:
-    """Return the versions that a URL selects: a number, `latest`, or else all that may decrypt. Raises BadRequest."""
+    """Return the key versions that `text`, the version in the request path, selects. Raises BadRequest.
+
+    `text` is a version number, `latest`, or None for all available versions from `min_decryption_version` on.
+    """
     if text is None:
         return list(range(max(key.first_version, key.min_decryption_version), key.latest_version + 1))
     if text == "latest":

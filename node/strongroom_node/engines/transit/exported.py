@@ -72,11 +72,11 @@ def encode_as_backup(document: dict[str, Any]) -> bytes:
         raise BadRequest(f"invalid key: {error}") from error
     if key.type not in KEY_TYPES or KEY_TYPES[key.type].is_external or key.kdf not in {COUNTER_KDF, HKDF}:
         raise BadRequest("the key's type or key derivation function is not supported")
-    first = key.min_decryption_version
+    first_version = key.min_decryption_version
     entries = {
         str(number): _convert_material(KEY_TYPES[key.type], version.key)
         | {"hmac_key": version.hmac_key, "creation_time": version.created, "convergent_version": _CONVERGENT_VERSION}
-        for number, version in enumerate(key.versions, first)
+        for number, version in enumerate(key.versions, first_version)
     }
     policy = msgspec.structs.asdict(key) | {
         "versions": None,
@@ -84,8 +84,8 @@ def encode_as_backup(document: dict[str, Any]) -> bytes:
         "type": gojson.TYPE_NUMBERS[key.type],
         "key_size": HMAC_KEY_BYTES_MIN if key.type == "hmac" else 0,  # any size but 0 identifies an HMAC key
         "kdf": int(key.kdf == HKDF),
-        "latest_version": first + len(entries) - 1,
-        "min_available_version": first if first > 1 else 0,
+        "latest_version": first_version + len(entries) - 1,
+        "min_available_version": first_version if first_version > 1 else 0,
         "Imported": key.imported_key,
         "AllowImportedKeyRotation": key.imported_key_allow_rotation,
     }

@@ -1,7 +1,7 @@
 """Vault's backup format: Go's JSON, with key components as JSON numbers. No other module knows the format.
 
-A backup is untrusted input. Every value is validated before use, and the library rebuilds every key from its components
-and rejects inconsistent ones.
+A backup is untrusted input. Every value is validated before use, and the `cryptography` library rebuilds every key
+from its components and rejects inconsistent ones.
 """
 
 import json
@@ -70,7 +70,10 @@ TYPE_NUMBERS: Final = {
     "mldsa-87": 14,
     "external-key": 10000,
 }
-"""OpenBao's key type numbers. Vault's match up to 9. In Vault, 10 is a managed key, 11 HMAC, and 12 and 13 CMAC."""
+"""OpenBao's key type numbers.
+
+Vault uses the same numbers for types 0 to 9. In Vault, 10 is a managed key, 11 is HMAC, and 12 and 13 are CMAC.
+"""
 _TYPES_BY_NUMBER: Final = {number: KEY_TYPES[name] for name, number in TYPE_NUMBERS.items()}
 _VAULT_HMAC_NUMBER: Final = 11
 
@@ -171,7 +174,9 @@ def _encode_version(key: TransitKey, version_number: int, stored: VersionRecord)
         "certificate_chain": [encode_base64(der) for der in stored.chain] or None,
     }
     family = key.key_type.family
-    if family is KeyFamily.EXTERNAL:  # OpenBao ignores the pin
+    if family is KeyFamily.EXTERNAL:
+        # The pin identifies the external key, by its public key or by a ciphertext that only it decrypts. OpenBao
+        # ignores these fields.
         pin = {"pinned_public_key": encode_base64(stored.public), "key_check": encode_base64(stored.key_check)}
         return entry | pin | {"public_key": "", "external_key_ref": stored.external_key_ref}
     if family is KeyFamily.ECDSA:
@@ -300,7 +305,7 @@ def _find_entry(
 def _check_derivation(
     policy: dict[str, Any], key_type: KeyType, entries: list[dict[str, Any]], *, derived: bool, convergent: bool
 ) -> None:
-    if derived and not key_type.derives:
+    if derived and not key_type.supports_derivation:
         raise BadRequest(f"key derivation not supported for keys of type {key_type.name}")
     if derived and not 0 <= _require_int(policy.get("kdf", 0)) < len(_KDFS):
         raise BadRequest("the backup's key derivation function is unknown")
@@ -415,7 +420,8 @@ def _read_rsa_key(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
         rsa.RSAPublicNumbers(_require_int(numbers["E"]), _require_int(numbers["N"])),
     )
     try:
-        check_rsa_numbers(private_key)  # no test signature: a backup may have thousands of versions
+        # Check only the numbers, without a test signature, because a backup may have thousands of versions.
+        check_rsa_numbers(private_key)
     except ValueError as error:
         raise BadRequest(f"error importing key: {error}") from None
     private = private_key.private_key(unsafe_skip_rsa_key_validation=True)

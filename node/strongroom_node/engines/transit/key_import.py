@@ -53,18 +53,18 @@ async def _read_imported_version(engine: TransitEngine, request: Request, key_ty
     if key_type.is_external:
         raise BadRequest("unable to import keys to a policy of type external key")
     engine.check_all_nodes_support_key_type(key_type)
-    public = request.get("public_key", "")
+    public_key_pem = request.get("public_key", "")
     if not request.has("ciphertext"):
-        return parse_public_key(key_type, public)
+        return parse_public_key(key_type, public_key_pem)
     algorithm = parse_oaep_hash(request.get("hash_function"))
-    blob = decode_base64_field(request.get("ciphertext"), "could not decode the ciphertext: ")
+    wrapped_key = decode_base64_field(request.get("ciphertext"), "could not decode the ciphertext: ")
     wrapping_key = get_wrapping_key(engine)
     if wrapping_key is None:
         raise BadRequest("this mount has no wrapping key yet; read wrapping_key first")
     version_record = await engine.system.run_blocking(
-        lambda: parse_key_material(key_type, unwrap_key(wrapping_key, blob, algorithm))
+        lambda: parse_key_material(key_type, unwrap_key(wrapping_key, wrapped_key, algorithm))
     )
-    if public and parse_public_key(key_type, public).public != version_record.public:
+    if public_key_pem and parse_public_key(key_type, public_key_pem).public != version_record.public:
         raise BadRequest("public_key does not match the key in ciphertext")
     return version_record
 
@@ -74,7 +74,7 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
     name = validate_name(request.fields["name"])
     key_type = parse_requested_type(request)
     derived = request.get("derived", False)
-    if derived and not key_type.derives:
+    if derived and not key_type.supports_derivation:
         raise BadRequest(f"key derivation not supported for keys of type {key_type.name}")
     auto_rotate_period = record.validate_rotation_period(request.get("auto_rotate_period", 0.0))
     allow_rotation = request.get("allow_rotation", False)

@@ -56,7 +56,7 @@ class KeyType:
     """True if keys of this type encrypt and decrypt."""
     signs: bool = False
     """True if keys of this type sign and verify. These are also the only types with a public key."""
-    derives: bool = False
+    supports_derivation: bool = False
     """True if keys of this type support derivation from a context."""
     is_external: bool = False
     """True if the keys stay in an HSM or a KMS. The external key then determines which operations work."""
@@ -75,7 +75,7 @@ def _define_aead_type(name: str, key_bytes: int, nonce_bytes: int, cipher: Calla
         nonce_bytes=nonce_bytes,
         cipher=cipher,
         encrypts=True,
-        derives=True,
+        supports_derivation=True,
     )
 
 
@@ -100,7 +100,7 @@ KEY_TYPES: Final[dict[str, KeyType]] = {
         _define_aead_type("aes256-gcm96", 32, 12, AESGCM),
         _define_aead_type("chacha20-poly1305", 32, 12, ChaCha20Poly1305),
         _define_aead_type("xchacha20-poly1305", 32, 24, XChaCha20Poly1305),
-        KeyType("ed25519", KeyFamily.ED25519, "ed25519", signs=True, derives=True),
+        KeyType("ed25519", KeyFamily.ED25519, "ed25519", signs=True, supports_derivation=True),
         _define_ecdsa_type("ecdsa-p256", "P-256", ec.SECP256R1()),
         _define_ecdsa_type("ecdsa-p384", "P-384", ec.SECP384R1()),
         _define_ecdsa_type("ecdsa-p521", "P-521", ec.SECP521R1()),

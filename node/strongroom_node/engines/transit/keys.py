@@ -51,7 +51,7 @@ class KeySettings:
         key_type = self.key_type
         if self.convergent and not self.derived:
             raise BadRequest("convergent encryption requires derivation to be enabled")
-        if self.derived and not key_type.derives:
+        if self.derived and not key_type.supports_derivation:
             raise BadRequest(f"key derivation and convergent encryption not supported for keys of type {key_type.name}")
         if self.convergent and key_type.family is not KeyFamily.AEAD:
             raise BadRequest(f"convergent encryption not supported for keys of type {key_type.name}")
@@ -118,7 +118,8 @@ async def get_or_create_key(engine: TransitEngine, name: str, settings: KeySetti
             key = settings.build_key(engine.now())
             put_new_version(tx, name, None, key, version_record)
         else:
-            KEYS.put(tx, name, key, key)  # a concurrent request created it; it must be durable before it is used
+            # A concurrent request created the key. Write it again, so that the commit waits until it is durable.
+            KEYS.put(tx, name, key, key)
     await tx.commit()
     return key
 
@@ -143,7 +144,7 @@ def describe_key(engine: TransitEngine, name: str, key: TransitKey, context: byt
         "supports_encryption": key_type.encrypts,
         "supports_decryption": key_type.encrypts,
         "supports_signing": key_type.signs,
-        "supports_derivation": key_type.derives,
+        "supports_derivation": key_type.supports_derivation,
     }
     if key.has_vault_type_name:
         data["type"] = VAULT_MLDSA_TYPE

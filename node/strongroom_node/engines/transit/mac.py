@@ -41,9 +41,12 @@ class HMACItem(BatchItem, frozen=True, kw_only=True, gc=False):
     input: str | None = None
 
 
-def parse_mac_algorithm(request: Request, *names: str) -> str:
-    """Return the hash named by the URL, a field in `names` or `algorithm`; SHA-256 by default. Raises BadRequest."""
-    candidates = (request.fields.get(name) for name in ("urlalgorithm", *names, "algorithm"))
+def parse_mac_algorithm(request: Request, *extra_fields: str) -> str:
+    """Return the request's hash algorithm, by default SHA-256. Raises BadRequest.
+
+    The URL takes precedence, then the fields in `extra_fields`, then the `algorithm` field.
+    """
+    candidates = (request.fields.get(name) for name in ("urlalgorithm", *extra_fields, "algorithm"))
     name = next((text for text in candidates if text), HASH_DEFAULT)
     if name not in HASHES:
         raise BadRequest(f'unsupported algorithm "{name[:32]}"')
@@ -59,8 +62,8 @@ def _generate_mac(version: KeyVersion, version_number: int, algorithm: str, text
     }
 
 
-def _verify_mac(version: KeyVersion, algorithm: str, text: str | None, body: str) -> Result:
-    provided_mac = decode_base64_field(body, "unable to decode verification HMAC as base64: ")
+def _verify_mac(version: KeyVersion, algorithm: str, text: str | None, encoded_mac: str) -> Result:
+    provided_mac = decode_base64_field(encoded_mac, "unable to decode verification HMAC as base64: ")
     return {
         "valid": hmac.compare_digest(
             version.compute_hmac(algorithm, decode_base64_field(text, INPUT_ERROR_PREFIX)), provided_mac
@@ -72,12 +75,12 @@ def prepare_verify_mac(engine: TransitEngine, key: TransitKey, algorithm: str, t
     """Return a job that verifies an HMAC against the input in constant time. Raises BadRequest."""
     if not hmac_text.startswith("vault:v"):
         raise BadRequest("invalid HMAC to verify: no prefix")
-    version_number, body = split_versioned(hmac_text, "HMAC")
+    version_number, encoded_mac = split_versioned(hmac_text, "HMAC")
     if version_number > key.latest_version:
         raise BadRequest("invalid HMAC: version is too new")
     if not record.may_decrypt_or_verify(key, version_number):
         raise BadRequest("cannot verify HMAC: version is too old (disallowed by policy)")
-    return partial(_verify_mac, engine.get_version(key, version_number), algorithm, text, body)
+    return partial(_verify_mac, engine.get_version(key, version_number), algorithm, text, encoded_mac)
 
 
 async def generate_hmac(engine: TransitEngine, request: Request) -> Response | None:

@@ -62,7 +62,10 @@ class TransitKey(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     backup_info: BackupInfo | None = msgspec.field(name="backed_up", default=None)
     restore_info: BackupInfo | None = msgspec.field(name="restored", default=None)
     has_vault_type_name: bool = False
-    """True if the key was created as `ml-dsa`. Reads must report that type, or Terraform would replace the key."""
+    """True if the key was created with Vault's type name `ml-dsa`.
+
+    Reads must then report that name, or Terraform would replace the key.
+    """
 
     @property
     def key_type(self) -> KeyType:

@@ -206,9 +206,9 @@ def _create_external_verifier(
             options.is_jws
             and not result["valid"]
             and verifier.key_type.curve
-            and not open_version(version_number).is_pinned
+            and not open_version(version_number).is_pinned  # no stored public key, so OpenBao created this version
         ):
-            with suppress(BadRequest):  # OpenBao leaves the signature of an external key in DER
+            with suppress(BadRequest):  # with an external key, OpenBao signs in DER even if JWS is requested
                 der = encode_base64(decode_base64url(body))
                 job = partial(_verify_item, key, verifier, der, replace(options, is_jws=False), item)
                 result = await engine.system.run_blocking(job)

@@ -32,7 +32,10 @@ MU_REQUIREMENTS_ERROR: Final = f"hash_algorithm={MU_HASH} requires prehashed=tru
 SALT_AUTO: Final = 0
 """The PSS salt length that signs with the longest possible salt, and verifies with a salt of any length."""
 SALT_HASH: Final = -1
-"""The PSS salt length that equals the hash length. Callers also send 0 and -1, which are Go's values, as numbers."""
+"""The PSS salt length that equals the hash length.
+
+`SALT_AUTO` and `SALT_HASH` have the same values as in Go, because callers may send 0 or -1 for "auto" or "hash".
+"""
 
 _NUMBER: Final = re.compile(r"[+-]?[0-9]{1,9}")
 

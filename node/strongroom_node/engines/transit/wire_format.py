@@ -40,7 +40,7 @@ def build_json_prefix(version_number: int) -> bytes:
 
 
 def encode_json_string(prefix: bytes, raw: bytes) -> msgspec.Raw:
-    """Encode the prefix and bytes directly as JSON, which avoids copying and scanning a string again."""
+    """Build a JSON string from `prefix` and the base64 of `raw`, so that the JSON encoder need not copy and scan it."""
     return msgspec.Raw(b"".join((prefix, b64encode(raw), b'"')))
 
 

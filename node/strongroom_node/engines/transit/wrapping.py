@@ -72,10 +72,10 @@ def build_oaep_padding(algorithm: hashes.HashAlgorithm) -> padding.OAEP:
     return padding.OAEP(padding.MGF1(algorithm), algorithm, None)
 
 
-def wrap_key(target: rsa.RSAPublicKey, secret: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
+def wrap_key(wrapping_key: rsa.RSAPublicKey, secret: bytes, algorithm: hashes.HashAlgorithm) -> bytes:
     """Wrap a key for the holder of an RSA private key."""
     ephemeral = random_bytes(EPHEMERAL_KEY_BYTES)
-    return target.encrypt(ephemeral, build_oaep_padding(algorithm)) + keywrap.aes_key_wrap_with_padding(
+    return wrapping_key.encrypt(ephemeral, build_oaep_padding(algorithm)) + keywrap.aes_key_wrap_with_padding(
         ephemeral, secret
     )
 
@@ -207,14 +207,15 @@ async def read_wrapping_key(engine: TransitEngine, _request: Request) -> Respons
 async def export_wrapped(engine: TransitEngine, request: Request) -> Response | None:
     """Export versions of the source key, wrapped for the destination key."""
     fields, algorithm = request.fields, parse_oaep_hash(request.get("hash"))
-    target = engine.require_usable_key(fields["destination"], "no such destination key to export to")
+    destination_key = engine.require_usable_key(fields["destination"], "no such destination key to export to")
     key = engine.require_usable_key(fields["source"], "no such source key for export")
-    if target.key_type.family is not KeyFamily.RSA:
-        raise BadRequest(f"key wrapping is not supported for key type {target.type}")
+    if destination_key.key_type.family is not KeyFamily.RSA:
+        raise BadRequest(f"key wrapping is not supported for key type {destination_key.type}")
     if not key.exportable or key.key_type.is_external:
         raise BadRequest("key is not exportable")
     public = cast(
-        "rsa.RSAPublicKey", cast("RSAVersion", engine.get_version(target, target.latest_version)).get_public_key()
+        "rsa.RSAPublicKey",
+        cast("RSAVersion", engine.get_version(destination_key, destination_key.latest_version)).get_public_key(),
     )
     version_numbers = select_versions(key, cast("str | None", fields.get("version")))
     secrets = [
@@ -226,10 +227,11 @@ async def export_wrapped(engine: TransitEngine, request: Request) -> Response | 
 
 
 def _wrap_versions(
-    target: rsa.RSAPublicKey, secrets: list[tuple[int, bytes]], algorithm: hashes.HashAlgorithm
+    wrapping_key: rsa.RSAPublicKey, secrets: list[tuple[int, bytes]], algorithm: hashes.HashAlgorithm
 ) -> dict[str, str]:
     return {
-        str(version_number): encode_base64(wrap_key(target, secret, algorithm)) for version_number, secret in secrets
+        str(version_number): encode_base64(wrap_key(wrapping_key, secret, algorithm))
+        for version_number, secret in secrets
     }
 
 

@@ -67,14 +67,14 @@ class AWSKeyClient:
         return load_der_public_key(_decode_field(await self._call("GetPublicKey", key), "PublicKey"))
 
     async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
-        """Sign the digest, or with Ed25519 the message."""
+        """Sign the digest. An Ed25519 key signs the whole message instead."""
         if isinstance(signing_input.public_key, ed25519.Ed25519PublicKey):
             algorithm = "ED25519_SHA_512"
             message = signing_input.message or b""
             message_type = "RAW"
         else:
             padding = "RSASSA_PKCS1_V1_5" if signing_input.pss_salt_bytes is None else "RSASSA_PSS"
-            algorithm = f"{padding if signing_input.is_rsa else 'ECDSA'}_SHA_{signing_input.require_cloud_hash_bits()}"
+            algorithm = f"{padding if signing_input.is_rsa else 'ECDSA'}_SHA_{signing_input.require_kms_digest_bits()}"
             message = signing_input.digest
             message_type = "DIGEST"
         parameters = {"Message": encode_base64(message), "MessageType": message_type, "SigningAlgorithm": algorithm}
@@ -86,7 +86,11 @@ class AWSKeyClient:
         return _decode_field(await self._call("Encrypt", key, **parameters), "CiphertextBlob")
 
     async def decrypt(self, key: Settings, ciphertext: bytes, associated_data: bytes) -> bytes:
-        """Decrypt. Without the key ID in the call, KMS would use any key that the ciphertext names, even the seal's."""
+        """Decrypt with the configured key only.
+
+        The call includes the key ID, because KMS would otherwise use whichever key encrypted the ciphertext, even the
+        seal's key.
+        """
         parameters = {"CiphertextBlob": encode_base64(ciphertext), **_build_encryption_context(associated_data)}
         return _decode_field(await self._call("Decrypt", key, **parameters), "Plaintext")
 

@@ -35,7 +35,7 @@ class AzureKeyClient:
         environment = find_environment(settings["environment"])
         suffixes = environment.key_vault_suffix, environment.key_vault_suffix.replace("vault.", "managedhsm.", 1)
         suffix = settings["resource"] or suffixes[0]
-        if suffix not in suffixes:  # the access token is sent there
+        if suffix not in suffixes:  # other hosts must not receive the access token
             raise BadRequest(f"resource must be {' or '.join(suffixes)}")
         if not _VAULT_NAME.fullmatch(settings["vault_name"]):
             raise BadRequest("vault_name must be a name consisting of letters, digits and hyphens, not a URL")
@@ -46,7 +46,7 @@ class AzureKeyClient:
         self._client = AzureClient(credentials, create_rest_client())
 
     async def check_login(self) -> None:
-        """Do nothing: the identity may be authorized only for calls on specific keys."""
+        """Do nothing, because the Azure identity may have access only to specific keys."""
 
     async def fetch_public_key(self, key: Settings) -> ExternalPublicKey:
         """Return the public key of an RSA or EC key."""
@@ -66,7 +66,7 @@ class AzureKeyClient:
     async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
         """Sign the digest."""
         family = "ES" if not signing_input.is_rsa else "RS" if signing_input.pss_salt_bytes is None else "PS"
-        algorithm = f"{family}{signing_input.require_cloud_hash_bits()}"
+        algorithm = f"{family}{signing_input.require_kms_digest_bits()}"
         signature = await self._call_key_operation(key, "sign", algorithm, signing_input.digest)
         return signature if signing_input.is_rsa else encode_ecdsa_signature(signature)
 

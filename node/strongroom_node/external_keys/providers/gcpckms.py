@@ -14,7 +14,7 @@ from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
 from strongroom_node.seals.gcpckms import KMS
 
 DATA_BYTES_MAX: Final = 65 << 10
-"""Cloud KMS accepts 64 KiB, and adds less than 1 KiB to a ciphertext. The limit bounds the time for checksums."""
+"""Cloud KMS accepts 64 KiB, and adds less than 1 KiB to a ciphertext. The limit bounds the CPU time of a checksum."""
 
 _CORRUPTED_MESSAGE: Final = "a call to Cloud KMS was corrupted in transit, or its response is invalid"
 
@@ -48,11 +48,14 @@ class CloudKMSKeyClient:
         return load_der_public_key(blocks[0].der)
 
     async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
-        """Sign the digest, or with Ed25519 the message. The request needs no CRC: the signature is verified."""
+        """Sign the digest, or the whole message if the key is Ed25519.
+
+        The request needs no CRC, because the node verifies the returned signature.
+        """
         if signing_input.hash is None:
             body: dict[str, Any] = {"data": encode_base64(signing_input.message or b"")}
         else:
-            body = {"digest": {f"sha{signing_input.require_cloud_hash_bits()}": encode_base64(signing_input.digest)}}
+            body = {"digest": {f"sha{signing_input.require_kms_digest_bits()}": encode_base64(signing_input.digest)}}
         return _decode_and_verify_crc(
             await self._post(self._build_version_url(key), "asymmetricSign", body), "signature"
         )
@@ -63,7 +66,7 @@ class CloudKMSKeyClient:
         return _decode_and_verify_crc(await self._post(self._build_version_url(key), "encrypt", body), "ciphertext")
 
     async def decrypt(self, key: Settings, ciphertext: bytes, associated_data: bytes) -> bytes:
-        """Decrypt with the version that the ciphertext names."""
+        """Decrypt with the key version that is recorded in the ciphertext."""
         body = _encode_body("ciphertext", ciphertext, associated_data)
         url = build_api_url(self._ring_url, "cryptoKeys", key["crypto_key"])
         return _decode_and_verify_crc(await self._post(url, "decrypt", body), "plaintext")

@@ -1,7 +1,8 @@
-"""The `pkcs11` provider: keys in an HSM whose library the server's configuration names.
+"""The `pkcs11` provider: keys in an HSM whose PKCS#11 library is listed in the server's configuration.
 
-Only the root namespace may use it. A library acts with the host's files and credentials, a few wrong PINs lock a token,
-and one hung call blocks the library for all callers, including the seal.
+Only the root namespace may use this provider, for three reasons. A library has access to the host's files and
+credentials. A few wrong PINs lock the HSM's token. One hung call blocks the library for all callers, including the
+seal.
 """
 
 from collections.abc import Callable
@@ -36,7 +37,8 @@ _TAG_BYTES: Final = 16
 _INPUT_ERRORS: Final = (*MECHANISM_ERRORS, *DECRYPTION_ERRORS, pkcs11.FunctionRejected, pkcs11.KeySizeRange)
 """The errors that are attributed to the caller's input.
 
-They include general errors, which a caller can cause. If the HSM has really failed, the next login shows the failure.
+They include unspecific PKCS#11 errors, because invalid input can cause those too. If the HSM has really failed, the
+next login reports the failure.
 """
 _INVALID_CIPHERTEXT: Final = "the ciphertext was not encrypted with this key, or was modified"
 _DIGEST_INFO_PREFIXES: Final = {
@@ -89,14 +91,17 @@ class PKCS11KeyClient:
     async def close(self) -> None:
         """Do nothing: no session stays open."""
 
-    async def _call(self, work: Callable[[Session, Settings], T], key: Settings) -> T:
-        return await self._sessions.call(lambda session: work(session, key))
+    async def _call(self, work: Callable[[Session, Settings], T], key_settings: Settings) -> T:
+        return await self._sessions.call(lambda session: work(session, key_settings))
 
 
-def _find_key(session: Session, key: Settings) -> Any:
+def _find_key(session: Session, key_settings: Settings) -> Any:
     """Return the private or secret key that the settings select."""
     try:
-        identifiers = {Attribute.LABEL: key["label"], Attribute.ID: bytes.fromhex(key["id"].removeprefix("0x"))}
+        identifiers = {
+            Attribute.LABEL: key_settings["label"],
+            Attribute.ID: bytes.fromhex(key_settings["id"].removeprefix("0x")),
+        }
     except ValueError:
         raise BadRequest("id must be hexadecimal") from None
     query: dict[Attribute, Any] = {attribute: value for attribute, value in identifiers.items() if value}
@@ -120,8 +125,8 @@ def _require_single_match(matches: list[Any], description: str) -> Any:
     return matches[0]
 
 
-def _read_public_key(session: Session, key: Settings) -> ExternalPublicKey | None:
-    private_key = _find_key(session, key)
+def _read_public_key(session: Session, key_settings: Settings) -> ExternalPublicKey | None:
+    private_key = _find_key(session, key_settings)
     match private_key.key_type:
         case KeyType.AES:
             return None
@@ -137,11 +142,17 @@ def _read_public_key(session: Session, key: Settings) -> ExternalPublicKey | Non
 
 
 def _run_operation(
-    key_object: Any, operation: str, key: Settings, data: bytes, mechanism: Mechanism, parameter: object
+    key_object: Any, operation: str, key_settings: Settings, data: bytes, mechanism: Mechanism, parameter: object
 ) -> bytes:
     """Run an operation that both the key's attributes and the `mechanism` setting allow."""
-    allowed = key["mechanism"].upper().replace("-", "_").removeprefix("CKM_")
-    if allowed not in {"", mechanism.name, str(mechanism.value), f"0X{mechanism.value:X}", f"0X{mechanism.value:04X}"}:
+    allowed_mechanism = key_settings["mechanism"].upper().replace("-", "_").removeprefix("CKM_")
+    if allowed_mechanism not in {
+        "",
+        mechanism.name,
+        str(mechanism.value),
+        f"0X{mechanism.value:X}",
+        f"0X{mechanism.value:04X}",
+    }:
         raise BadRequest(f"the operation needs CKM_{mechanism.name}, and the key is restricted to another mechanism")
     if not hasattr(key_object, operation):
         raise BadRequest(f"the key's attributes do not allow it to {operation}")
@@ -149,12 +160,12 @@ def _run_operation(
         return bytes(getattr(key_object, operation)(data, mechanism=mechanism, mechanism_param=parameter))
     except _INPUT_ERRORS as error:
         if operation == "decrypt" and not isinstance(error, MECHANISM_ERRORS):
-            raise BadRequest(_INVALID_CIPHERTEXT) from None  # distinct causes would be a padding oracle
+            raise BadRequest(_INVALID_CIPHERTEXT) from None  # distinct messages would be a padding oracle
         raise BadRequest(f"the key does not support this input or mechanism: {get_error_name(error)}") from None
 
 
-def _sign(signing_input: SigningInput, session: Session, key: Settings) -> bytes:
-    sign = partial(_run_operation, _find_key(session, key), "sign", key)
+def _sign(signing_input: SigningInput, session: Session, key_settings: Settings) -> bytes:
+    sign = partial(_run_operation, _find_key(session, key_settings), "sign", key_settings)
     if signing_input.hash is None:
         return sign(signing_input.message or b"", Mechanism.EDDSA, None)
     if not signing_input.is_rsa:
@@ -167,35 +178,35 @@ def _sign(signing_input: SigningInput, session: Session, key: Settings) -> bytes
     return sign(signing_input.digest, Mechanism.RSA_PKCS_PSS, (*_select_hash(name), signing_input.pss_salt_bytes))
 
 
-def _encrypt(plaintext: bytes, associated_data: bytes, session: Session, key: Settings) -> bytes:
-    key_object = _find_key(session, key)
+def _encrypt(plaintext: bytes, associated_data: bytes, session: Session, key_settings: Settings) -> bytes:
+    key_object = _find_key(session, key_settings)
     if key_object.key_type == KeyType.RSA:
         public_key = _find_public_key(session, key_object)
-        parameter = _build_oaep_parameter(key, associated_data)
-        return _run_operation(public_key, "encrypt", key, plaintext, Mechanism.RSA_PKCS_OAEP, parameter)
+        parameter = _build_oaep_parameter(key_settings, associated_data)
+        return _run_operation(public_key, "encrypt", key_settings, plaintext, Mechanism.RSA_PKCS_OAEP, parameter)
     nonce = random_bytes(_NONCE_BYTES)
     return nonce + _run_operation(
-        key_object, "encrypt", key, plaintext, Mechanism.AES_GCM, GCMParams(nonce, associated_data or None)
+        key_object, "encrypt", key_settings, plaintext, Mechanism.AES_GCM, GCMParams(nonce, associated_data or None)
     )
 
 
-def _decrypt(ciphertext: bytes, associated_data: bytes, session: Session, key: Settings) -> bytes:
-    key_object = _find_key(session, key)
-    decrypt = partial(_run_operation, key_object, "decrypt", key)
+def _decrypt(ciphertext: bytes, associated_data: bytes, session: Session, key_settings: Settings) -> bytes:
+    key_object = _find_key(session, key_settings)
+    decrypt = partial(_run_operation, key_object, "decrypt", key_settings)
     if key_object.key_type == KeyType.RSA:
-        return decrypt(ciphertext, Mechanism.RSA_PKCS_OAEP, _build_oaep_parameter(key, associated_data))
+        return decrypt(ciphertext, Mechanism.RSA_PKCS_OAEP, _build_oaep_parameter(key_settings, associated_data))
     if len(ciphertext) < _NONCE_BYTES + _TAG_BYTES:
         raise BadRequest(_INVALID_CIPHERTEXT)
     parameter = GCMParams(ciphertext[:_NONCE_BYTES], associated_data or None)
     return decrypt(ciphertext[_NONCE_BYTES:], Mechanism.AES_GCM, parameter)
 
 
-def _build_oaep_parameter(key: Settings, associated_data: bytes) -> tuple[Mechanism, MGF, None]:
+def _build_oaep_parameter(key_settings: Settings, associated_data: bytes) -> tuple[Mechanism, MGF, None]:
     if associated_data:
         raise BadRequest("an RSA key does not support associated_data")
-    if key["rsa_oaep_hash"].lower() not in OAEP_HASHES:
+    if key_settings["rsa_oaep_hash"].lower() not in OAEP_HASHES:
         raise BadRequest(f"rsa_oaep_hash must be one of {', '.join(OAEP_HASHES)}")
-    return *_select_hash(key["rsa_oaep_hash"]), None
+    return *_select_hash(key_settings["rsa_oaep_hash"]), None
 
 
 def _select_hash(name: str) -> tuple[Mechanism, MGF]:

@@ -61,10 +61,13 @@ class TransitKeyClient:
         self._client = TransitClient(transit_settings, self._web, RESPONSE_BYTES_MAX)
 
     async def check_login(self) -> None:
-        """Do nothing: the token may be authorized only for calls on specific keys."""
+        """Skip the login check, because the token's policy might allow only requests for specific keys."""
 
     async def fetch_public_key(self, key: Settings) -> ExternalPublicKey | None:
-        """Read the key. If that is denied, export its public key, which a policy written for OpenBao allows."""
+        """Fetch the public key from `keys/NAME`, or from `export/public-key` if the first request is denied.
+
+        A policy that was written for OpenBao allows the export.
+        """
         version = str(key["version"])
         try:
             data = await self._call("keys", key)
@@ -98,17 +101,17 @@ class TransitKeyClient:
             body |= {"signature_algorithm": "pss", "salt_length": str(signing_input.pss_salt_bytes)}
         elif signing_input.is_rsa:
             body["signature_algorithm"] = "pkcs1v15"
-        return _decode_field(await self._call("sign", key, body), "signature", _build_prefix(key))
+        return _decode_field(await self._call("sign", key, body), "signature", _build_version_prefix(key))
 
     async def encrypt(self, key: Settings, plaintext: bytes, associated_data: bytes) -> bytes:
-        """Return the ciphertext without its prefix, as OpenBao does."""
+        """Return the ciphertext without its `vault:vN:` prefix, as OpenBao does."""
         body = {"plaintext": encode_base64(plaintext), "key_version": key["version"]}
         data = await self._call("encrypt", key, body | _encode_associated_data(associated_data))
-        return _decode_field(data, "ciphertext", _build_prefix(key))
+        return _decode_field(data, "ciphertext", _build_version_prefix(key))
 
     async def decrypt(self, key: Settings, ciphertext: bytes, associated_data: bytes) -> bytes:
         """Decrypt with the configured version."""
-        body = {"ciphertext": _build_prefix(key) + encode_base64(ciphertext)}
+        body = {"ciphertext": _build_version_prefix(key) + encode_base64(ciphertext)}
         data = await self._call("decrypt", key, body | _encode_associated_data(associated_data))
         return _decode_field(data, "plaintext")
 
@@ -131,7 +134,7 @@ class TransitKeyClient:
         return response.data or {}
 
 
-def _build_prefix(key: Settings) -> str:
+def _build_version_prefix(key: Settings) -> str:
     return f"vault:v{key['version']}:"
 
 

@@ -44,11 +44,11 @@ class ClusterSealInfo(Protocol):
         ...
 
     async def unwrap_snapshot_key(self, seal_type: str, wrapped: bytes) -> bytes:
-        """Return a snapshot's root key; under a Shamir seal, the node's own. Raises SealError."""
+        """Return a snapshot's root key, or this node's current root key under a Shamir seal. Raises SealError."""
         ...
 
     async def require_restorable(self, get_record: Callable[[bytes], bytes | None]) -> None:
-        """Raise BadRequest if these records show that the seal could not unseal their store."""
+        """Raise BadRequest if a snapshot's seal records, read with `get_record`, show that it cannot be unsealed."""
         ...
 
 
@@ -84,7 +84,7 @@ class JoinAdmission:
 
     def issue_challenge(self, node_id: str) -> dict[str, Any]:
         """Return a challenge for a node, with the data that it needs to respond. Raises BadRequest."""
-        seal_type, plan, wrapped_join_key = self._seal_info.build_join_record()
+        seal_type, share_config, wrapped_join_key = self._seal_info.build_join_record()
         try:
             challenge = self._get_challenger().issue_challenge(node_id, self._monotonic())
         except JoinRejected as error:
@@ -92,7 +92,11 @@ class JoinAdmission:
         return {
             "challenge": base64.b64encode(challenge).decode(),
             "join_key": base64.b64encode(wrapped_join_key).decode(),
-            "seal_config": {"type": seal_type, "secret_shares": plan.shares, "secret_threshold": plan.threshold},
+            "seal_config": {
+                "type": seal_type,
+                "secret_shares": share_config.shares,
+                "secret_threshold": share_config.threshold,
+            },
         }
 
     async def admit_node(self, candidate: JoinCandidate, challenge: str, proof: str) -> dict[str, Any]:
@@ -107,7 +111,9 @@ class JoinAdmission:
             credentials = self._ca_store.issue_credentials(candidate.node_id)
             if credentials is None:
                 raise Unavailable("the cluster has no CA yet")
-            grant = self._get_challenger().encrypt_grant(challenge_bytes, candidate, credentials, self._log.members)
+            encrypted_credentials = self._get_challenger().encrypt_grant(
+                challenge_bytes, candidate, credentials, self._log.members
+            )
         except JoinRejected as error:
             self._log_limiter.log(
                 _log.warning, "joining node rejected", node_id=candidate.node_id[:64], reason=str(error)
@@ -116,7 +122,7 @@ class JoinAdmission:
         _log.info(
             "joining node admitted", node_id=candidate.node_id, address=candidate.address, non_voter=candidate.non_voter
         )
-        return {"grant": base64.b64encode(grant).decode()}
+        return {"grant": base64.b64encode(encrypted_credentials).decode()}
 
     async def _add_learner(self, candidate: JoinCandidate) -> None:
         """Add the node as a learner. Autopilot promotes it once it has caught up and is stable."""
@@ -130,7 +136,7 @@ class JoinAdmission:
         if candidate.node_id in members:
             # The node may return with an empty disk, so its earlier acknowledgments must not count.
             await self._membership.change(
-                lambda current: _remove_predecessor(current, candidate, self._log.list_peers())
+                lambda current: _remove_member_with_same_id(current, candidate, self._log.list_peers())
             )
             _log.info("member with the same node ID removed before it rejoins", node_id=candidate.node_id)
         await self._membership.change(lambda current: _add_candidate(current, candidate))
@@ -151,8 +157,8 @@ def _add_candidate(members: Members, candidate: JoinCandidate) -> Members:
     return members.with_learner(candidate.node_id, candidate.address)
 
 
-def _remove_predecessor(members: Members, candidate: JoinCandidate, peers: list[PeerStatus]) -> Members:
-    """Return the members without the old node of the candidate's ID.
+def _remove_member_with_same_id(members: Members, candidate: JoinCandidate, peers: list[PeerStatus]) -> Members:
+    """Return the members without the existing member that has the candidate's node ID.
 
     Raises JoinRejected if the candidate is no longer admissible.
     """

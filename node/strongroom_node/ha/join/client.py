@@ -1,4 +1,4 @@
-"""The joining node's side of a join: find a member, prove access to the seal, and receive credentials.
+"""The joining node's side of a join: find a member, prove access to the seal, and receive a grant (its credentials).
 
 Until it is unsealed, the node holds only an invitation, which identifies the cluster's seal and the key shares that it
 needs.
@@ -56,7 +56,7 @@ class JoinInvitation:
     target: JoinTarget
     address: str
     seal_kind: str
-    plan: SharePlan
+    share_plan: SharePlan
     wrapped_join_key: bytes = field(repr=False)
 
 
@@ -75,7 +75,7 @@ class JoinClient:
             try:
                 addresses = await target.resolve_addresses()
             except OSError as error:
-                reasons.append(f"{target.discovery and 'auto_join'}: {error}")
+                reasons.append(f"{target.auto_join and 'auto_join'}: {error}")
                 continue
             for address in addresses:
                 try:
@@ -95,7 +95,8 @@ class JoinClient:
         try:
             return await self._request_grant(invitation, join_key)
         except JoinUnavailable as error:
-            # The restore that rejected the first attempt invalidates all challenges when it completes.
+            # A snapshot restore may have caused the first failure. When the restore completes, it invalidates all
+            # challenges, including that of the second attempt. In that case, try once more with a new challenge.
             if NEW_CHALLENGE_ADVICE not in str(error):
                 raise
         return await self._request_grant(invitation, join_key)

@@ -1,7 +1,8 @@
 """Decide which Raft node, if any, initializes a new cluster from its configuration. No I/O.
 
 Each uninitialized node repeatedly polls all nodes in `retry_join`. If all are empty, the one with the lowest ID
-publishes a claim and polls again. It is the founder if the same processes are all still empty, and none has a claim.
+publishes a claim, which announces that it intends to initialize the cluster, and polls again. If the same processes
+respond, and all are still empty and have no claim, that node is the founder and initializes the cluster.
 ADR 0064 explains why there is at most one founder, and none while a cluster exists.
 """
 
@@ -97,7 +98,10 @@ class FounderElection:
         return ""
 
     def _find_reason_to_defer(self, storage_state: NodeState, others: list[NodeReport]) -> str:
-        """Return why another node takes precedence, or "". A lower ID does not count if this node's log has entries."""
+        """Return why another node takes precedence, or "".
+
+        If this node's log already has entries, it does not defer to an empty node with a lower ID.
+        """
         for report in others:
             if report.state is not NodeState.EMPTY:
                 return f"node {report.node_id} is initializing the cluster"

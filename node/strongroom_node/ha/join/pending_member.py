@@ -37,7 +37,7 @@ class PendingMember:
     @property
     def plan(self) -> SharePlan:
         """Return the number of key shares and the threshold."""
-        return self._invitation.plan
+        return self._invitation.share_plan
 
     @property
     def wrapped_join_key(self) -> bytes:

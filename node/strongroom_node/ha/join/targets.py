@@ -19,21 +19,21 @@ API_PORT: Final = 8200
 
 @dataclass(frozen=True, slots=True)
 class JoinTarget:
-    """A node to contact or, with `discovery`, an `auto_join` query for several. Certificates and the key are PEM."""
+    """One node to contact, or an `auto_join` query that finds several nodes. Certificates and the key are PEM."""
 
     api_address: str = ""
     tls_server_name: str = ""
     ca_certificate: str = ""
     client_certificate: str = ""
     client_key: SecretBytes = field(default_factory=lambda: SecretBytes(b""), repr=False)
-    discovery: str = field(default="", repr=False)
+    auto_join: str = field(default="", repr=False)
     scheme: str = "https"
     port: int = API_PORT
 
     def validate(self) -> "JoinTarget":
         """Validate and return this target. Raises BadRequest."""
-        if self.discovery:
-            parse_discovery(self.discovery)
+        if self.auto_join:
+            parse_auto_join(self.auto_join)
             if self.scheme not in {"http", "https"}:
                 raise BadRequest("auto_join_scheme must be http or https")
         else:
@@ -60,16 +60,16 @@ class JoinTarget:
 
     async def resolve_addresses(self) -> list[str]:
         """Return the URLs to try, in order. Raises OSError if a name cannot be resolved."""
-        if not self.discovery:
+        if not self.auto_join:
             return [self.api_address]
-        name, port = parse_discovery(self.discovery)
+        name, port = parse_auto_join(self.auto_join)
         loop = asyncio.get_running_loop()
         address_infos = await loop.getaddrinfo(name, port or self.port, type=socket.SOCK_STREAM)
         hosts = dict.fromkeys((str(address[0]), int(address[1])) for *_, address in address_infos)
         return [f"{self.scheme}://{_bracket_ipv6(host)}:{host_port}" for host, host_port in list(hosts)[:ADDRESSES_MAX]]
 
 
-def parse_discovery(text: str) -> tuple[str, int]:
+def parse_auto_join(text: str) -> tuple[str, int]:
     """Parse `provider=dns name=... [port=...]` into a name and a port (0 for the default). Raises BadRequest."""
     pairs = dict(part.partition("=")[::2] for part in text.split())
     provider, name, port = pairs.pop("provider", ""), pairs.pop("name", ""), parse_port(pairs.pop("port", "0"))

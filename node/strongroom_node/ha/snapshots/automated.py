@@ -35,7 +35,7 @@ _log = structlog.get_logger("core.snapshot")
 INTERVAL_SECONDS_MIN: Final = 60
 RETAINED_MAX: Final = 1000
 SCHEDULES_MAX: Final = 64
-RETRY_SECONDS: Final = 300.0
+RETRY_DELAY_SECONDS: Final = 300.0
 """Retry delay after a failure, unless the schedule's interval is shorter."""
 
 POLL_INTERVAL_SECONDS_MAX: Final = 60.0
@@ -107,7 +107,7 @@ def compute_next_start(schedule: SnapshotSchedule, status: ScheduleStatus, now: 
     """Return when the next snapshot is due. It is due at once if the schedule is new or a run was missed."""
     if not status.attempted_at:
         return now
-    delay = min(schedule.interval, RETRY_SECONDS) if status.errors else schedule.interval
+    delay = min(schedule.interval, RETRY_DELAY_SECONDS) if status.errors else schedule.interval
     return status.attempted_at + delay
 
 
@@ -152,7 +152,7 @@ class AutoSnapshots:
         self._now = now
         self._io_thread = IOThread("auto-snapshot")
         self._attempts: dict[str, SnapshotAttempt] = {}
-        self._unwritten_statuses: dict[str, ScheduleStatus] = {}  # not committed, as on a full disk
+        self._unwritten_statuses: dict[str, ScheduleStatus] = {}  # not committed, e.g. because the disk is full
         self._changed = asyncio.Event()
         self.usage: dict[str, tuple[int, int]] = {}
         """Each schedule's file count and total bytes on this node, as of its last snapshot."""
@@ -218,7 +218,7 @@ class AutoSnapshots:
     # Background task on the active node
 
     async def run(self) -> None:
-        """Save the snapshots that are due, and verify them while none is due, one at a time, until cancelled."""
+        """Save and verify snapshots one at a time until cancelled. Saving a due snapshot takes priority."""
         while True:
             self._changed.clear()
             now = self._now()
@@ -328,7 +328,7 @@ class AutoSnapshots:
         self._unwritten_statuses[name] = status
         try:
             await tx.commit()
-        except StorageError as error:  # the status stays in memory, or the snapshot would be due again at once
+        except StorageError as error:  # keep the status in memory, so that the snapshot is not due again at once
             _log.warning("cannot store the result of an automatic snapshot", schedule=name, reason=str(error))
         else:
             del self._unwritten_statuses[name]

@@ -16,8 +16,8 @@ from strongroom_storage.files import open_subdirectory
 INCOMPLETE_SUFFIX: Final = ".incomplete"
 SUFFIX: Final = ".snap"
 SUBDIRECTORY: Final = "snapshots"
-_PARTS_MAX: Final = 32
-_PART_BYTES_MAX: Final = 255
+_PATH_COMPONENTS_MAX: Final = 32
+_PATH_COMPONENT_BYTES_MAX: Final = 255
 
 
 class DirectoryNotAllowed(Exception):
@@ -26,7 +26,7 @@ class DirectoryNotAllowed(Exception):
 
 @dataclass(frozen=True, slots=True)
 class ConfinedPath:
-    """A directory under a trusted root. Missing `parts` are created."""
+    """A directory under a trusted root. `parts` are the path components below `root`; missing ones are created."""
 
     root: Path
     parts: tuple[str, ...]
@@ -57,8 +57,8 @@ class AllowedDirectories:
         prefix_path = PurePosixPath(prefix)
         if not prefix or "\x00" in prefix or ".." in prefix_path.parts or not prefix.isprintable():
             raise DirectoryNotAllowed("path_prefix must be a valid path without .. components")
-        if len(prefix_path.parts) > _PARTS_MAX or any(
-            len(part.encode()) > _PART_BYTES_MAX for part in prefix_path.parts
+        if len(prefix_path.parts) > _PATH_COMPONENTS_MAX or any(
+            len(part.encode()) > _PATH_COMPONENT_BYTES_MAX for part in prefix_path.parts
         ):
             raise DirectoryNotAllowed("path_prefix is too long")
         if not prefix_path.is_absolute():

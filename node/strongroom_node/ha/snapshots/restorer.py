@@ -111,7 +111,11 @@ class SnapshotRestorer:
         self._is_busy = False
         self._is_stopping = False
         self.is_replacing = False
-        """Whether an archive is being unpacked or installed. A change of the site's role would then be undone."""
+        """Whether an archive is being unpacked or installed.
+
+        The cluster's replication role (primary or secondary) must not change meanwhile, because the restore would undo
+        the change.
+        """
 
     @property
     def directory(self) -> Path:
@@ -149,10 +153,11 @@ class SnapshotRestorer:
     async def install(
         self, fill: Callable[[StageDraft, int, IOThread], Awaitable[None]], on_done: Callable[[], None]
     ) -> None:
-        """Replace the state on all nodes with one that `fill` builds and finishes. Raises Unavailable or ClusterError.
+        """Replace the state on all nodes with one that `fill` writes. Raises Unavailable or ClusterError.
 
-        `fill` receives the draft, the index for its records, and the thread to work on. Once it returns, the
-        installation completes even if the caller is canceled. `on_done` is called at the end in any case.
+        `fill` receives an empty draft, the log index to store with its records, and the I/O thread. It must write the
+        records and finish the draft. Once `fill` returns, the installation completes even if the caller is canceled.
+        `on_done` is called at the end in any case.
         """
         if self._is_busy:
             raise Unavailable("a snapshot is being restored")
@@ -197,7 +202,7 @@ class SnapshotRestorer:
         self._io_thread.close()
 
     def require_active(self) -> None:
-        """Raise RedirectToActive or Unavailable on a standby: an upload cannot be forwarded."""
+        """Raise RedirectToActive or Unavailable on a standby, because an upload cannot be forwarded."""
         log, own_id = self._store.log, self._store.settings.node_id
         if log.is_active:
             return
@@ -277,7 +282,10 @@ class SnapshotRestorer:
             self._is_busy = False
 
     def _require_primary_site(self) -> None:
-        """Raise WriteFenced if the site was demoted or fenced during the upload: a restore bypasses the barrier."""
+        """Raise WriteFenced if replication demoted this cluster or blocked its writes during the upload.
+
+        The barrier makes this check for ordinary writes. It is repeated here because a restore bypasses the barrier.
+        """
         barrier = self._store.barrier
         barrier.fence.require_unfenced()
         if SITE_STATE_KEY in barrier.in_flight.values:
@@ -323,7 +331,8 @@ class SnapshotRestorer:
         for path in (SITE_STATE_KEY.decode(), *site_paths):
             if (value := barrier.root_view.get(path)) is not None:
                 overrides[path] = value
-        # With the archive's replication keys, a cluster that restores another site's snapshot could impersonate it.
+        # The archive's replication keys are discarded, because they would let this cluster impersonate the site that
+        # created the snapshot.
         local_prefixes = ((_PREFIX + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)
         return RestoreContext(barrier.keys.root_key(), index, local_prefixes, overrides, self._store.log.members.format)
 

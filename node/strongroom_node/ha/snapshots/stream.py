@@ -20,12 +20,12 @@ from strongroom_storage.errors import StoreCorrupt
 _log = structlog.get_logger("core.snapshot")
 
 CONCURRENT_SNAPSHOTS_MAX: Final = 2
-"""Limit on concurrent snapshots. Each has its own thread and pins a view of the store, whose pages cannot be reused."""
+"""Limit on concurrent snapshots. Each needs a thread and a read view, which keeps the store from reusing pages."""
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotSource:
-    """An archive's metadata about its source, except for the time and the key term."""
+    """The metadata that describes the cluster in a snapshot archive. `start_archive` adds the time and the key term."""
 
     product: str
     cluster_id: str
@@ -36,9 +36,9 @@ class SnapshotSource:
 class SnapshotStreamer:
     """Creates archives of a node's store. `now` returns Unix seconds."""
 
-    def __init__(self, store: ClusterStore, origin: Callable[[], SnapshotSource], now: Callable[[], float]) -> None:
+    def __init__(self, store: ClusterStore, get_source: Callable[[], SnapshotSource], now: Callable[[], float]) -> None:
         self._store = store
-        self._origin = origin
+        self._get_source = get_source
         self._now = now
         self._executor = ThreadPoolExecutor(CONCURRENT_SNAPSHOTS_MAX, thread_name_prefix="snapshot")
         self._open_streams: set[ArchiveStream] = set()
@@ -66,15 +66,15 @@ class SnapshotStreamer:
     def start_archive(self, stream: "ArchiveStream") -> "ArchiveInProgress":
         """Pin the current state and start an archive of it. Raises Unavailable or BarrierSealed."""
         self.require_capacity()
-        barrier, origin, now = self._store.barrier, self._origin(), self._now()
+        barrier, source, now = self._store.barrier, self._get_source(), self._now()
         sums_sealer, key_term = SumsSealer(barrier.keys.root_key()), barrier.keyring.status().term
         archive_origin = ArchiveOrigin(
-            origin.product,
+            source.product,
             format_micros(micros(int(now))),
             int(now),
-            origin.cluster_id,
-            origin.cluster_name,
-            origin.seal,
+            source.cluster_id,
+            source.cluster_name,
+            source.seal,
             key_term,
         )
         view, index, last_term = self._store.open_read_view()

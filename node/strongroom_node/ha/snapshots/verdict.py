@@ -55,6 +55,7 @@ class Verdict(Struct, kw_only=True):
     reason: str = ""
     error: str = ""
     index: int = 0
+    """The log index of the snapshot."""
     records: int = 0
     unreadable_records: int = 0
     secrets: int = 0
@@ -62,8 +63,10 @@ class Verdict(Struct, kw_only=True):
     versions_without_data: int = 0
     mounts: int = 0
     unknown_mounts: int = 0
+    """The number of mounts whose type is not installed on this host."""
     booted_mounts: int = 0
     boot_reads: int = 0
+    """The number of sample reads from the mounts that were started from the snapshot as a test."""
 
     def with_failure(self, failure: VerificationFailed) -> "Verdict":
         """Record why the snapshot did not pass, and return this verdict."""

@@ -55,7 +55,11 @@ class VerifierTask(Struct, frozen=True):
 
 
 class ExportedPart(Struct, frozen=True, kw_only=True):
-    """A part of an export: the snapshot's time and whether it has the mount, or a record by mount-relative key."""
+    """One message of an export: either a header or a record.
+
+    A header has the snapshot's creation time and whether the snapshot contains the mount. A record has a key, which is
+    relative to the mount, and a value.
+    """
 
     created: str = ""
     has_mount: bool = True
@@ -82,7 +86,11 @@ class KeyRequest(Struct, frozen=True):
 
 
 class KeyResponse(Struct, frozen=True, kw_only=True):
-    """The root key, or why there is none. With `is_assumed`, it is the node's own key, which may be wrong."""
+    """The snapshot's root key, or the reason why it could not be unwrapped.
+
+    Under a Shamir seal the node cannot unwrap the key. It then sends its own current root key, which may differ from
+    the snapshot's, and sets `is_assumed`.
+    """
 
     root_key: bytes = b""
     is_assumed: bool = False
@@ -142,7 +150,7 @@ class SnapshotVerifier:
             return Verdict().with_failure(VerificationFailed(FailureReason.INTERRUPTED, message))
         finally:
             try:
-                await asyncio.to_thread(shutil.rmtree, self._scratch, ignore_errors=True)  # left if it was killed
+                await asyncio.to_thread(shutil.rmtree, self._scratch, ignore_errors=True)  # a killed process leaves it
             finally:
                 self._is_busy = False
 
@@ -152,7 +160,7 @@ class SnapshotVerifier:
             raise Unavailable("another snapshot is being verified on this node; try again later")
         sender, receiver = socket.socketpair()
         verification_task = asyncio.create_task(self.verify_file(receiver.fileno(), export))
-        verification_task.add_done_callback(lambda _task: receiver.close())  # ends a send that nothing reads any more
+        verification_task.add_done_callback(lambda _task: receiver.close())  # unblocks `_send_upload`
         try:
             await _send_upload(upload, sender)
             return await verification_task
@@ -206,7 +214,11 @@ class SnapshotVerifier:
 
 
 async def _send_upload(upload: Upload, sender: socket.socket) -> None:
-    """Send the body to the verifier. After an early verdict, drain it: a client reads no response while sending."""
+    """Send the request body to the verification process.
+
+    If the process exits early, the rest of the body is read and discarded, because a client does not read the response
+    until it has sent the whole body.
+    """
     sender.setblocking(False)
     loop, size = asyncio.get_running_loop(), 0
     async for data in upload:

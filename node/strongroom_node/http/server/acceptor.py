@@ -22,14 +22,18 @@ _PEEK_BYTES: Final = 4200
 _ACCEPT_BATCH_MAX: Final = 64
 _ACCEPT_BACKOFF_SECONDS: Final = 0.1
 PENDING_CONNECTIONS_DIVISOR: Final = 8
-"""At most one in this many of a listener's connections may be pending (awaiting a PROXY header or TLS handshake).
+"""A listener's connection limit, divided by this number, is its limit of pending connections.
 
-A silent client stays pending for ten seconds. Without a limit, such clients could use up the node's file descriptors,
-and the node stops if its journal cannot open a file.
+A connection is pending while it awaits a PROXY header or TLS handshake. A client that sends nothing stays pending for
+ten seconds. Without a limit, such clients could use up the node's file descriptors, and the node stops if its journal
+cannot open a file.
 """
 
 _PENDING_CONNECTIONS_MIN: Final = 2 * _ACCEPT_BATCH_MAX
-"""Lower bound of the pending connection limit: two accept batches, so that no connection is evicted before it runs."""
+"""Lower bound of the pending connection limit.
+
+It equals two accept batches, so that no connection is evicted before its task has started.
+"""
 _log = structlog.get_logger("http")
 
 ClientAddress = tuple[str, int]

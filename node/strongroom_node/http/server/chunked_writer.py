@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from strongroom_node.http.server.listener import Listener
 
 CHUNK_TIMEOUT_SECONDS: Final = 120.0
-"""Timeout for producing one chunk: far longer than a busy disk takes to read it."""
+"""Timeout for producing one chunk. It is far longer than reading a chunk from a busy disk takes."""
 
 _NO_LINGER: Final = struct.pack("ii", 1, 0)
 _LAST_CHUNK: Final = b"0\r\n\r\n"
@@ -58,7 +58,7 @@ async def _write_chunks(
     *,
     should_close: bool,
 ) -> None:
-    """Write the chunks, fetching the next one only once the client has caught up, so that few are in memory."""
+    """Write the chunks with backpressure: fetch the next chunk only when the write buffer has room."""
     chunked = head.supports_chunked
     framing = b"Transfer-Encoding: chunked\r\n\r\n" if chunked else b"\r\n"
     transport, loop = connection.transport, listener.loop

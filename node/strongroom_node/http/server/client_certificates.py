@@ -50,7 +50,7 @@ _library: Final = _open_library()
 
 
 def _verify_certificate(store_context: int | None, _argument: int | None) -> int:
-    """Replace OpenSSL's certificate verification. Returning 1 continues the handshake."""
+    """Check a client certificate in place of OpenSSL's verification. Return 1 to accept it, or 0 to reject it."""
     if _library is None:
         return 0
     certificate = _library.X509_STORE_CTX_get0_cert(store_context)

@@ -80,7 +80,7 @@ class HTTPConnection(asyncio.Protocol):
         self.deadline = 0.0
         """When the listener times out this connection, in seconds of the loop's clock; 0 means never."""
         self.last_active_at = 0.0
-        """When the connection was opened, or last had a request or a response."""
+        """When the connection was opened, or last received a request or sent a response."""
         self.has_received_request = False
         """Whether a complete request head has ever arrived on this connection."""
 
@@ -215,7 +215,7 @@ class HTTPConnection(asyncio.Protocol):
             self._resume_handle = self._listener.loop.call_soon(self._process_buffer)
 
     def _update_flow_control(self) -> None:
-        """Pause reading while the client is too far ahead of its responses or its upload's consumer, then resume."""
+        """Pause reading while too many pipelined or uploaded bytes are buffered, and resume once the buffer drains."""
         read_ahead_max = _READ_AHEAD_BYTES_LOW if self._is_reading_paused else _READ_AHEAD_BYTES_MAX
         if (
             self.state >= states.RELAYING
@@ -239,7 +239,7 @@ class HTTPConnection(asyncio.Protocol):
         if self._messages.feed_body(upload, is_chunked=upload.length is None):
             self._upload = None
             self.state = states.UPLOAD_READ[self.state]
-            self.deadline = 0.0  # the handler that has the body is responsible for its own timeout
+            self.deadline = 0.0  # the upload is complete, so the handler enforces its own timeout from now on
         else:
             if self._messages.buffered_bytes:
                 self._resume_handle = self._listener.loop.call_soon(self._process_buffer)
@@ -267,7 +267,7 @@ class HTTPConnection(asyncio.Protocol):
         self._task.add_done_callback(self._on_request_done)
         if self._upload is None:
             self.state = states.REQUEST_STARTED[self.state]
-            self._set_deadline(listener.settings.request_seconds_max)
+            self._set_deadline(listener.settings.request_timeout_seconds)
         else:
             self.state = states.UPLOAD_STARTED[self.state]
             self._feed_upload(self._upload)
@@ -375,7 +375,7 @@ class HTTPConnection(asyncio.Protocol):
             self.transport.write(data)
 
     def close(self) -> None:
-        """Close after writing everything. A client that does not read is aborted after the write timeout."""
+        """Close after writing everything. If the client does not read, abort after the write timeout."""
         self.flush()
         self.state = states.CLOSED[self.state]
         self.transport.close()

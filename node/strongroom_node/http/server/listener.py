@@ -140,8 +140,9 @@ class Listener:
     async def drain(self, timeout_seconds: float, idle_seconds: float = 0.0) -> None:
         """Stop accepting, wait for in-flight requests until the timeout, then cancel them and close all connections.
 
-        Open and pending connections may send one more request within `idle_seconds`. Otherwise a client that has just
-        sent a request could not know whether the node read it. The response carries `Connection: close`.
+        Each connection, even one that is still in its handshake, may send one more request within `idle_seconds`. The
+        response carries `Connection: close`. Without this grace period, a client that has just sent a request could
+        not know whether the node read it.
         """
         self.is_draining = True
         acceptor = self._stop_accepting()
@@ -180,7 +181,7 @@ class Listener:
                 await asyncio.wait_for(self._drained.wait(), timeout_seconds)
 
     def _has_pending_connections(self) -> bool:
-        """Return whether any connection is still pending."""
+        """Return whether any accepted connection still awaits its PROXY header or TLS handshake."""
         return not self._is_closed and self._acceptor is not None and self._acceptor.has_pending
 
     # --- connections ---------------------------------------------------------------------------------

@@ -41,7 +41,8 @@ _PREFER: Final = istr("Prefer")
 class Responder(ABC):
     """Handles the requests of one listener.
 
-    Each kind of node process has its own subclass, which decides where the local endpoints are served.
+    Local endpoints, such as status, init and unseal, bypass the request pipeline. The core process and the worker
+    processes each have their own subclass, which decides which process serves these endpoints.
     """
 
     def __init__(self, handle: RequestRunner, components: Components, settings: ListenerSettings) -> None:
@@ -61,7 +62,7 @@ class Responder(ABC):
         )
         if settings.metrics_unauthenticated and not settings.metrics_disallowed:
             self.local_handlers[_METRICS_PATH] = local.handle_metrics
-        if settings.in_flight_unauthenticated:
+        if settings.allows_unauthenticated_in_flight_access:
             self.local_handlers["sys/in-flight-req"] = local.handle_in_flight
         if settings.rekey_disabled:
             self.local_handlers |= dict.fromkeys(local.REKEY_PATHS, local.reject_disabled_endpoint)

@@ -9,7 +9,7 @@ from wsproto.frame_protocol import CloseReason, Frame, FrameProtocol, Opcode, Pa
 
 from strongroom_node.sdk.internal.websocket import encode_close_frame, encode_pong_frame
 
-STALL_SECONDS_MAX: Final = 30.0
+WRITE_TIMEOUT_SECONDS: Final = 30.0
 """Timeout for a client that reads nothing while data is queued. Flushing the close frame has the same timeout."""
 
 CLOSE_TIMEOUT_SECONDS: Final = 2.0
@@ -46,7 +46,7 @@ class WebSocketConnection(asyncio.Protocol):
         finally:
             sender.cancel()
             (result,) = await asyncio.gather(sender, return_exceptions=True)
-        await _wait_for_event(self._writable, STALL_SECONDS_MAX)
+        await _wait_for_event(self._writable, WRITE_TIMEOUT_SECONDS)
         await _wait_for_event(self._peer_closed, CLOSE_TIMEOUT_SECONDS)
         self._transport.close()
         await _wait_for_event(self._disconnected, CLOSE_TIMEOUT_SECONDS)
@@ -59,8 +59,10 @@ class WebSocketConnection(asyncio.Protocol):
                 if is_draining():
                     self._close(CloseReason.GOING_AWAY, "this node is stopping; retry on another node")
                 self._write(chunk)
-                if not self._writable.is_set() and not await _wait_for_event(self._writable, STALL_SECONDS_MAX):
-                    self._close(CLOSE_CODE_TOO_SLOW, f"the client has read nothing for {STALL_SECONDS_MAX:.0f} seconds")
+                if not self._writable.is_set() and not await _wait_for_event(self._writable, WRITE_TIMEOUT_SECONDS):
+                    self._close(
+                        CLOSE_CODE_TOO_SLOW, f"the client has read nothing for {WRITE_TIMEOUT_SECONDS:.0f} seconds"
+                    )
         except Exception:
             self._close(CloseReason.INTERNAL_ERROR, "internal error")
             raise

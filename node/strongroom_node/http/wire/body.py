@@ -14,7 +14,7 @@ CHUNK_BYTES_MEAN_MIN: Final = 64
 """Minimum average chunk size beyond the first `SMALL_CHUNKS_MAX` chunks.
 
 A chunk costs 1 us regardless of its size, so an unauthenticated 32 MiB body in one-byte chunks would take half a
-minute. With this limit it takes half a second, about as long as JSON.
+minute. With this limit it takes half a second, about as long as parsing a JSON body of that size.
 """
 BODY_TOO_LARGE: Final = "http: request body too large"
 

@@ -57,7 +57,7 @@ _SINGLE_VALUE_HEADERS: Final = frozenset(
         "user-agent",
     }
 )
-"""Headers that may appear only once (RFC 9110). Given two values, a proxy might have used the other one."""
+"""Headers that may appear only once (RFC 9110). With two values, a proxy and this server might use different ones."""
 
 _INTERPRETED_HEADERS: Final = _SINGLE_VALUE_HEADERS | {
     "authorization",

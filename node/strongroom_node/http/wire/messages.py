@@ -38,7 +38,7 @@ class MessageReader:
         self.head: RequestHead | None = None
         """The head of the message whose body is being received."""
         self.body: bytes | None = b""
-        """The body of the latest message. None for an upload, which is consumed through `feed_body`."""
+        """The body of the latest message. None for an upload, whose body is streamed to its handler by `feed_body`."""
         self.body_bytes = 0
         """Number of bytes received of the current body."""
         self.has_partial_head = False

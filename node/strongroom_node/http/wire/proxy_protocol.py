@@ -9,7 +9,7 @@ from typing import Final
 V1_SIGNATURE: Final = b"PROXY "
 V2_SIGNATURE: Final = b"\r\n\r\n\x00\r\nQUIT\n"
 _V1_BYTES_MAX: Final = 107
-_V2_HEAD_BYTES: Final = 16
+_V2_FIXED_HEADER_BYTES: Final = 16
 _V2_BODY_BYTES_MAX: Final = 4096
 _COMMAND_LOCAL, _COMMAND_PROXY = 0x20, 0x21
 _TCP4, _TCP6 = 0x11, 0x21
@@ -30,7 +30,7 @@ def parse_proxy_header(data: bytes) -> tuple[tuple[str, int] | None, int] | None
     cannot be the start of a header, and ProxyHeaderInvalid if the header is malformed.
     """
     if data[: len(V2_SIGNATURE)] == V2_SIGNATURE[: len(data)]:
-        return _read_v2(data) if len(data) >= _V2_HEAD_BYTES else None
+        return _read_v2(data) if len(data) >= _V2_FIXED_HEADER_BYTES else None
     if data[: len(V1_SIGNATURE)] == V1_SIGNATURE[: len(data)]:
         return _read_v1(data)
     raise NoProxyHeader
@@ -66,7 +66,7 @@ def _read_v2(data: bytes) -> tuple[tuple[str, int] | None, int] | None:
     length = int.from_bytes(data[14:16], "big")
     if command not in {_COMMAND_LOCAL, _COMMAND_PROXY} or length > _V2_BODY_BYTES_MAX:
         raise ProxyHeaderInvalid("malformed header")
-    header_bytes = _V2_HEAD_BYTES + length
+    header_bytes = _V2_FIXED_HEADER_BYTES + length
     if len(data) < header_bytes:
         return None
     if command == _COMMAND_LOCAL or family not in {_TCP4, _TCP6}:
@@ -74,7 +74,7 @@ def _read_v2(data: bytes) -> tuple[tuple[str, int] | None, int] | None:
     address_bytes = 4 if family == _TCP4 else 16
     if length < 2 * address_bytes + 4:
         raise ProxyHeaderInvalid("the address block is truncated")
-    body = data[_V2_HEAD_BYTES : _V2_HEAD_BYTES + length]
+    body = data[_V2_FIXED_HEADER_BYTES : _V2_FIXED_HEADER_BYTES + length]
     return (
         str(ip_address(body[:address_bytes])),
         int.from_bytes(body[2 * address_bytes : 2 * address_bytes + 2], "big"),

@@ -1,7 +1,7 @@
 """The state machine of a client connection, as a transition table. No I/O.
 
-The protocol is HTTP/1.1 with pipelining: requests are handled one at a time, in order. An upload, whose size is
-unlimited, is the only body that is still being received while its request is handled.
+The protocol is HTTP/1.1 with pipelining: requests are handled one at a time, in order. A request is normally handled
+after its whole body is received. The exception is an upload, whose body has no size limit and is streamed.
 
 Each event below maps a state to its successor. A missing transition cannot occur; a failed lookup is a bug in this
 server and closes the connection.
@@ -15,7 +15,7 @@ class ConnectionState(IntEnum):
     """The state of a connection. From `RELAYING` on, it accepts no further requests."""
 
     HEAD = 0
-    """Between requests, or receiving a head."""
+    """Between requests, or receiving a request head (the request line and headers)."""
     BODY = 1
     """The head is parsed and the body is being received."""
     RESPONDING = 2

@@ -3,7 +3,7 @@
 from typing import Final
 
 GRACE_SECONDS: Final = 60.0
-"""Grace period before the minimum speed is enforced: twice the timeout of an ordinary body."""
+"""Grace period before the minimum speed is enforced: twice the timeout for reading an ordinary request body."""
 
 BYTES_PER_SECOND_MIN: Final = 32 << 10
 """The minimum average speed: a tenth of the bandwidth of a poor connection.

@@ -1,7 +1,8 @@
 """Exponential backoff for MFA attempts. No I/O.
 
-An attacker who reaches MFA knows the password. Three of a million passcodes are valid at any time, so attempts must
-be throttled (RFC 4226, section 7.3). A user who receives push notifications repeatedly also tends to approve one.
+An attacker who reaches the MFA step already knows the password. Three of the million possible passcodes are valid at
+any time, so attempts must be throttled (RFC 4226, section 7.3). Throttling also limits MFA fatigue attacks, in which
+the attacker triggers push notifications until the user approves one.
 """
 
 from typing import Final

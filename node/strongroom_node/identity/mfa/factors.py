@@ -37,7 +37,10 @@ def parse_payload(payload: Mapping[str, Any]) -> Factors:
 
 
 def get_passcode(passcodes: tuple[str, ...]) -> str:
-    """Return the passcode, or "" if there is none. Raise FactorRejected for several: each would be an extra guess."""
+    """Return the passcode, or "" if there is none.
+
+    Raise FactorRejected if there are several, because they would give the caller several guesses in one attempt.
+    """
     if len(passcodes) > 1:
         raise FactorRejected("failed to parse MFA factor, found multiple passcodes for the same MFA method")
     return passcodes[0].removeprefix(_PASSCODE_PREFIX) if passcodes else ""

@@ -11,7 +11,7 @@ from strongroom_node.identity.mfa.factors import Factors, get_passcode
 from strongroom_node.identity.mfa.records import Enforcement, MFAAttempts, MFAMethod, TOTPSettings
 from strongroom_node.identity.mfa.services import load_validator
 from strongroom_node.identity.mfa.services.service import (
-    CONFIRM_TIMEOUT_SECONDS,
+    PUSH_APPROVAL_TIMEOUT_SECONDS,
     FactorRejected,
     ServiceEnvironment,
     ServiceUser,
@@ -140,10 +140,10 @@ class MFAValidator:
         await self._add_failed_attempts(path, 1)
         started_at = self._environment.now()
         try:
-            caller = ServiceUser(username, user.address, passcode)
-            await load_validator(method.type)(self._environment, method.settings, caller)
+            service_user = ServiceUser(username, user.address, passcode)
+            await load_validator(method.type)(self._environment, method.settings, service_user)
         except WebRequestFailed:
-            if self._environment.now() - started_at < CONFIRM_TIMEOUT_SECONDS:
+            if self._environment.now() - started_at < PUSH_APPROVAL_TIMEOUT_SECONDS:
                 await self._add_failed_attempts(path, -1)  # the call failed early, so the user was not prompted
             raise
         with self._store.view.transaction() as tx:

@@ -5,7 +5,7 @@ from contextvars import Context
 from typing import Any
 
 from strongroom_node.plugin_host.backend import messages
-from strongroom_node.plugin_host.backend.messages import NANOSECONDS
+from strongroom_node.plugin_host.backend.messages import NANOSECONDS_PER_SECOND
 from strongroom_node.plugin_host.backend.requests import build_timestamp
 from strongroom_node.plugin_host.backend.responses import decode_object
 from strongroom_node.plugin_host.backend_setup import reply_with
@@ -26,7 +26,7 @@ class MountCallbacks:
         self._system = engine.system
         self._is_alive = is_alive
         self.request_contexts: list[Context] = []
-        """The contexts of the client requests in flight.
+        """The `contextvars` contexts of the client requests in flight.
 
         A callback does not identify its request, so a storage write runs in the latest request's context, where the
         namespace's limits apply. The limits do not apply while only revocations or periodic work are in flight.
@@ -139,15 +139,17 @@ class MountCallbacks:
 
     async def _wrap_data(self, arguments: messages.WrapDataArgs) -> messages.WrapDataReply:
         self._require_alive()
-        if arguments.ttl < NANOSECONDS:
+        if arguments.ttl < NANOSECONDS_PER_SECOND:
             raise BadRequest("the wrapping TTL must be at least one second")
         data = decode_object(self._mount.type, arguments.data)
-        info = await self._system.wrap_data(data or {}, arguments.ttl / NANOSECONDS, is_jwt=arguments.is_jwt)
+        info = await self._system.wrap_data(data or {}, arguments.ttl / NANOSECONDS_PER_SECOND, is_jwt=arguments.is_jwt)
         created_at = build_timestamp(self._system.now())
         return messages.WrapDataReply(
-            messages.PluginWrapInfo(info.ttl * NANOSECONDS, info.token, info.accessor, created_at, info.creation_path)
+            messages.PluginWrapInfo(
+                info.ttl * NANOSECONDS_PER_SECOND, info.token, info.accessor, created_at, info.creation_path
+            )
         )
 
 
 def _build_duration(seconds: float) -> NumberMessage:
-    return NumberMessage(int(seconds * NANOSECONDS))
+    return NumberMessage(int(seconds * NANOSECONDS_PER_SECOND))

@@ -29,8 +29,11 @@ from strongroom_node.sdk.request import LeaseTerms, Operation, Request
 from strongroom_node.sdk.response import Response, build_plain_response
 from strongroom_storage.errors import StorageError
 
-SETUP_RETRY_SECONDS: Final = 1.0
-"""The delay after a failed setup. Any unauthenticated request can trigger an attempt, which may start a process."""
+SETUP_RETRY_DELAY_SECONDS: Final = 1.0
+"""Minimum delay before a failed setup is retried.
+
+The delay is needed because any unauthenticated request can trigger a setup, which may start a process.
+"""
 
 _SETUP_FAILED_REASON: Final = "backend setup failed; see the server's log"
 """The reason returned to the unauthenticated caller in place of the plugin's error, which may quote its settings."""
@@ -101,7 +104,8 @@ class PluginEngine(Engine):
                 await self._release_backend()
 
     async def _ensure_backend(self) -> _Backend:
-        # Even `Initialize` may change an external system, so a standby, a secondary and a cluster on hold run nothing.
+        # Even `Initialize` may change an external system. The backend is therefore not started on a standby, on a
+        # secondary, or in a cluster that is on hold after a takeover.
         await self.system.require_active()
         async with self._setup_lock:
             if self._backend is not None and self._backend.instance.is_alive:
@@ -118,7 +122,7 @@ class PluginEngine(Engine):
                 self._backend = await self._set_up(instance)
             except (PluginUnavailable, PluginFailed, PluginCallRejected) as error:
                 _log.error("plugin setup failed", plugin=self._name, path=self.mount.path, reason=error.reason)
-                self._setup_retry_at = time.monotonic() + SETUP_RETRY_SECONDS
+                self._setup_retry_at = time.monotonic() + SETUP_RETRY_DELAY_SECONDS
                 raise PluginUnavailable(self._name, _SETUP_FAILED_REASON) from None
             finally:
                 if self._backend is None:
@@ -150,7 +154,7 @@ class PluginEngine(Engine):
     # --- client requests
 
     async def select_declaration(self, request: Request) -> Path:
-        """Return the declaration that says whether the request needs a token, or sudo."""
+        """Return the request's `Path` declaration, which determines whether a token or sudo is required."""
         async with self._use_backend() as backend:
             return backend.select_declaration(request.relative)
 
@@ -165,7 +169,8 @@ class PluginEngine(Engine):
         if reply.error.type == _ERROR_TYPE_USER:
             raise BadRequest(format_multierror(reason))
         _log.error("plugin existence check failed", plugin=self._name, path=self.mount.path, reason=reason)
-        raise PluginFailed(self._name, "the existence check failed; see the server's log")  # no policy was checked yet
+        # The plugin's error is withheld from the caller, because the ACL check has not run yet.
+        raise PluginFailed(self._name, "the existence check failed; see the server's log")
 
     async def handle_request(self, request: Request) -> Response | None:
         """Pass a client's request to the plugin, once, and create the lease or the login that it returns."""
@@ -220,7 +225,11 @@ class PluginEngine(Engine):
             revocation.lease = LeaseTerms(issue_time=self.system.now(), ttl=secret.ttl)
             await self.revoke_secret(revocation)
         except (RequestError, StorageError) as error:
-            _log.error("secret has no lease and was not revoked", path=request.path, error=type(error).__name__)
+            _log.error(
+                "cannot revoke the secret that a plugin created for a failed request",
+                path=request.path,
+                error=type(error).__name__,
+            )
 
     async def handle_help(self, request: Request) -> Response:
         """Return the plugin's help. As in Vault, it is not nested under `data`."""
@@ -240,7 +249,10 @@ class PluginEngine(Engine):
     # --- leases, tokens and periodic work
 
     async def _send_if_active(self, message: messages.PluginRequest) -> messages.RequestReply:
-        """Send a request that no pipeline has checked, after confirming that this node may change external systems."""
+        """Confirm that this node may change external systems, then send the request to the plugin.
+
+        The check is needed here because these requests may not have passed through the request pipeline.
+        """
         await self.system.require_active()
         async with self._use_backend() as backend:
             record_side_effect()
@@ -264,7 +276,7 @@ class PluginEngine(Engine):
         """Let the plugin approve the renewal of a token, and update its TTLs and groups."""
         if request.auth is None:
             raise BadRequest("lease is not renewable")
-        reply = await self._send_if_active(requests.build_login_renewal(self.mount, request, request.auth))
+        reply = await self._send_if_active(requests.build_token_renewal_request(self.mount, request, request.auth))
         responses.decode_data(self._name, reply)
         if reply.response is None or (auth := reply.response.auth) is None:
             raise BadRequest("the auth method did not renew the token")

@@ -1,6 +1,7 @@
-"""The messages of a backend and its callbacks, by their field numbers in the Go SDK.
+"""The protobuf messages of a backend plugin's gRPC service and of its callbacks to the node.
 
-Durations are nanoseconds. No message has a `repr`, because most hold secrets.
+Each field is annotated with its field number in Vault's Go SDK. Durations are in nanoseconds.
+No message has a `repr`, because most hold secrets.
 """
 
 from dataclasses import dataclass, field
@@ -9,7 +10,7 @@ from typing import Annotated, Final
 from strongroom_node.sdk.parsing.protobuf_messages import Timestamp
 from strongroom_node.sdk.parsing.protobuf_struct import Struct
 
-NANOSECONDS: Final = 10**9
+NANOSECONDS_PER_SECOND: Final = 10**9
 
 
 @dataclass(repr=False)
@@ -85,7 +86,7 @@ class PluginAlias:
 
 @dataclass(repr=False)
 class PluginAuth:
-    """A login, or the token that is being renewed. `internal_data` is JSON."""
+    """The result of a login, or the token that is being renewed. `internal_data` is JSON."""
 
     lease: Annotated[LeaseOptions | None, 1] = None
     internal_data: Annotated[str, 2] = ""

@@ -6,7 +6,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.plugin_host.backend import messages
-from strongroom_node.plugin_host.backend.messages import NANOSECONDS, PluginRequest
+from strongroom_node.plugin_host.backend.messages import NANOSECONDS_PER_SECOND, PluginRequest
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.protobuf_messages import Timestamp
 from strongroom_node.sdk.request import LeaseTerms, Operation, Request
@@ -20,17 +20,17 @@ As in Vault, the plugin receives this JSON as the request data of a renewal or r
 
 
 def encode_json(value: object) -> str:
-    """Encode a value as the JSON text of a message."""
+    """Encode a value as JSON text, for a string field of a protobuf message."""
     return msgspec.json.encode(value).decode()
 
 
 def build_timestamp(seconds: float) -> Timestamp:
     """Convert Unix seconds to a protobuf timestamp."""
-    return Timestamp(*divmod(int(seconds * NANOSECONDS), NANOSECONDS))
+    return Timestamp(*divmod(int(seconds * NANOSECONDS_PER_SECOND), NANOSECONDS_PER_SECOND))
 
 
 def build_mount_request(mount: Mount, operation: Operation, relative: str = "", data: str = "{}") -> PluginRequest:
-    """Build a request that has no caller."""
+    """Build a request without client information. `relative` is the path relative to the mount."""
     return PluginRequest(
         operation=operation.value,
         path=relative,
@@ -54,7 +54,7 @@ def build_client_request(mount: Mount, request: Request) -> PluginRequest:
         if value := request.header(name):
             message.headers["-".join(map(str.capitalize, name.split("-")))] = messages.Strings([value])
     if request.wrap_ttl:
-        message.wrap_info = messages.PluginWrapInfo(int(request.wrap_ttl * NANOSECONDS))
+        message.wrap_info = messages.PluginWrapInfo(int(request.wrap_ttl * NANOSECONDS_PER_SECOND))
     if (entry := request.auth) is not None:
         # Hash the salted ID: the plugin knows the mount's UUID, and could otherwise guess an operator-chosen token.
         message.client_token = hmac.digest(mount.uuid.encode(), (entry.key or request.token).encode(), "sha256").hex()
@@ -75,32 +75,32 @@ def _describe_connection(request: Request) -> messages.ClientConnection:
 
 
 def build_lease_request(mount: Mount, request: Request) -> PluginRequest:
-    """Build the renewal or the revocation of a secret."""
+    """Build the request that renews or revokes a secret's lease."""
     internal = dict(request.secret_data)
     terms = request.lease or LeaseTerms()
     message = build_mount_request(mount, request.operation, request.relative, internal.pop(RESPONSE_DATA_KEY, "{}"))
     options = messages.LeaseOptions(
-        ttl=int(terms.ttl * NANOSECONDS),
+        ttl=int(terms.ttl * NANOSECONDS_PER_SECOND),
         renewable=terms.renewable,
-        increment=int(request.increment * NANOSECONDS),
+        increment=int(request.increment * NANOSECONDS_PER_SECOND),
         issue_time=build_timestamp(terms.issue_time),
-        max_ttl=int(terms.max_ttl * NANOSECONDS),
+        max_ttl=int(terms.max_ttl * NANOSECONDS_PER_SECOND),
     )
     message.secret = messages.PluginSecret(options, encode_json(internal), terms.id)
     return message
 
 
-def build_login_renewal(mount: Mount, request: Request, entry: TokenEntry) -> PluginRequest:
-    """Build the renewal of a token, from the internal data that `responses.build_login` has stored."""
+def build_token_renewal_request(mount: Mount, request: Request, entry: TokenEntry) -> PluginRequest:
+    """Build the request that renews a token, from the internal data that `responses.build_login` has stored."""
     internal_data: dict[str, Any] = request.secret_data
     message = build_mount_request(mount, Operation.RENEW, entry.path.removeprefix(mount.path))
     message.connection = _describe_connection(request)
     options = messages.LeaseOptions(
-        ttl=int((entry.ttl or entry.creation_ttl) * NANOSECONDS),
+        ttl=int((entry.ttl or entry.creation_ttl) * NANOSECONDS_PER_SECOND),
         renewable=entry.renewable,
-        increment=int(request.increment * NANOSECONDS),
+        increment=int(request.increment * NANOSECONDS_PER_SECOND),
         issue_time=build_timestamp(entry.creation_time),
-        max_ttl=int(entry.max_ttl * NANOSECONDS),
+        max_ttl=int(entry.max_ttl * NANOSECONDS_PER_SECOND),
     )
     message.auth = messages.PluginAuth(
         lease=options,
@@ -109,12 +109,12 @@ def build_login_renewal(mount: Mount, request: Request, entry: TokenEntry) -> Pl
         policies=list(entry.policies),
         metadata=entry.meta,
         accessor=entry.accessor,
-        period=int(entry.period * NANOSECONDS),
+        period=int(entry.period * NANOSECONDS_PER_SECOND),
         entity_id=entry.entity_id,
         group_aliases=[_build_alias(mount, name, {}) for name in internal_data.get("groups", ())],
         bound_cidrs=list(entry.bound_cidrs),
         token_policies=list(entry.policies),
-        explicit_max_ttl=int(entry.explicit_max_ttl * NANOSECONDS),
+        explicit_max_ttl=int(entry.explicit_max_ttl * NANOSECONDS_PER_SECOND),
         no_default_policy=entry.no_default_policy,
     )
     if internal_data.get("alias"):

@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.plugin_host.backend import messages
-from strongroom_node.plugin_host.backend.messages import NANOSECONDS
+from strongroom_node.plugin_host.backend.messages import NANOSECONDS_PER_SECOND
 from strongroom_node.plugin_host.backend.paths import SECRET_KIND
 from strongroom_node.plugin_host.backend.requests import RESPONSE_DATA_KEY
 from strongroom_node.plugin_host.errors import PluginFailed, sanitize_text
@@ -50,12 +50,12 @@ _HEADER_VALUE: Final = re.compile(r"[ -~]{0,16384}")
 _decode_object: Final = msgspec.json.Decoder(dict[str, Any] | None).decode
 
 
-def decode_object(name: str, text: str) -> dict[str, Any] | None:
+def decode_object(plugin_name: str, text: str) -> dict[str, Any] | None:
     """Decode a JSON object or null from the named plugin. Raises PluginFailed."""
     try:
         decoded: dict[str, Any] | None = _decode_object(text or "null")
     except (msgspec.MsgspecError, RecursionError):
-        raise PluginFailed(name, "the returned data is not a JSON object") from None
+        raise PluginFailed(plugin_name, "the returned data is not a JSON object") from None
     return decoded
 
 
@@ -69,9 +69,9 @@ def build_error(error: messages.ProtoError, status: int, text: str) -> errors.Re
     return errors.CodedError(status, text) if error_type is None else error_type(text)
 
 
-def decode_data(name: str, reply: messages.RequestReply, *, is_login: bool = False) -> dict[str, Any] | None:
+def decode_data(plugin_name: str, reply: messages.RequestReply, *, is_login: bool = False) -> dict[str, Any] | None:
     """Return the data of a reply. Raises the RequestError that the reply reports, or PluginFailed."""
-    data = None if reply.response is None else decode_object(name, reply.response.data)
+    data = None if reply.response is None else decode_object(plugin_name, reply.response.data)
     if data and data.get("error") is not None and data.keys() <= {"error", "data"}:
         text = sanitize_text(str(data["error"]))
         failure: errors.RequestError = errors.BadRequest(text)
@@ -87,9 +87,9 @@ def decode_data(name: str, reply: messages.RequestReply, *, is_login: bool = Fal
 
 
 def build_response(
-    name: str, message: messages.PluginResponse, data: dict[str, Any] | None, *, wrap_ttl: float = 0.0
+    plugin_name: str, message: messages.PluginResponse, data: dict[str, Any] | None, *, wrap_ttl: float = 0.0
 ) -> Response:
-    """Convert a response, except for its secret and its login. The pipeline removes the headers that are not allowed.
+    """Convert a response, except for its `secret` and `auth`. The pipeline removes disallowed headers.
 
     `wrap_ttl` is the client's wrapping TTL, which the plugin may shorten.
     A raw body that must be wrapped stays in the data, because the pipeline would return it unwrapped.
@@ -102,51 +102,51 @@ def build_response(
         response.raw = EncodedResponse(307, content_type="")
         response.headers["Location"] = message.redirect
     elif data and "http_status_code" in data and not response.wrap_ttl:
-        response.raw = _build_raw_response(name, data)
+        response.raw = _build_raw_response(plugin_name, data)
         response.headers |= {header: str(data[key]) for key, header in _RAW_HEADERS.items() if key in data}
     if not all(map(_HEADER_VALUE.fullmatch, response.headers.values())):
-        raise PluginFailed(name, "the response has an invalid header")
+        raise PluginFailed(plugin_name, "the response has an invalid header")
     return response
 
 
-def _build_raw_response(name: str, data: dict[str, Any]) -> EncodedResponse:
+def _build_raw_response(plugin_name: str, data: dict[str, Any]) -> EncodedResponse:
     status = data["http_status_code"]
     content_type = data.get("http_content_type", "")
     text = data.get("http_raw_body")
     if not isinstance(status, int) or not 200 <= status <= 599:
-        raise PluginFailed(name, "the response has an invalid http_status_code")
+        raise PluginFailed(plugin_name, "the response has an invalid http_status_code")
     if not isinstance(content_type, str) or not _HEADER_VALUE.fullmatch(content_type):
-        raise PluginFailed(name, "the response has an invalid http_content_type")
+        raise PluginFailed(plugin_name, "the response has an invalid http_content_type")
     if text is None or status in {204, 304}:
         return EncodedResponse(status, content_type=content_type)
     if not isinstance(text, str):
-        raise PluginFailed(name, "the response has an invalid http_raw_body")
+        raise PluginFailed(plugin_name, "the response has an invalid http_raw_body")
     if "http_raw_body_already_json_decoded" not in data:
         with suppress(ValueError):  # Go encodes bytes in base64, and a string as it is
             return EncodedResponse(status, base64.b64decode(text, validate=True), content_type)
     return EncodedResponse(status, text.encode(), content_type)
 
 
-def require_key_list(name: str, data: dict[str, Any] | None) -> None:
+def require_key_list(plugin_name: str, data: dict[str, Any] | None) -> None:
     """Raise PluginFailed unless the data of a list response has valid `keys` and `key_info`, for pagination."""
     keys = (data or {}).get("keys") or []
     key_info = (data or {}).get("key_info") or {}
     if not (isinstance(keys, list) and isinstance(key_info, dict) and all(isinstance(key, str) for key in keys)):
-        raise PluginFailed(name, "the keys in the list response are not a list of strings")
+        raise PluginFailed(plugin_name, "the keys in the list response are not a list of strings")
 
 
-def build_secret(name: str, secret: messages.PluginSecret, response_data: str) -> Secret:
+def build_secret(plugin_name: str, secret: messages.PluginSecret, response_data: str) -> Secret:
     """Convert a secret. The core limits its TTLs."""
     options = secret.lease or messages.LeaseOptions()
-    internal = {**(decode_object(name, secret.internal_data) or {}), RESPONSE_DATA_KEY: response_data or "{}"}
+    internal = {**(decode_object(plugin_name, secret.internal_data) or {}), RESPONSE_DATA_KEY: response_data or "{}"}
     return Secret(SECRET_KIND, _to_seconds(options.ttl), _to_seconds(options.max_ttl), options.renewable, internal)
 
 
-def build_token_params(name: str, auth: messages.PluginAuth) -> TokenParams:
+def build_token_params(plugin_name: str, auth: messages.PluginAuth) -> TokenParams:
     """Convert the parameters of a token. The core limits its TTLs, and rejects the root policy."""
     options = auth.lease or messages.LeaseOptions()
     if auth.num_uses < 0 or auth.token_type not in _TOKEN_TYPES:
-        raise PluginFailed(name, "the auth response has an invalid num_uses or token_type")
+        raise PluginFailed(plugin_name, "the auth response has an invalid num_uses or token_type")
     return TokenParams(
         bound_cidrs=parse_cidrs(auth.bound_cidrs),
         explicit_max_ttl=_to_seconds(auth.explicit_max_ttl),
@@ -166,25 +166,25 @@ def list_group_names(auth: messages.PluginAuth) -> list[str]:
     return [alias.name for alias in auth.group_aliases if alias.name]
 
 
-def build_login(name: str, auth: messages.PluginAuth) -> Login:
+def build_login(plugin_name: str, auth: messages.PluginAuth) -> Login:
     """Convert a login. Only the alias determines the entity; an entity ID that the plugin sets is ignored."""
     if auth.alias is not None and not auth.alias.name:
-        raise PluginFailed(name, "missing name in alias")
+        raise PluginFailed(plugin_name, "missing name in alias")
     alias = auth.alias or messages.PluginAlias()
     groups = list_group_names(auth)
     internal = {"alias": alias.name, "alias_metadata": alias.metadata, "groups": groups}
     return Login(
         records=(),
-        token=build_token_params(name, auth),
+        token=build_token_params(plugin_name, auth),
         groups=groups,
         alias=alias.name,
         alias_metadata=alias.metadata,
         display_name=auth.display_name,
         metadata=auth.metadata,
-        internal={**internal, "plugin": decode_object(name, auth.internal_data)},
+        internal={**internal, "plugin": decode_object(plugin_name, auth.internal_data)},
         is_renewable=auth.lease is not None and auth.lease.renewable,
     )
 
 
 def _to_seconds(nanoseconds: int) -> float:
-    return max(nanoseconds, 0) / NANOSECONDS
+    return max(nanoseconds, 0) / NANOSECONDS_PER_SECOND

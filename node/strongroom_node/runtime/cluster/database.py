@@ -30,7 +30,7 @@ from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.telemetry.consensus import collect_snapshot_metrics
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
-from strongroom_node.telemetry.series import WatchedCounter, WatchedSummary
+from strongroom_node.telemetry.series import CallbackCounter, DelegatingSummary
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
@@ -47,7 +47,10 @@ BOOTSTRAP_TIMEOUT_SECONDS: Final = 60.0
 FORMAT_UPGRADE_INTERVAL_SECONDS: Final = 5.0
 
 ROSTER_EXPIRY_SECONDS: Final = 3600.0
-"""A node that has been unreachable this long is removed from the roster. It is added again if it returns."""
+"""A node that has been unreachable this long is removed from the roster, the stored records of all nodes.
+
+The node is added again if it returns.
+"""
 
 
 class DatabaseBackend(ClusterComponents):
@@ -177,7 +180,10 @@ class DatabaseBackend(ClusterComponents):
     # --- background loops
 
     def get_unsealed_loops(self) -> Mapping[str, Loop]:
-        """Return the loops that send echoes, pick up new root keys, and check whether reads can be served."""
+        """Return the loops that send echoes, pick up new root keys, and check whether reads can be served.
+
+        An echo is a standby's periodic heartbeat to the active node.
+        """
         return {
             "cluster": self._run_member_maintenance,
             "root key distribution": self.root_key_distributor.run,
@@ -185,7 +191,7 @@ class DatabaseBackend(ClusterComponents):
         }
 
     def get_active_loops(self) -> Mapping[str, Loop]:
-        """Return the loops that prune the roster, take automated snapshots, and raise the format after an upgrade."""
+        """Return the loops that prune the roster, take automated snapshots, and upgrade the storage format."""
         return {
             "roster": self._prune_roster,
             "snapshots": self.auto_snapshots.run,
@@ -193,7 +199,10 @@ class DatabaseBackend(ClusterComponents):
         }
 
     async def _upgrade_format_when_supported(self) -> None:
-        """Raise the format once all nodes support it. A stopped node blocks this: it may return with an old version."""
+        """Upgrade the storage format once all nodes support the new format.
+
+        A stopped node blocks the upgrade, because it may restart with an older version.
+        """
         while self.log.members.format < LATEST_FORMAT:
             try:
                 await self.log.upgrade_format(self.roster.all())
@@ -252,7 +261,7 @@ class DatabaseBackend(ClusterComponents):
         barrier = self.store.barrier
         self.root_key_distributor.refresh()
         if not self._certificate.is_issued and not barrier.is_sealed:
-            with suppress(OSError):  # the echo loop retries, and logs the error
+            with suppress(OSError):  # `_run_member_maintenance` retries, and logs the error
                 self._certificate.renew()  # the first CA may have arrived
         if barrier.keyring.is_initialized:
             self._core.on_store_initialized()
@@ -265,7 +274,7 @@ class DatabaseBackend(ClusterComponents):
 
     def _seal_for_unavailable_keys(self, reason: str) -> None:
         self.store.barrier.seal()
-        _log.warning("node sealed: the new store is encrypted with different keys", reason=reason)
+        _log.warning("node sealed because its store was replaced by one encrypted with different keys", reason=reason)
         self._core.on_keys_unavailable()
 
     # --- other nodes
@@ -332,11 +341,11 @@ class DatabaseBackend(ClusterComponents):
     def register_metrics(self, metrics: Metrics) -> None:
         """Register the cluster's metrics, under the same names as with Raft."""
         metrics.watched += [
-            ("raft.commitTime", WatchedSummary(self.log.append_seconds, 1000.0)),
-            ("raft.apply.writes", WatchedSummary(self.store.group_commit.batch_sizes)),
-            ("raft.read.refused", WatchedCounter(lambda: self.log.reads_rejected)),
+            ("raft.commitTime", DelegatingSummary(self.log.append_latency_seconds, 1000.0)),
+            ("raft.apply.writes", DelegatingSummary(self.store.group_commit.batch_sizes)),
+            ("raft.read.refused", CallbackCounter(lambda: self.log.reads_rejected)),
         ]
-        metrics.readings.append(
+        metrics.collectors.append(
             lambda: [
                 MetricReading("raft.apply.waiting", self.store.group_commit.queued_count),
                 MetricReading(f"{self.store.settings.dialect.name}.log.bytes", self.log.log_bytes),

@@ -24,7 +24,7 @@ def build_hooks(core: "Core", gateway_hooks: GatewayHooks) -> CoreHooks:
     return CoreHooks(
         gateway=gateway_hooks,
         seal_info=core.seal_manager.key_store,
-        origin=partial(status.build_snapshot_origin, components, core.seal_manager),
-        observer=lambda: components.metrics,
+        get_snapshot_source=partial(status.build_snapshot_origin, components, core.seal_manager),
+        get_snapshot_observer=lambda: components.metrics,
         now=core.now,
     )

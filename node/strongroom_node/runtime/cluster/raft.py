@@ -56,7 +56,7 @@ class RaftBackend(RaftCluster):
         return "" if self.are_reads_failing else super().get_active_address()
 
     def list_standbys(self) -> Standbys:
-        """List the other voters. They must form a quorum without this node."""
+        """List the other voters. A failover needs enough of them to form a quorum without this node."""
         members = self.log.members
         servers = self.autopilot.state()["servers"]
         addresses = {node_id: members.addresses[node_id] for node_id in members.voters if node_id != self.node_id}
@@ -82,7 +82,7 @@ class RaftBackend(RaftCluster):
         }
 
     async def distribute_root_key(self, root_key: bytes) -> Mapping[str, bytes | None]:
-        """Send the next root key to the other members, and return the records to commit with it.
+        """Send the next root key to the other members, and return the cluster CA record to commit with it.
 
         Raises Unavailable if too few members are reachable; the root key is then not replaced.
         """

@@ -38,14 +38,16 @@ RETRY_DELAYS_SECONDS: Final = (1.0, 2.0, 4.0)
 RETRY_AFTER_SECONDS_MAX: Final = 20.0
 """The longest `Retry-After` that is honored; a longer one fails the call. Three delays must fit into a 90 s request."""
 RATE_LIMIT_DELAY_FACTOR: Final = 2
-"""The factor for retry delays after a rate limit. They then outlast BigQuery's window of ten seconds for a dataset."""
+"""Multiplies the retry delays after a rate limit error, so that their sum exceeds BigQuery's 10 s rate limit window
+for a dataset."""
 
 CONSISTENCY_TIMEOUT_SECONDS: Final = 80.0
 """How long to wait for a new object to replicate. Azure and GCP may take over 60 s; a request lasts at most 90 s."""
 CONSISTENCY_BACKOFF: Final = Backoff(0.5, 5.0)
 
 PAGES_MAX: Final = 1000
-"""The maximum number of pages of a list. A page holds at least 20 items, and no listed quota exceeds 10,000."""
+"""The maximum number of pages of a list. A page holds at least 20 items, and the clouds' quotas allow at most 10,000
+of any object that we list."""
 RESPONSE_BYTES_MAX: Final = 4 << 20
 """The maximum size of a response. The largest ones, which describe Azure's resource providers, can exceed 1 MB."""
 REASON_CHARACTERS_MAX: Final = 512
@@ -113,7 +115,7 @@ class RESTClient:
     def __init__(
         self, provider: str, parse_error: ErrorParser, *, clock: Clock | None = None, is_pooled: bool = True
     ) -> None:
-        """Create the client. `provider` is the cloud's name in messages. Unless `is_pooled`, it needs no `close`."""
+        """Create the client. `provider` is the cloud's name in messages. Only a pooled client must be closed."""
         self.clock = clock or default_clock
         self.retry_delays: Sequence[float] = RETRY_DELAYS_SECONDS
         self._web = web.WebClient(is_pooled=is_pooled)

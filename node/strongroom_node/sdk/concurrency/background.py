@@ -24,8 +24,9 @@ class BackgroundTasks:
     def spawn(self, name: str, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Start a task in an empty context, and return it.
 
-        A request's context tracks its writes and the state that they may depend on, and is valid only during that
-        request. A task that inherited it, such as one started by a restore, would have every write rejected.
+        A request's `contextvars` context tracks its writes and the state that they may depend on, and is valid only
+        during that request. If a task inherited that context, for example from a snapshot restore request, all of the
+        task's writes would be rejected.
         """
         task = asyncio.get_running_loop().create_task(work, name=name, context=Context())
         self._tasks.add(task)

@@ -70,7 +70,8 @@ async def pace(items: Iterable[T], cost: float = 1.0) -> AsyncIterator[T]:
 def pre_encode_if_many_records(details: dict[str, Any], record_count: int) -> dict[str, Any] | msgspec.Raw:
     """Return one record's details for a response, pre-encoded as JSON if the response has many records.
 
-    This moves the encoding into the slices, and leaves the garbage collector few objects to visit.
+    Each record is then encoded inside the time-sliced loop, instead of all at once when the response is sent. The
+    garbage collector also has fewer objects to traverse.
     """
     return msgspec.Raw(msgspec.json.encode(details)) if record_count > PRE_ENCODE_THRESHOLD_RECORDS else details
 

@@ -65,7 +65,7 @@ async def generate_random(_engine: Engine, request: Request) -> Response:
 
 
 async def generate_random_from_url(engine: Engine, request: Request) -> Response:
-    """Generate random bytes for a URL that names either the source or the number of bytes."""
+    """Generate random bytes for a URL whose last segment is either the entropy source or the number of bytes."""
     url_value = request.fields.pop("source_or_bytes")
     request.fields["source" if url_value in _SOURCES else "urlbytes"] = url_value
     return await generate_random(engine, request)

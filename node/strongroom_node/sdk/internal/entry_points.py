@@ -16,7 +16,7 @@ class PluginBroken(Exception):
 
 
 def find_plugins(group: str) -> dict[str, EntryPoint]:
-    """Return the installed plugins of a group by name, without importing them. Reads the disk for some milliseconds."""
+    """Return the installed plugins of a group by name, without importing them. Blocks on disk I/O for a few ms."""
     return {entry_point.name: entry_point for entry_point in entry_points(group=group)}
 
 

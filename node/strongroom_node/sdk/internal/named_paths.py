@@ -1,4 +1,4 @@
-"""Locates the names in declared paths that have several spellings, such as case-insensitive usernames."""
+"""Find the declared paths with a parameter that must be canonicalized, such as a case-insensitive username."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -14,9 +14,9 @@ _PLACEHOLDER: Final = re.compile(r"\{(\w+)([+*]?)\}")
 
 @renamed_members(written="build_path")
 class NamedPath(NamedTuple):
-    """A declared path that contains a name with several spellings.
+    """A declared path with a name parameter that has equivalent forms, such as `Ann` and `ann`.
 
-    `field` is the field that captures the name, and `spelling` is the canonicalizer for that name.
+    `field` is the name of that parameter. `spelling` converts the parameter's part of a path to its canonical form.
     """
 
     path: Path
@@ -33,7 +33,7 @@ class NamedPath(NamedTuple):
 
 
 def index_named_paths(paths: Iterable[Path]) -> dict[int, NamedPath]:
-    """Return the paths that contain a name with several spellings, keyed by `id(path)` for a fast lookup."""
+    """Return the paths with a parameter that must be canonicalized, keyed by `id(path)` for a fast lookup."""
     return {id(path): named_path for path in paths if (named_path := _build_named_path(path)) is not None}
 
 

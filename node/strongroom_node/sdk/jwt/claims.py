@@ -8,7 +8,8 @@ from strongroom_node.sdk.errors import BadRequest
 LEEWAY_SECONDS: Final = 150.0
 """The default validity of a token that lacks a time claim.
 
-Without `exp`, the token expires this long after `nbf` or `iat`. With only `exp`, it is valid from this long before.
+Without `exp`, the token expires this long after `nbf` or `iat`. With only `exp`, it becomes valid this long
+before `exp`.
 """
 SKEW_SECONDS: Final = 60.0
 """Default allowance for clock skew."""
@@ -25,7 +26,11 @@ class ExpectedClaims(NamedTuple):
 
 
 class Leeways(NamedTuple):
-    """The validity of a token that lacks `exp`, or lacks both `nbf` and `iat`, and the clock skew, all in seconds."""
+    """The leeways for validating time claims, in seconds.
+
+    A token without `exp` expires `expiration` seconds after `nbf` or `iat`. A token with only `exp` becomes valid
+    `not_before` seconds before `exp`. `clock_skew` is the tolerance in every comparison with the current time.
+    """
 
     expiration: float = LEEWAY_SECONDS
     not_before: float = LEEWAY_SECONDS

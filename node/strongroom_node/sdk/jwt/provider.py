@@ -27,7 +27,8 @@ async def request_json(
 ) -> T:
     """Send a request with `web.send_request`, and convert the JSON of a 200 response to the type `kind`.
 
-    `named_by` is the URL of the document that `url` came from, if any. Raises WebRequestFailed.
+    If `url` came from a document, such as a discovery document, pass that document's URL as `named_by`. To prevent
+    SSRF, `url` must then have the same origin, or be a public `https` URL. Raises WebRequestFailed.
     """
     response = await send_request(method, url, named_by=named_by, headers=headers, body=body, tls=tls)
     if response.status != _OK:

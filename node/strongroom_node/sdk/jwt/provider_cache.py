@@ -1,4 +1,4 @@
-"""A cache of provider responses, so that a flood of logins does not cause a flood of requests."""
+"""A cache of an identity provider's responses, so that a flood of logins does not cause a flood of requests."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -27,7 +27,7 @@ class ProviderCache(Generic[T]):
         self._fetch = fetch
         self._now = now
         self._cached: T | None = None
-        self._cached_at = self._fetched_at = -STALE_SECONDS_MAX
+        self._cached_at = self._last_attempt_at = -STALE_SECONDS_MAX
         self._failure = ""
         self._fetch_lock = asyncio.Lock()
 
@@ -47,7 +47,7 @@ class ProviderCache(Generic[T]):
         is_expired = self._now() - self._cached_at >= CACHE_TTL_SECONDS
         if is_insufficient or (is_expired and not self._fetch_lock.locked()):
             async with self._fetch_lock:  # waiters reuse the first caller's result
-                if abs(self._now() - self._fetched_at) >= REFRESH_INTERVAL_SECONDS_MIN:
+                if abs(self._now() - self._last_attempt_at) >= REFRESH_INTERVAL_SECONDS_MIN:
                     await self._refresh()
         cached = self._get_usable_response()
         if cached is None:
@@ -64,4 +64,4 @@ class ProviderCache(Generic[T]):
         except WebRequestFailed as error:
             self._failure = str(error)
         finally:
-            self._fetched_at = self._now()
+            self._last_attempt_at = self._now()

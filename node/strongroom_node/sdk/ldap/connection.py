@@ -112,7 +112,10 @@ class Entry:
     dn: str
     attributes: Mapping[str, list[bytes]] = field(repr=False)
     more: Mapping[str, int] = field(default_factory=dict)
-    """The next value's index for each incomplete attribute. Active Directory returns 1500 values at a time."""
+    """For each attribute that the server returned only in part, the index of the first value that is still missing.
+
+    Active Directory returns 1500 values at a time (range retrieval).
+    """
 
     def texts(self, name: str) -> list[str]:
         """Return the values of an attribute as strings."""
@@ -382,7 +385,7 @@ def _parse_entry(content: bytes) -> Entry:
         (_, description), (_, values) = decode_elements(attribute)
         name, _, value_range = description.decode("ascii").lower().partition(";range=")
         attribute_values = [value for _, value in decode_elements(values)]
-        # Next to a range, Active Directory also lists the attribute without values.
+        # When Active Directory returns a range of an attribute's values, it also lists the attribute without values.
         if attribute_values or name not in values_by_attribute:
             values_by_attribute[name] = attribute_values
         if value_range and not value_range.endswith("-*"):

@@ -17,6 +17,7 @@ BUSY_MAX: Final = 64
 """Maximum concurrent connections. A slow directory must not exhaust this node's connections."""
 
 IDLE_MAX: Final = 8
+"""Maximum number of idle connections in the pool."""
 IDLE_SECONDS_MAX: Final = 30.0
 """How long an idle connection stays in the pool. Most directories and firewalls have longer idle timeouts."""
 

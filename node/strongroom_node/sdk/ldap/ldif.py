@@ -134,7 +134,7 @@ def _parse_record(lines: list[_Line]) -> ChangeRecord:
 
 
 def _collect_attributes(lines: list[_Line]) -> dict[str, list[bytes]]:
-    """Group values by attribute, whose name is case-insensitive: a directory rejects an attribute that is repeated."""
+    """Group values by case-insensitive attribute name, because an LDAP server rejects a repeated attribute."""
     spellings: dict[str, str] = {}
     attributes: dict[str, list[bytes]] = {}
     for line in lines:

@@ -15,8 +15,8 @@ def fold_name(text: str) -> str:
 class PathCanonicalizer(NamedTuple):
     """Canonicalizes a name in a path, such as a case-insensitive username: the segments from `first` up to `last`.
 
-    `fold` maps each spelling to the canonical one. With `has_slash`, a trailing slash is insignificant. All paths start
-    with `mount`.
+    `fold` maps each spelling to the canonical one. `has_slash` means that the canonical path ends with a slash, which
+    is appended if it is missing. `mount` is the mount path, with which every path to canonicalize starts.
     """
 
     first: int

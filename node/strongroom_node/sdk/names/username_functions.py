@@ -158,7 +158,8 @@ def bind_functions(inputs: FunctionInputs, calls_max: int) -> dict[str, gotempla
 
 _BUILTINS: Final[dict[str, gotemplate.Function]] = {
     **gotemplate.BUILTINS,
-    # Go rejects these numbers of arguments, but earlier releases stored such templates.
+    # Go rejects `ne` with more than two arguments, but earlier releases stored such templates. The same applies to
+    # `and` and `or` without arguments.
     "ne": lambda left, right, *_ignored: gotemplate.BUILTINS["ne"](left, right),
     **dict.fromkeys(("and", "or"), lambda *values: bool(values) and values[-1]),
 }

@@ -22,7 +22,10 @@ __all__ = ["TemplateInvalid", "UsernameTemplate"]
 
 TEXT_CHARACTERS_MAX: Final = 4096
 STEPS_MAX: Final = 100
-"""Maximum actions, pipes and parentheses in one template, and calls in one evaluation. Real templates have under 20."""
+"""Maximum number of actions, pipes and parentheses in one template. Real templates have fewer than 20.
+
+The same limit applies to the number of function calls in one evaluation.
+"""
 
 _EVALUATION_STEPS_MAX: Final = 20_000
 """Maximum steps of one evaluation. Without loops or recursion, a template takes at most four steps per character."""

@@ -12,7 +12,7 @@ from strongroom_node.sdk.errors import UnsupportedPath
 NAME_CHARACTERS_MAX: Final = 256
 _NAME: Final = re.compile(r"\w([\w.-]*\w)?", re.ASCII)
 _IGNORED_CHARACTERS: Final = re.compile("[\u034f\u1806\u180b-\u180d\ufe00-\ufe0f\ufffc]")
-"""Printable characters that directories ignore when they compare names (RFC 4518, section 2.2)."""
+"""Printable characters that LDAP directories ignore when they compare names (RFC 4518, section 2.2)."""
 
 _SHARP_S_MAX: Final = 3
 """Maximum occurrences of `ss` in a name that are also tried as `ß`; each doubles the number of lookups."""
@@ -67,7 +67,7 @@ def list_equivalent_spellings(username: str) -> tuple[str, ...]:
 
 
 def list_legacy_spellings(username: str) -> tuple[str, ...]:
-    """Return the spellings that the identity store may hold for a name typed in capitals or with the other sigma.
+    """Return the spellings that the identity store may hold for a name typed in capitals or with either sigma form.
 
     The identity store uses plain lowercasing, which gives a sigma at the end of a word its final form.
     """
@@ -78,8 +78,9 @@ def list_legacy_spellings(username: str) -> tuple[str, ...]:
 def list_stored_spellings(key: str, list_next_key: Callable[[str], list[str]]) -> list[str]:
     """Return a percent-encoded lowercase name, followed by its sigma variants that may be stored.
 
-    Any sigma may differ: `lower` turns capitals into `νικοσ.παππας`. `list_next_key` returns the first stored key after
-    its argument, so that only prefixes of stored names are explored.
+    Each sigma of a stored name may have its final or its non-final form, because `str.lower` chooses the form from the
+    surrounding characters, as in `νικοσ.παππας`. `list_next_key` returns the first stored key after its argument, so
+    that only prefixes of stored names are explored.
     """
     first, *segments = key.replace("%CF%82", "%CF%83").split("%CF%83")
     stored_spellings = [first]
@@ -98,7 +99,7 @@ def list_stored_spellings(key: str, list_next_key: Callable[[str], list[str]]) -
 def is_normalized_username(username: str) -> bool:
     """Return whether a username has no surplus spaces and no characters that Unicode normalization would change.
 
-    Directories treat ` ann`, `ann ` and full-width letters as `ann`. Here each would be a different user, with a
+    LDAP directories treat ` ann`, `ann ` and full-width letters as `ann`. Here each would be a different user, with a
     separate entity, MFA enrollment and count of failed logins.
     """
     if not (0 < len(username) <= NAME_CHARACTERS_MAX and username.isprintable()) or _IGNORED_CHARACTERS.search(

@@ -5,4 +5,4 @@ from typing import Final
 import msgspec
 
 JSON_ERRORS: Final = (msgspec.DecodeError, UnicodeError, RecursionError)
-"""Catch all of these for external JSON: msgspec raises no DecodeError for invalid Unicode or for deep nesting."""
+"""Catch all of these for untrusted JSON, because invalid Unicode and deep nesting do not raise DecodeError."""

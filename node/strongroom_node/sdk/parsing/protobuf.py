@@ -7,7 +7,7 @@ WireValue = int | bytes
 
 _VARINT: Final = 0
 _DELIMITED: Final = 2
-_FIXED_BYTES: Final = {1: 8, 5: 4}
+_FIXED_SIZE_BY_WIRE_TYPE: Final = {1: 8, 5: 4}
 _VARINT_BITS_MAX: Final = 70
 
 
@@ -51,9 +51,9 @@ def decode_message(data: bytes) -> dict[int, list[WireValue]]:
             offset += length
         elif wire_type == _VARINT:
             value, offset = read_varint(data, offset)
-        elif wire_type in _FIXED_BYTES:
-            value = int.from_bytes(data[offset : offset + _FIXED_BYTES[wire_type]], "little")
-            offset += _FIXED_BYTES[wire_type]
+        elif wire_type in _FIXED_SIZE_BY_WIRE_TYPE:
+            value = int.from_bytes(data[offset : offset + _FIXED_SIZE_BY_WIRE_TYPE[wire_type]], "little")
+            offset += _FIXED_SIZE_BY_WIRE_TYPE[wire_type]
         else:
             raise ProtobufInvalid
         if (number := tag >> 3) in fields:

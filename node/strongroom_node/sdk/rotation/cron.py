@@ -14,6 +14,7 @@ WINDOW_SECONDS_MIN: Final = 3600
 """Minimum rotation window. A shorter one could be missed entirely while a node or the external system is down."""
 
 LINE_CHARACTERS_MAX: Final = 256
+"""Maximum length of a cron expression."""
 
 
 class ScheduleInvalid(ValueError):
@@ -22,7 +23,7 @@ class ScheduleInvalid(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """A cron expression (`line`), and how long after each due time the work may run. A window of 0 means no limit.
+    """A cron expression (`line`), and the rotation window after each scheduled time. A window of 0 means no limit.
 
     Create it with `read_schedule` unless it has already been validated.
     """
@@ -35,7 +36,7 @@ class Schedule:
         return next(self._iterate_times(after, is_reverse=False)).timestamp()
 
     def is_open(self, now: float) -> bool:
-        """Return whether due work may run now. Work that missed its window waits for the next one."""
+        """Return whether `now` is within a rotation window. A rotation that missed its window waits for the next."""
         if not self.window_seconds:
             return True
         latest = next(self._iterate_times(now + 1, is_reverse=True), None)  # + 1 includes the current second

@@ -1,4 +1,4 @@
-"""When passwords are rotated: periods and schedules, and the task that belongs to each record with a password.
+"""Schedule password rotations, by period or cron expression. Each record with a password has one rotation task.
 
 `sdk/rotation/passwords.py` performs one rotation. This module stores its steps, and keeps the record's task consistent
 with them:
@@ -36,7 +36,7 @@ from strongroom_storage.transaction import Transaction
 PERIOD_SECONDS_MIN: Final = 5
 
 RESUME_DELAY_SECONDS: Final = 60.0
-"""The delay after which a task resumes a rotation whose node failed. It exceeds the duration of a rotation request."""
+"""Delay before a task resumes a rotation that a node failure interrupted. It is longer than a rotation request."""
 
 ROTATION_WAIT_SECONDS: Final = 2.0
 """How long a read waits for a rotation in progress, which usually takes milliseconds."""
@@ -85,7 +85,7 @@ class RotationTimes(NamedTuple):
         return max(now, self.compute_next(min(passwords.changed_at, now)))  # `changed_at` may be in the future
 
     def find_next_window(self, passwords: Passwords, now: float) -> float | None:
-        """Return the next scheduled time if the window is closed, or None if the rotation may run now or is pending."""
+        """Return when the next rotation window opens, or None if the rotation may run now or has already started."""
         if not self.schedule or passwords.next:
             return None
         schedule = Schedule(self.schedule, self.window)
@@ -155,7 +155,7 @@ class RotationScheduler(Generic[R]):
         self.task = task
         self._records = records
         self._noun = noun
-        self._get_system = get_system_name
+        self._get_system_name = get_system_name
         self._locks: WeakValueDictionary[tuple[Engine, str], asyncio.Lock] = WeakValueDictionary()
 
     def get_lock(self, engine: Engine, name: str) -> asyncio.Lock:
@@ -173,7 +173,7 @@ class RotationScheduler(Generic[R]):
             engine.system.schedule(tx, self.task, name, 0)
         else:
             due_time = record.rotation_times.compute_due_time_after_write(record.passwords, engine.system.now())
-            engine.system.schedule(tx, self.task, name, due_time, self._get_system(name, record))
+            engine.system.schedule(tx, self.task, name, due_time, self._get_system_name(name, record))
 
     async def replace_existing(self, engine: Engine, name: str, record: R | None) -> None:
         """Replace or delete a record if it still exists, for example to revert a write whose rotation was rejected."""
@@ -185,7 +185,10 @@ class RotationScheduler(Generic[R]):
     async def store_step(
         self, engine: Engine, name: str, before: Passwords, after: Passwords, *, is_task: bool
     ) -> None:
-        """Implement `RotationTarget.store`. A request also reschedules the task; a task reschedules itself."""
+        """Store one step of a rotation. This implements `RotationTarget.store`.
+
+        If a request runs the rotation, also reschedule the rotation task. A running task reschedules itself.
+        """
         key = self._get_key(name)
         with engine.view.transaction() as tx:
             record = self._records.get(tx, key)
@@ -197,7 +200,7 @@ class RotationScheduler(Generic[R]):
                 self._on_rotated(engine, tx, name)
             if not is_task:
                 due_time = updated_record.rotation_times.compute_due_time_after_step(after, engine.system.now())
-                engine.system.schedule(tx, self.task, name, due_time, self._get_system(name, updated_record))
+                engine.system.schedule(tx, self.task, name, due_time, self._get_system_name(name, updated_record))
         await tx.commit()
 
     async def run_task(self, rotate: Callable[[E, str], Awaitable[object]], engine: E, name: str) -> float | None:

@@ -43,7 +43,7 @@ class Passwords(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     next: str = ""
     """The pending password of the account being rotated, which may already be set in the external system."""
     refusals: int = 0
-    """The number of rejections of the latest rotation. A rejected rotation is retried, with or without `next`."""
+    """How often the latest rotation was rejected. A rejected rotation is retried even if `next` is empty."""
     changed_at: float = 0.0
     """When the current account's password was last rotated, in Unix seconds."""
 
@@ -101,7 +101,10 @@ def compute_next_step(
 
 
 class RotationTarget(Protocol):
-    """The engine's side of a rotation. An undeclared exception aborts the rotation, and the next one resumes it."""
+    """The engine's side of a rotation.
+
+    An exception other than PasswordRejected interrupts the rotation, and the next call of `rotate` resumes it.
+    """
 
     def make_password(self) -> str:
         """Generate a password according to the account's password policy."""

@@ -5,8 +5,8 @@ stored until the cloud accepts the new one; then it is written to the configurat
 node may stop after any step: a task resumes from the stored record.
 
 An engine subclasses `RootRotation` with the calls of its cloud, keeps one instance as `root_rotation`, lists `TASKS`
-in its type, and awaits `engine.root_rotation.rotate()` in the handler of `rotate-root`. With `overlap_seconds`, its
-type's `tear_down` must also await this module's `tear_down`.
+in its `EngineType`, and awaits `engine.root_rotation.rotate()` in the handler of `rotate-root`. If the subclass sets
+`overlap_seconds`, `EngineType.tear_down` must also await this module's `tear_down`.
 """
 
 import asyncio
@@ -46,7 +46,7 @@ class RootKey(StrEnum):
 
 
 class RootRotation(ABC, Generic[Change]):
-    """The root rotation of one mount. `Change` is the cloud's stored record of the old and the new key.
+    """The root rotation of one mount. `Change` is the cloud-specific type that stores the old and the new key.
 
     The `repr` of a `Change` is logged, so it must omit the secrets.
     """
@@ -62,7 +62,7 @@ class RootRotation(ABC, Generic[Change]):
         self.lock = asyncio.Lock()
         self._pending = Records("root-rotation", change_type)
         self._deletions = Records("root-key-deletion/", change_type)
-        self._attempt_name = ""
+        self._orphan_deletion_name = ""
         self._mount_path = engine.mount.path
 
     @abstractmethod
@@ -71,9 +71,10 @@ class RootRotation(ABC, Generic[Change]):
 
     @abstractmethod
     async def create_key(self) -> Change:
-        """Create a key with the configured one, right after `require_active`. Raises BadRequest if that is impossible.
+        """Create a new key, authenticating with the configured key. Raises BadRequest if that is impossible.
 
-        If the cloud lets the caller name the key, call `record_attempt` first.
+        Call `require_active` immediately before creating the key. If the cloud lets the caller name the key, call
+        `record_attempt` first.
         """
 
     @abstractmethod
@@ -95,7 +96,9 @@ class RootRotation(ABC, Generic[Change]):
     async def record_attempt(self, change: Change) -> None:
         """Store the name of a key before it is created, so that the key is deleted if its secret is never stored."""
         with self.view.transaction() as tx:
-            self._attempt_name = self._schedule_deletion(tx, change, RootKey.NEW, ORPHANED_KEY_DELETION_DELAY_SECONDS)
+            self._orphan_deletion_name = self._schedule_deletion(
+                tx, change, RootKey.NEW, ORPHANED_KEY_DELETION_DELAY_SECONDS
+            )
         await tx.commit()
 
     async def rotate(self, *, is_scheduled: bool = False) -> tuple[Change, list[str]]:
@@ -118,7 +121,7 @@ class RootRotation(ABC, Generic[Change]):
             return change, []
 
     async def resume(self) -> None:
-        """Finish a rotation, or abandon it if the cloud still does not list the new key, which means it was deleted."""
+        """Finish a pending rotation. Abandon it if the cloud does not list the new key, as that key was deleted."""
         async with self.lock:
             try:
                 await self._finish()
@@ -159,14 +162,14 @@ class RootRotation(ABC, Generic[Change]):
                 _log.error("cannot delete a root credential of a disabled mount", path=self._mount_path, **details)
 
     async def _start(self) -> Change:
-        self._attempt_name = ""
+        self._orphan_deletion_name = ""
         change = await self.create_key()
         with self.view.transaction() as tx:
             self._pending.put(tx, "", None, change)
             self.system.schedule(tx, TASK.name, "root", self.system.now() + RESUME_DELAY_SECONDS)
-            if self._attempt_name:
-                self._deletions.put(tx, self._attempt_name, None, None)
-                self.system.schedule(tx, DELETION_TASK.name, self._attempt_name, 0)
+            if self._orphan_deletion_name:
+                self._deletions.put(tx, self._orphan_deletion_name, None, None)
+                self.system.schedule(tx, DELETION_TASK.name, self._orphan_deletion_name, 0)
         await tx.commit()
         return change
 

@@ -23,7 +23,10 @@ from strongroom_storage.transaction import Transaction
 PERIOD_SECONDS_MIN: Final = 600
 """Minimum rotation period. A replaced key remains for ten minutes, so keys would pile up with a shorter period."""
 INTERVALS_CHECKED: Final = 12
-"""How many upcoming intervals are compared. They span a weekend if rotation is daily, or a year if monthly."""
+"""How many upcoming intervals between rotations `compute_longest_interval` examines.
+
+Twelve include the weekend gap of a weekday schedule, and every month of a monthly schedule.
+"""
 
 FIELDS: Final[dict[str, Field]] = {
     "rotation_period": Duration("Interval between root rotations, at least ten minutes; 0 for none."),
@@ -80,7 +83,10 @@ def update_root_schedule(before: RootSchedule, request: Request, now: float) -> 
 
 
 def schedule_root_rotation(system: SystemView, tx: Transaction, before: RootSchedule, after: RootSchedule) -> None:
-    """Reschedule or cancel the task if the schedule has changed. Other writes must not postpone a rotation."""
+    """Reschedule or cancel the rotation task if the schedule has changed.
+
+    Otherwise the task keeps its due time, so that a write to other settings does not postpone the rotation.
+    """
     if after.times != before.times:
         system.schedule(tx, TASK.name, "root", after.times.compute_next(system.now()))
 

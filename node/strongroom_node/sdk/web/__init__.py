@@ -42,7 +42,8 @@ RESPONSE_BYTES_MAX: Final = 1 << 20
 CONCURRENT_REQUESTS_MAX: Final = 128
 """Maximum in-flight requests of one namespace to one server, so that a flood of logins cannot take all connections.
 
-With one limit for the process, a tenant could cut off the seal, an audit collector or another tenant's cloud API.
+The limit is not process-wide, because one tenant could then exhaust it and block requests to the seal, an audit
+collector or another tenant's cloud API.
 """
 
 _in_flight_by_server: Final[Counter[tuple[str, str]]] = Counter()

@@ -16,7 +16,7 @@ def matches_redirect_uri(registered: str, requested: str) -> bool:
         _ = requested_url.port
     except ValueError:
         return False
-    # A browser ends the host at a backslash, whereas `urlsplit` may find a loopback address behind it.
+    # A browser ends the host at a backslash, whereas `urlsplit` may take a later loopback address as the host.
     if "@" in requested_url.netloc or "\\" in requested_url.netloc:
         return False
     return _is_loopback(registered_url.hostname) and _omit_port(registered_url) == _omit_port(requested_url)

@@ -1,4 +1,4 @@
-"""Responses of external HTTP servers, and the addresses to which such a response may direct this node."""
+"""Responses of external HTTP servers, and the SSRF check that a URL in such a response has a public IP address."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -29,7 +29,10 @@ IDLE_CONNECTION_SECONDS: Final = 4.0
 
 
 class _PublicAddressResolver(AbstractResolver):
-    """Resolves names to public addresses only. aiohttp connects to what it returns, so no second lookup can differ."""
+    """Resolves host names to public addresses only.
+
+    aiohttp connects to the returned addresses without a second lookup, so DNS rebinding cannot bypass the check.
+    """
 
     def __init__(self) -> None:
         self._resolver = aiohttp.ThreadedResolver()
@@ -48,13 +51,14 @@ class _PublicAddressResolver(AbstractResolver):
         await self._resolver.close()
 
 
-async def _create_connector(url: str, named_by: str, proxy: str | None) -> aiohttp.TCPConnector | None:
-    """Return the connector for a URL from a document, or None for the default.
+async def _create_connector(url: str, referrer_url: str, proxy: str | None) -> aiohttp.TCPConnector | None:
+    """Return a connector that reaches only public addresses, or None if the default connector should be used.
 
-    Raises WebRequestFailed or ValueError.
+    `referrer_url` is the URL of the remote document that supplied `url`, if any. If the origins differ, `url` must use
+    HTTPS and have a public address, to prevent SSRF. Raises WebRequestFailed or ValueError.
     """
     target_url = URL(url)
-    if not named_by or target_url.origin() == URL(named_by).origin():
+    if not referrer_url or target_url.origin() == URL(referrer_url).origin():
         return None
     try:
         is_allowed = is_public(target_url.host or "")
@@ -98,7 +102,8 @@ async def exchange(
 ) -> WebResponse:
     """Send one request and return its response; see `web.send_request`. Raises WebRequestFailed.
 
-    A request that needs its own connector, for a socket or to reject private addresses, does not use `pool`.
+    `named_by` is the URL of the remote document that supplied `url`, if any. A request that needs its own connector,
+    for a Unix socket or to reject private addresses, does not use `pool`.
     """
     try:
         proxy = None if unix_socket else select_proxy(url, getproxies_environment())

@@ -57,8 +57,8 @@ def classify_error(operation: str, error: Exception) -> SealError:
     """Return the seal error for an exception from an AWS operation such as `Encrypt`."""
     if isinstance(error, exceptions.ClientError):
         return _classify_error_response(error)
-    for kinds, error_type, reason in _TRANSPORT_ERRORS:
-        if isinstance(error, kinds):
+    for exception_types, error_type, reason in _TRANSPORT_ERRORS:
+        if isinstance(error, exception_types):
             return error_type(reason)
     return SealUnavailable(f"{operation} failed: {type(error).__name__}")
 

@@ -19,7 +19,7 @@ V = TypeVar("V")
 CALL_TIMEOUT_SECONDS: Final = 20.0
 """Timeout for an entire call: any requests to the metadata service and to STS, then up to two attempts at KMS."""
 
-_ATTEMPT_CONFIG: Final = {
+_TIMEOUT_AND_RETRY_CONFIG: Final = {
     "connect_timeout": 5,
     "read_timeout": 10,
     "retries": {"mode": "standard", "total_max_attempts": 2},
@@ -78,7 +78,7 @@ class AWSKeyService:
         return _require_field(response, "Plaintext", bytes)
 
     async def run(self) -> None:
-        """Do nothing: roles are assumed again on demand."""
+        """Do nothing, because the credentials of an assumed IAM role are refreshed on demand, not in the background."""
 
     async def _require_own_account(self, key_id: str) -> None:
         if not parse_arn_account(key_id) or parse_arn_account(key_id) != await self._resolve_account():
@@ -95,7 +95,7 @@ class AWSKeyService:
         try:
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                 region = await self._resolve_region()
-                client_options = {"region_name": region, "config": AioConfig(**_ATTEMPT_CONFIG)}
+                client_options = {"region_name": region, "config": AioConfig(**_TIMEOUT_AND_RETRY_CONFIG)}
                 credentials = await self._credentials.get_client_arguments(client_options)
                 endpoint = {"endpoint_url": self._settings.endpoint} if self._settings.endpoint else {}
                 async with self._session.create_client("kms", **client_options, **credentials, **endpoint) as client:

@@ -12,7 +12,10 @@ ROLE_SESSION_NAME_DEFAULT: Final = "strongroom-seal"
 
 @dataclass(frozen=True, slots=True)
 class AWSKMSSettings:
-    """The KMS key and the credentials. For empty fields the SDK uses its environment, profiles and metadata."""
+    """The KMS key and the credentials.
+
+    For empty fields, the AWS SDK falls back to environment variables, profiles and the instance metadata service.
+    """
 
     key_id: str
     region: str = ""

@@ -53,7 +53,8 @@ class AzureKeyService:
             except CloudError as error:
                 if error.status not in {400, 404}:
                     raise
-                await self._fetch_latest_version()  # a deleted key is recoverable, so it must cause SealRefused
+                # Check that the key exists. A deleted key is recoverable, so it must cause SealRefused instead.
+                await self._fetch_latest_version()
                 raise UnwrapFailed("the stored key was not wrapped by a version of this key, or was changed") from None
 
     async def run(self) -> None:

@@ -38,7 +38,11 @@ class HSMKeyService:
         return await self._sessions.call(lambda session: _decrypt(session, reference, wrapped.ciphertext))
 
     async def decrypt_for_takeover(self, label: str, key_id: bytes, ciphertext: bytes) -> bytes:
-        """Decrypt OpenBao's ciphertext with the named key, or else the configured one. OpenBao stores no mechanism."""
+        """Decrypt a ciphertext from OpenBao's storage, for `operator takeover`.
+
+        `label` and `key_id` select the key; if both are empty, the configured key is used. The mechanism always comes
+        from the configuration, because OpenBao does not store it.
+        """
         configured_key = self._settings.key
         reference = replace(configured_key, label=label, id=key_id) if label or key_id else configured_key
         return await self._sessions.call(lambda session: _decrypt(session, reference, ciphertext))
@@ -85,8 +89,8 @@ def _choose_mechanism(reference: KeyReference, key: Any) -> int:
 
 def _find_keys(session: Session, reference: KeyReference, rsa_class: ObjectClass) -> list[Any]:
     """Return the AES or RSA keys that match a reference. `rsa_class` selects the public or the private key."""
-    names = {Attribute.LABEL: reference.label, Attribute.ID: reference.id}
-    query: dict[Attribute, Any] = {attribute: value for attribute, value in names.items() if value}
+    identifiers = {Attribute.LABEL: reference.label, Attribute.ID: reference.id}
+    query: dict[Attribute, Any] = {attribute: value for attribute, value in identifiers.items() if value}
     aes = {Attribute.CLASS: ObjectClass.SECRET_KEY, Attribute.KEY_TYPE: KeyType.AES}
     rsa = {Attribute.CLASS: rsa_class, Attribute.KEY_TYPE: KeyType.RSA}
     kinds = {0: (aes, rsa), RSA_OAEP: (rsa,)}.get(reference.mechanism, (aes,))

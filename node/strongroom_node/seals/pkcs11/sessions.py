@@ -1,4 +1,7 @@
-"""Sessions with a PKCS#11 token, for the seal and external keys. A session per call tolerates HSM restarts."""
+"""Sessions with a PKCS#11 token, for the seal and external keys.
+
+Each call opens its own session, so that calls keep working after the HSM restarts.
+"""
 
 import asyncio
 import ctypes
@@ -159,5 +162,5 @@ def _finalize_library(library: Any, path: str) -> None:
 
 
 def get_error_name(error: PKCS11Error) -> str:
-    """Return an error's type. Its text may contain a path, and the seal status is unauthenticated."""
+    """Return only the error's class name, because its message may reveal a path in the unauthenticated seal status."""
     return type(error).__name__

@@ -11,14 +11,14 @@ AES_CBC_PAD: Final = 0x1085
 AES_CBC: Final = 0x1082
 RSA_OAEP: Final = 0x0009
 MECHANISMS: Final = {"AES_GCM": AES_GCM, "AES_CBC_PAD": AES_CBC_PAD, "AES_CBC": AES_CBC, "RSA_PKCS_OAEP": RSA_OAEP}
-"""The supported mechanisms. CBC needs no HMAC key: a modified data key fails to open the AES-GCM envelope."""
+"""The supported mechanisms. CBC needs no HMAC key, because AES-GCM decryption fails if the data key was modified."""
 OAEP_HASHES: Final = ("sha1", "sha224", "sha256", "sha384", "sha512")
 
-_NO_HMAC_REASON: Final = "the envelope around the root key is already authenticated"
-_NO_DEFAULT_REASON: Final = "each wrapped key records its label"
+_HMAC_UNUSED_REASON: Final = "the envelope around the root key is already authenticated"
+_DEFAULT_LABEL_UNUSED_REASON: Final = "each wrapped key records its label"
 UNUSED_SETTINGS: Final = {
-    **dict.fromkeys(("hmac_key_label", "hmac_key_id", "hmac_mechanism"), _NO_HMAC_REASON),
-    **dict.fromkeys(("default_key_label", "default_hmac_key_label"), _NO_DEFAULT_REASON),
+    **dict.fromkeys(("hmac_key_label", "hmac_key_id", "hmac_mechanism"), _HMAC_UNUSED_REASON),
+    **dict.fromkeys(("default_key_label", "default_hmac_key_label"), _DEFAULT_LABEL_UNUSED_REASON),
     "max_parallel": "the seal sends one request at a time",
     "rsa_encrypt_local": "encryption always takes place in the HSM",
 }
@@ -26,7 +26,7 @@ UNUSED_SETTINGS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class KeyReference:
-    """A key in the token, and how to use it. If `mechanism` is 0, the key's type determines the mechanism."""
+    """A key in the PKCS#11 token, and its mechanism. If `mechanism` is 0, the key's type determines the mechanism."""
 
     label: str
     id: bytes
@@ -34,7 +34,7 @@ class KeyReference:
     oaep_hash: str
 
     def encode(self) -> str:
-        """Encode the reference as the key ID of a wrapped key. This format is stored."""
+        """Encode the reference as the key ID of a wrapped key. The format is persisted, so it must not change."""
         return f"{self.mechanism:x}:{self.oaep_hash}:{self.id.hex()}:{self.label}"
 
     @classmethod
@@ -52,7 +52,7 @@ class KeyReference:
 
 @dataclass(frozen=True, slots=True)
 class PKCS11Settings:
-    """A validated stanza. A token must match both `slot` and `token_label` if both are set."""
+    """A validated seal stanza. The PKCS#11 token must match both `slot` and `token_label` if both are set."""
 
     library: str
     slot: int | None

@@ -57,7 +57,7 @@ class TransitClient:
         self._bytes_max = bytes_max
 
     async def get(self, path: str) -> TransitResponse:
-        """Send a GET, like `post`."""
+        """Send a GET to a path below `/v1/`. Raises the same errors as `post`."""
         return await self._call(path, None)
 
     async def post(self, path: str, body: dict[str, Any]) -> TransitResponse:

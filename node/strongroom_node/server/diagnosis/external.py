@@ -65,7 +65,10 @@ def check_database(config: ServerConfig) -> Iterator[Finding]:
 
 
 async def _probe_database_servers(dialect: DatabaseDialect) -> Sequence[str]:
-    """Return the first usable server's settings that can lose writes. Raises DatabaseUnreachable if there is none."""
+    """Connect to the first usable database server, and return warnings about its settings that can lose writes.
+
+    Raises DatabaseUnreachable if no server is usable.
+    """
     reasons = []
     for server in range(dialect.server_count):
         try:

@@ -24,7 +24,7 @@ _SESSION_ID_OFFSET: Final = 5 + 4 + 2 + 32
 
 
 def check_key_exchange(config: ServerConfig) -> Iterator[Finding]:
-    """Report on which listeners X25519MLKEM768 is available. It is often missing, so that causes no warning."""
+    """Report which listeners support X25519MLKEM768. Missing support is not a warning, because it is common."""
     if X25519MLKEM768 in list_default_groups():
         text = "is available"
         if legacy_addresses := [

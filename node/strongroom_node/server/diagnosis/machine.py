@@ -13,7 +13,7 @@ from strongroom_node.config.schema import ServerConfig
 from strongroom_node.process import hardening
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.plan import get_storage_directory
-from strongroom_node.storages.raft_settings import check_data_owner
+from strongroom_node.storages.raft_settings import check_data_belongs_to_node
 from strongroom_storage import process_memory
 from strongroom_storage.memory_file import check_memory_files
 
@@ -26,9 +26,7 @@ _NETWORK_FILE_SYSTEMS: Final = frozenset({"9p", "ceph", "cifs", "fuse.sshfs", "g
 _LOST_AND_FOUND: Final = "lost+found"
 """A root-owned directory at the top of a dedicated file system; `check_readability` skips it."""
 
-_OWNERSHIP_REPAIR: Final = (
-    "If another user, such as root, once started the server: chown -R USER_OF_THE_SERVER {directory}"
-)
+_CHOWN_HINT: Final = "If another user, such as root, once started the server: chown -R USER_OF_THE_SERVER {directory}"
 
 _MOUNTINFO_FILE: Final = Path("/proc/self/mountinfo")
 
@@ -75,7 +73,7 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
     raft = None if config.storage is None else config.storage.raft
     if raft is not None and raft.node_id:
         try:
-            check_data_owner(directory, raft.node_id)
+            check_data_belongs_to_node(directory, raft.node_id)
         except ConfigInvalid as error:
             yield failure("storage", str(error), "Check whether this is another node's configuration.")
     disk = shutil.disk_usage(ancestor)
@@ -126,7 +124,7 @@ def check_directory(directory: Path) -> Finding | None:
     if not os.access(ancestor, os.W_OK | os.X_OK):
         text = f"{ancestor} cannot be written by this user"
         repair = f"install -d -m 0700 -o USER_OF_THE_SERVER {directory}"
-        return failure("storage", text, _OWNERSHIP_REPAIR.format(directory=directory) if directory.exists() else repair)
+        return failure("storage", text, _CHOWN_HINT.format(directory=directory) if directory.exists() else repair)
     return None
 
 
@@ -136,9 +134,9 @@ def check_readability(
     """Return a failure for the first unreadable path in a directory, such as one left by a server run as root."""
     for parent, directories, files in os.walk(directory):
         for path in (Path(parent, name) for name in (*directories, *files) if name != _LOST_AND_FOUND):
-            if not may_read(path) and path.exists():  # a running server removes files
+            if not may_read(path) and path.exists():  # a running server may have just deleted the file
                 return failure(
-                    "storage", f"{path} cannot be read by this user", _OWNERSHIP_REPAIR.format(directory=directory)
+                    "storage", f"{path} cannot be read by this user", _CHOWN_HINT.format(directory=directory)
                 )
     return None
 

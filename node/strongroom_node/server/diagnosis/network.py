@@ -21,7 +21,7 @@ from strongroom_node.server.listeners import build_listener_settings
 from strongroom_node.server.plan import WILDCARD_HOSTS
 from strongroom_node.storages.raft_settings import extract_dial_address
 
-VALIDITY_DAYS_MIN: Final = 30
+EXPIRY_WARNING_DAYS: Final = 30
 """A certificate that expires within this many days should be renewed, as most CAs also recommend."""
 
 _STANDALONE_TYPES: Final = frozenset({"file", "inmem"})
@@ -35,8 +35,10 @@ def check_listeners(config: ServerConfig) -> Iterator[Finding]:
             continue
         for address in (listener.address, *(() if is_standalone else (listener.cluster_address,))):
             yield from _check_bind(address)
-        is_created_at_startup = listener.tls_pki_path and load_stored_certificate(Path(listener.tls_cert_file)) is None
-        if not listener.tls_disable and not is_created_at_startup:
+        is_certificate_created_at_startup = (
+            listener.tls_pki_path and load_stored_certificate(Path(listener.tls_cert_file)) is None
+        )
+        if not listener.tls_disable and not is_certificate_created_at_startup:
             yield from _check_certificate(listener, _parse_host(config.api_addr))
 
 
@@ -75,7 +77,7 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
     elif certificate.not_valid_before_utc > now:
         text = f"the certificate is not valid before {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC"
         yield failure(component, text, "Check the clock of this machine: timedatectl")
-    elif not_after <= now + dt.timedelta(days=VALIDITY_DAYS_MIN) and not listener.tls_pki_path:
+    elif not_after <= now + dt.timedelta(days=EXPIRY_WARNING_DAYS) and not listener.tls_pki_path:
         yield warning(component, f"the certificate expires on {not_after:%Y-%m-%d}", repair)
     if public_host and not is_valid_for_host(certificate, public_host):
         text = f"the certificate is not valid for {public_host}, the host in api_addr"

@@ -17,11 +17,14 @@ from strongroom_storage.entry import VALUE_BYTES_MAX
 _TEMPLATE_STEPS_MAX: Final = 100_000
 """Maximum evaluation steps of a template: enough to loop over thousands of list entries, in under a second."""
 
-_INPUT_KINDS: Final = frozenset({"env", "file"})
+_STATIC_SOURCE_KINDS: Final = frozenset({"env", "file"})
 
 
 class ValueEvaluator:
-    """Computes the fields of requests. Errors are ConfigInvalid, with a location but no value, which may be secret."""
+    """Computes the fields of requests.
+
+    Errors are raised as ConfigInvalid. They give the location but omit the value, because it may be secret.
+    """
 
     def __init__(self, environ: Mapping[str, str]) -> None:
         self._environ = environ
@@ -32,13 +35,13 @@ class ValueEvaluator:
         """Read the variables and files of every request that is certain to run, and parse all templates."""
         for request in requests:
             conditions = [request.condition, request.fields.get("when", True)]
-            is_condition_static = all(source.kind in _INPUT_KINDS for source in iter_sources(conditions))
+            is_condition_static = all(source.kind in _STATIC_SOURCE_KINDS for source in iter_sources(conditions))
             if is_condition_static and not self.is_enabled(request):
                 continue
             for source in iter_sources([request.condition, *request.fields.values()]):
                 if source.kind == "template":
                     _parse_template(source)
-                elif source.kind == "cel" or (is_condition_static and source.kind in _INPUT_KINDS):
+                elif source.kind == "cel" or (is_condition_static and source.kind in _STATIC_SOURCE_KINDS):
                     self._evaluate(source)
 
     def is_enabled(self, request: InitialRequest) -> bool:

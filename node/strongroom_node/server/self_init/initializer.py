@@ -56,10 +56,10 @@ class SelfInitializer:
                 await self._core.seal_manager.auto_unsealer.start()
         except (ConfigInvalid, StorageError, OSError) as error:
             on_failure(str(error))
-        except Exception as error:  # noqa: BLE001 -- a supervisor would repeat the requests every second
+        except Exception as error:  # noqa: BLE001 -- otherwise the task supervisor reruns the requests every second
             on_failure(f"unexpected {type(error).__name__}")
         else:
-            self._core.seal_manager.describe_self_init = None  # releases the passwords and responses
+            self._core.seal_manager.describe_self_init = None  # lets passwords and responses be garbage collected
 
     def _build_status_fields(self) -> dict[str, Any]:
         report = msgspec.to_builtins(self._election.build_report(self._read_storage_state()))
@@ -102,7 +102,7 @@ class SelfInitializer:
                     await self._wait_to_retry(str(error) or type(error).__name__)
 
     async def _initialize(self) -> None:
-        """Run the requests and commit their records.
+        """Run the requests of the `initialize` stanzas, and commit the storage records that they produce.
 
         A retry commits the same records, so an earlier write with an unknown outcome cannot leave two sets of keys.
         """

@@ -1,4 +1,4 @@
-"""Queries the nodes in `retry_join` for their state, and checks that this node could initialize if they are empty."""
+"""Query the state of the nodes in `retry_join`, and check that this node's `initialize` stanzas can run."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -18,7 +18,7 @@ from strongroom_node.storages.raft_settings import build_join_targets
 REPORT_FIELD: Final = "self_init"
 """The field of `sys/seal-status` that holds a `NodeReport`."""
 
-DISCOVERY_REASON: Final = (
+AUTO_JOIN_UNSUPPORTED_REASON: Final = (
     "discovery cannot prove that it has found every node; to initialize, list each one with leader_api_addr"
 )
 
@@ -30,8 +30,8 @@ async def poll_nodes(targets: Sequence[JoinTarget]) -> PollResults:
 
 
 async def _request_report(target: JoinTarget) -> NodeReport | str:
-    if target.discovery:
-        return DISCOVERY_REASON
+    if target.auto_join:
+        return AUTO_JOIN_UNSUPPORTED_REASON
     try:
         status = await request_seal_status(target)
         if status.get("initialized") is not False:
@@ -56,14 +56,17 @@ def check_stanzas(config: ServerConfig, evaluator: ValueEvaluator) -> None:
 
 
 async def check_stanzas_unless_joining(config: ServerConfig, evaluator: ValueEvaluator) -> None:
-    """Raise as `check_stanzas` does, unless there is a cluster to join: a joining node needs no stanza inputs."""
+    """Call `check_stanzas`, but ignore its error if there is a cluster to join.
+
+    A joining node does not run the `initialize` stanzas, so it does not need their variables and files.
+    """
     try:
         check_stanzas(config, evaluator)
     except ConfigInvalid as error:
         targets = build_join_targets(config.storage.raft if config.storage is not None else None)
         if not targets:
             raise
-        can_only_join = any(target.discovery for target in targets)
+        can_only_join = any(target.auto_join for target in targets)
         if not can_only_join and find_member(await poll_nodes(targets)) is None:
             raise ConfigInvalid(
                 f"{error}. No node in retry_join responded as a member of a cluster; to join an existing one, start"
@@ -72,7 +75,7 @@ async def check_stanzas_unless_joining(config: ServerConfig, evaluator: ValueEva
 
 
 async def precheck_stanzas(config: ServerConfig, environ: Mapping[str, str]) -> ValueEvaluator:
-    """Check the stanzas of a node whose storage directory is still empty, so that an error leaves it empty."""
+    """Check the `initialize` stanzas if the storage directory is empty, so that an error leaves no files there."""
     evaluator = ValueEvaluator(environ)
     directory = get_storage_directory(config)
     is_local = config.storage is not None and config.storage.type in {"file", "raft"}

@@ -57,7 +57,7 @@ async def run_requests(
 
 
 async def send_request(core: Core, fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Send the request that a block's fields describe, and return the JSON response. Raises RequestFailed."""
+    """Send the request that a `request` block's fields describe, and return the JSON response. Raises RequestFailed."""
     try:
         request = _build_request(fields)
         async with asyncio.timeout(REQUEST_TIMEOUT_SECONDS):
@@ -69,7 +69,7 @@ async def send_request(core: Core, fields: Mapping[str, Any]) -> dict[str, Any]:
         raise
     except Exception as error:  # as at the HTTP edge, an engine's unexpected error becomes a 500
         if type(error) is NotFound and not error.messages and fields["operation"] in {"read", "list", "scan"}:
-            return {}  # as in OpenBao, reading what does not exist is no failure
+            return {}  # as in OpenBao, a 404 for a read or a list is not an error
         status, messages = map_error_to_status(error) or (500, (type(error).__name__,))
         raise RequestFailed(" ".join(f"status {status}: {'; '.join(messages)}".split())) from error
     if encoded.status >= 400 and not (response is not None and response.missing):
@@ -77,7 +77,7 @@ async def send_request(core: Core, fields: Mapping[str, Any]) -> dict[str, Any]:
     try:
         return msgspec.json.decode(encoded.body, type=dict[str, Any])
     except JSON_ERRORS:
-        return {}  # no body, or one such as a PEM file
+        return {}  # the body is empty or is not JSON, such as a PEM file
 
 
 def _build_request(fields: Mapping[str, Any]) -> Request:

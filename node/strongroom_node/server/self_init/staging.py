@@ -1,4 +1,4 @@
-"""Builds the first state of a cluster on a temporary core that no client or peer can reach.
+"""Builds the initial state of a cluster on a temporary core that no client or peer can reach.
 
 The result is a list of encrypted records, which the node commits in one write. A cluster is therefore either empty or
 completely configured, and its storage never holds the root token.
@@ -76,13 +76,13 @@ async def stage_records(node: Core, requests: Sequence[InitialRequest], evaluato
     if size > TRANSACTION_BYTES_MAX:
         raise ConfigInvalid(
             f"{requests[0].location}: the initialize requests store {size} bytes, and the limit is"
-            f" {TRANSACTION_BYTES_MAX}; write large data after the start"
+            f" {TRANSACTION_BYTES_MAX}; write large data after initialization"
         )
     return records
 
 
 def remove_staging_directory(node: Core) -> None:
-    """Delete the files of a temporary core, which a killed process leaves behind."""
+    """Delete the files of a temporary core, including any that a killed process left behind."""
     if (directory := _get_staging_directory(node)) is not None:
         shutil.rmtree(directory, ignore_errors=True)
 
@@ -149,7 +149,10 @@ async def _wait_for_audit_devices(manager: AuditManager) -> str:
 
 
 def _read_records(core: Core) -> list[Operation]:
-    """Return the operations that write a core's records. Reserved keys describe the temporary log, and are omitted."""
+    """Return a core's records as write operations.
+
+    Internal (reserved) keys are omitted, because they describe only the temporary core's log.
+    """
     read_batch = core.store.barrier.backend.scan_records(RESERVED)
     records: list[Operation] = []
     while batch := read_batch(_SCAN_BATCH_RECORDS):

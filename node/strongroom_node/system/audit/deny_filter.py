@@ -27,11 +27,11 @@ _EMBEDDING_PREFIXES: Final = (
 )
 """Prefixes that are followed by another API path. Every `kv` command requests `sys/internal/ui/mounts/PATH`."""
 _KV_TOOL_PATHS: Final = ("sys/move", "sys/undo", "sys/undo/snapshot")
-"""Paths whose errors name secrets."""
+"""Endpoints whose error messages may contain the paths of secrets."""
 
 
 class AuditFilter:
-    """The filter of one request. All paths start at the root namespace."""
+    """The filter of one request. All paths are relative to the root namespace."""
 
     def __init__(self, engine: "SystemEngine", request: Request, patterns: tuple[str, ...]) -> None:
         """Set up the filter for the patterns of the request."""
@@ -71,9 +71,9 @@ class AuditFilter:
         ]
 
     def redact_error(self, access: Access) -> str:
-        """Return the error of an entry, unless it may name a denied secret."""
-        may_name_secrets = access.path.removeprefix(access.namespace).rstrip("/") in _KV_TOOL_PATHS
-        if access.error and may_name_secrets and not self._is_root:
+        """Return the error of an entry, unless it may contain the path of a denied secret."""
+        may_contain_secret_paths = access.path.removeprefix(access.namespace).rstrip("/") in _KV_TOOL_PATHS
+        if access.error and may_contain_secret_paths and not self._is_root:
             return "the error is withheld, because it may contain the path of a secret"
         return access.error
 

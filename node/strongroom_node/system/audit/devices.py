@@ -1,4 +1,4 @@
-"""`sys/audit` and `sys/audit-hash`: audit devices. `sys/audit-chains`: the anchors for verifying audit logs."""
+"""`sys/audit` and `sys/audit-hash`: audit devices. `sys/audit-chains`: stored hashes for verifying audit logs."""
 
 from typing import TYPE_CHECKING, Any
 
@@ -64,7 +64,7 @@ async def list_chains(engine: "SystemEngine", _request: Request) -> Response | N
 
 
 async def read_chain_anchors(engine: "SystemEngine", request: Request) -> Response | None:
-    """Return the anchors of one chain: the latest of each day."""
+    """Return each day's latest anchor (a stored record number and hash) of one audit hash chain."""
     anchors = engine.core.audit_manager.anchors.list_anchors(request.get("chain"))
     return Response(data={"links": [_describe_anchor(anchor) for anchor in anchors]}) if anchors else None
 

@@ -38,7 +38,7 @@ ENTRIES_DEFAULT: Final = 100
 ENTRIES_MAX: Final = 1000
 
 _Positions = dict[str, tuple[int, int]]
-"""The content of a cursor: the position of each node whose search is incomplete."""
+"""The content of a cursor: for each node whose search is incomplete, the position in its audit log file."""
 
 
 async def find_entries(engine: "SystemEngine", request: Request) -> Response:
@@ -129,7 +129,10 @@ async def _merge_results(
 
 
 def _describe_caller(engine: "SystemEngine", access: Access) -> str:
-    """Describe a caller as `sys/leases/owners` does. A display name starts with its auth mount, with `-` for `/`."""
+    """Describe a caller as `sys/leases/owners` does.
+
+    The auth mount is inferred from the token's display name, which starts with the mount path with `/` replaced by `-`.
+    """
     descendants, name = engine.components.descendants, access.display_name
     mount_paths = [*engine.components.mounts.all()]
     if access.namespace:
@@ -220,8 +223,8 @@ PATHS: Final = (
         response_fields={
             "device": Text("The device that was searched."),
             "entries": AnyValue("The requests, newest first, with time, caller, remote address and outcome."),
-            "hidden": Int("Number of entries in the searched folders that were skipped because of a `deny`."),
-            "nodes": AnyValue("For each node: the time that its search reached, and its error if it failed."),
+            "hidden": Int("Number of entries under the searched prefixes that a `deny` rule hides from the caller."),
+            "nodes": AnyValue("For each node: how far back in time it searched, and its error if it failed."),
             "remaining_bytes": Int("Number of bytes of the log files that remain to be searched."),
             "next": Text("The cursor for `after`; empty when the search is complete."),
         },

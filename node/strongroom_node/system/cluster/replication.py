@@ -36,7 +36,7 @@ STALENESS_SECONDS_MIN: Final = 2.0
 """The lowest allowed `max_staleness`. The lag of a standby on an idle secondary reaches 1.25 seconds."""
 
 CA_BYTES_MAX: Final = 48 << 10
-"""Size limit of one link's CA bundle, about 25 certificates. The CAs of all links must fit in one record."""
+"""Size limit of the CA bundle for one peer site, about 25 certificates. All such bundles must fit in one record."""
 
 
 async def read_status(engine: "SystemEngine", _request: Request) -> Response:
@@ -143,7 +143,9 @@ def _create_ceremony_handler(method: str, *, submits_key_share: bool = False) ->
         body = {**request.data, **request.fields} if method == "POST" else None
         is_authorized = await authorize_step(engine, request, CeremonyFamily.GENERATE_OPERATION_TOKEN)
         step = endpoints.CeremonyRequest(method, body, is_authorized)
-        handler = endpoints.handle_token_update if submits_key_share else endpoints.handle_token_attempt
+        handler = (
+            endpoints.handle_generate_token_update if submits_key_share else endpoints.handle_generate_token_attempt
+        )
         response = await handler(service.operation_tokens, step)
         return None if response is None else Response(data=response, flat=True)
 
@@ -311,7 +313,10 @@ PATHS: Final = (
         "secondary/update-primary",
         update_primary,
         "Replicate from a different primary.",
-        {**_ACTIVATION_FIELDS, "force": Bool("Allow a primary that is on an earlier timeline.", default=False)},
+        {
+            **_ACTIVATION_FIELDS,
+            "force": Bool("Allow a primary from before the latest promotion that this site knows of.", default=False),
+        },
     ),
     _declare_action(
         "secondary/promote",
@@ -331,7 +336,8 @@ PATHS: Final = (
         read=read_config,
         update=write_config,
         on_secondary=_LOCAL_WITH_STALE_TOKENS | OnSecondary.OPERATION_TOKEN,
-        # A revoked token could otherwise raise `max_staleness`, and so become valid again.
+        # Writes omit STALE_TOKENS, because a lagging secondary may not know that a token was revoked. That token
+        # could otherwise raise `max_staleness`, and so be accepted on other paths again.
         on_secondary_write=OnSecondary.LOCAL | OnSecondary.OPERATION_TOKEN,
         help="Configure reads on this secondary.",
     ),

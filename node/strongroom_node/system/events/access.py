@@ -26,7 +26,10 @@ class _NamespaceACL(NamedTuple):
 
 
 class TokenEventAccess:
-    """A token's `SubscriberAccess`. It keeps no reference to `Components`, because a namespace may be evicted."""
+    """Decides which events a token may see. Implements `SubscriberAccess`.
+
+    It keeps no reference to a namespace's `Components`, because they may be evicted from memory during a subscription.
+    """
 
     def __init__(self, descendants: DescendantAccess, request: Request) -> None:
         self._descendants = descendants

@@ -46,8 +46,10 @@ async def subscribe(engine: "SystemEngine", request: Request) -> Response:
         raise Unavailable("event recording was stopped during this request; retry")
     access = TokenEventAccess(components.descendants, request)
     tenant = components.namespace.tenant
-    reserve = partial(components.watchers.reserve_subscription, request.auth.key, tenant)
-    subscription = Subscription(feed, position, selector, access, reserve, tenant=tenant, is_json=request.get("json"))
+    reserve_slot = partial(components.watchers.reserve_subscription, request.auth.key, tenant)
+    subscription = Subscription(
+        feed, position, selector, access, reserve_slot, tenant=tenant, is_json=request.get("json")
+    )
     return Response(stream=Stream(subscription, WEBSOCKET), headers={**headers, POSITION_HEADER: position})
 
 
@@ -76,14 +78,16 @@ async def read_recording(engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def start_recording(engine: "SystemEngine", _request: Request) -> None:
-    """Start recording events before the first subscription."""
+    """Start recording events, even if there is no subscription yet."""
     await engine.components.node.event_log.start_recording()
 
 
 async def stop_recording(engine: "SystemEngine", _request: Request) -> None:
     """Stop recording events, which closes all subscriptions."""
-    if names := engine.core.webhooks.store.list_ids():  # webhooks would miss events and restart the recording
-        raise BadRequest(f"cannot stop event recording while webhooks exist; delete them first: {', '.join(names)}")
+    if webhook_ids := engine.core.webhooks.store.list_ids():  # they would miss events and restart the recording
+        raise BadRequest(
+            f"cannot stop event recording while webhooks exist; delete them first: {', '.join(webhook_ids)}"
+        )
     await engine.components.node.event_log.stop_recording()
 
 

@@ -1,4 +1,8 @@
-"""`sys/watch`: a long poll that returns when a path, a listing or one of the caller's leases has changed."""
+"""`sys/watch`: a long poll that returns when a path, a listing or one of the caller's leases has changed.
+
+Each watched path or lease has an *index*, a number that changes when it does. A *check* reads the current indexes and
+compares them with those that the client sent.
+"""
 
 from collections import deque
 from collections.abc import Container, Iterable
@@ -10,7 +14,7 @@ import msgspec
 
 from strongroom_node.core.components import Components
 from strongroom_node.core.dependencies import DescendantAccess
-from strongroom_node.namespaces.names import parse_suffix
+from strongroom_node.namespaces.names import parse_namespace_suffix
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, pace
@@ -42,7 +46,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 WAIT_SECONDS_MAX: Final = 600.0
-"""The longest `wait`. It bounds how long a watch can hold its slot after its token expires."""
+"""The longest `wait`. It bounds how long a watch counts toward the limit on watches after its token expires."""
 
 BODY_BYTES_MAX: Final = 2 * PATHS_MAX * PATH_LENGTH_MAX
 """Size limit of the request body: the maximum number of the longest paths, plus their indexes and JSON escapes."""
@@ -60,8 +64,8 @@ class _Query(NamedTuple):
     token: str
     address: str
     previous_indexes: Indexes
-    names_by_namespace: dict[str, dict[str, str]]
-    """For each namespace ID, a map from the requested path or lease ID to its namespace-relative form."""
+    targets_by_namespace: dict[str, dict[str, str]]
+    """For each namespace ID, a map from each target (a requested path or lease ID) to its namespace-relative form."""
     leases: frozenset[str]
     uncounted_paths: set[str]
     """The paths not yet recorded in the usage counters. The first check records those that are KV secrets."""
@@ -82,33 +86,44 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest(f"wait must be between 0 and {WAIT_SECONDS_MAX:.0f} seconds")
     leases, components = request.get("leases") or {}, engine.components
     previous_indexes = validate_indexes(request.get("paths") or {}, leases)
-    names = _group_by_namespace(components, previous_indexes, leases)
-    for namespace_id, paths in names.items():
+    targets_by_namespace = _group_by_namespace(components, previous_indexes, leases)
+    for namespace_id, paths in targets_by_namespace.items():
         with suppress(NotFound), components.descendants.keep_open(namespace_id) as target_components:
             await _load_acls(target_components, request, entry, paths.values())
-    uncounted_paths = {name for name in previous_indexes if name not in leases}
-    query = _Query(request.token, request.remote_address, previous_indexes, names, frozenset(leases), uncounted_paths)
+    uncounted_paths = {target for target in previous_indexes if target not in leases}
+    query = _Query(
+        request.token,
+        request.remote_address,
+        previous_indexes,
+        targets_by_namespace,
+        frozenset(leases),
+        uncounted_paths,
+    )
     # Only `descendants` is retained, because the namespace may be evicted while the watch waits.
     check = partial(_compute_watch_result, components.descendants, components.namespace.id, query)
     encode = partial(_encode_response, request.id)
-    size, tenant = sum(map(len, previous_indexes)), components.namespace.tenant
-    pending_watch = Watch(components.watchers, entry.key, wait_seconds, check, encode, size=size, tenant=tenant)
+    path_characters, tenant = sum(map(len, previous_indexes)), components.namespace.tenant
+    pending_watch = Watch(
+        components.watchers, entry.key, wait_seconds, check, encode, path_characters=path_characters, tenant=tenant
+    )
     return Response(stream=Stream(pending_watch, JSON))
 
 
 def _group_by_namespace(
-    components: Components, names: Iterable[str], leases: Container[str]
+    components: Components, targets: Iterable[str], leases: Container[str]
 ) -> dict[str, dict[str, str]]:
     """Group paths and lease IDs by namespace ID, with their relative forms. Omit namespaces past `NAMESPACES_MAX`."""
     groups: dict[str, dict[str, str]] = {}
-    for name in names:
-        if name in leases:
-            home = components.descendants.find_within(parse_suffix(name) or components.namespace.id)
-            namespace_id, relative = (home or components.namespace).id, name
+    for target in targets:
+        if target in leases:
+            lease_namespace = components.descendants.find_within(
+                parse_namespace_suffix(target) or components.namespace.id
+            )
+            namespace_id, relative = (lease_namespace or components.namespace).id, target
         else:
-            namespace_id, relative = components.descendants.locate(name)
+            namespace_id, relative = components.descendants.locate(target)
         if namespace_id in groups or len(groups) < NAMESPACES_MAX:
-            groups.setdefault(namespace_id, {})[name] = relative
+            groups.setdefault(namespace_id, {})[target] = relative
     return groups
 
 
@@ -134,8 +149,8 @@ async def _compute_watch_result(
     """
     current: dict[str, int | str] = dict.fromkeys(query.previous_indexes, _UNWATCHABLE)
     remaining_keys = KEYS_MAX
-    for namespace_id, names in query.names_by_namespace.items():
-        pending = deque(names.items())
+    for namespace_id, targets in query.targets_by_namespace.items():
+        pending = deque(targets.items())
         try:
             while pending:
                 with descendants.keep_open(namespace_id) as components:
@@ -147,7 +162,7 @@ async def _compute_watch_result(
         except (NotFound, NamespaceLocked) as error:
             if isinstance(error, NamespaceLocked) and namespace_id == own_namespace_id:
                 return build_empty_result(LOCKED)
-            current |= dict.fromkeys(names, _DENIED)
+            current |= dict.fromkeys(targets, _DENIED)
     return compare_indexes(query.previous_indexes, current)
 
 
@@ -167,20 +182,20 @@ def _read_indexes(
     entry = resolver.lookup_token(query.token)
     is_valid = entry is not None and (not entry.bound_cidrs or is_address_allowed(query.address, entry.bound_cidrs))
     if entry is None or not is_valid or (policies := resolver.get_identity_policies(entry)) is None:
-        current |= dict.fromkeys(query.names_by_namespace[components.namespace.id], _DENIED)
+        current |= dict.fromkeys(query.targets_by_namespace[components.namespace.id], _DENIED)
         pending.clear()
         return remaining_keys
     acl = resolver.get_acl(entry, policies, inline=False)
     while pending:
-        name, path = pending.popleft()
-        if name in query.leases:
-            current[name] = _get_lease_validity(components, entry, name)
+        target, path = pending.popleft()
+        if target in query.leases:
+            current[target] = _get_lease_validity(components, entry, target)
         else:
-            current[name], key_count = _get_path_index(components, acl, path, has_budget=remaining_keys > 0)
+            current[target], key_count = _get_path_index(components, acl, path, has_budget=remaining_keys > 0)
             remaining_keys -= key_count
-        if name in query.uncounted_paths:
-            query.uncounted_paths.remove(name)
-            if isinstance(current[name], int) and components.usage.resolve_secret(path) is not None:
+        if target in query.uncounted_paths:
+            query.uncounted_paths.remove(target)
+            if isinstance(current[target], int) and components.usage.resolve_secret(path) is not None:
                 components.usage.requests.count_watch(entry, path)
         if pacer.is_due:
             break
@@ -195,7 +210,7 @@ def _get_lease_validity(components: Components, entry: TokenEntry, lease_id: str
     lease = components.leases.get(lease_id) if len(lease_id) <= PATH_LENGTH_MAX else None
     if lease is None:
         return 0
-    if lease.token != (entry.parent if entry.type == "batch" else entry.key):  # batch tokens use the parent
+    if lease.token != (entry.parent if entry.type == "batch" else entry.key):  # a batch token's parent owns its leases
         return _DENIED
     return 0 if 0 < lease.expire_time <= components.now() else 1
 

@@ -1,6 +1,7 @@
 """`sys/events/webhooks`: configure webhooks, rotate their secrets, read their status and send test events.
 
-A webhook receives the events of any namespace without a check of policies, so every path needs `sudo` in root.
+A webhook can receive the events of any namespace without an ACL check, so every path requires `sudo` in the root
+namespace.
 """
 
 from ipaddress import ip_address
@@ -89,9 +90,9 @@ async def write_webhook(engine: "SystemEngine", request: Request) -> Response | 
             await engine.system.run_blocking(create_tls_context, ca_cert)
         except ValueError:
             raise BadRequest("ca_cert must contain PEM-encoded certificates") from None
-    # Validate first, because a rejected request must not start the recording.
+    # Validate first, because a rejected request must not enable event recording.
     _build_updated_webhook(CONFIGS.get(service.store.view, name), request)
-    await log.start_recording()  # also rejects a cluster with older nodes, which would not record or send
+    await log.start_recording()  # fails until all nodes are upgraded, because older nodes do not record or send events
     with service.store.view.transaction() as tx:
         before = CONFIGS.get(tx, name)
         webhook = _build_updated_webhook(before, request)
@@ -128,7 +129,10 @@ async def delete_webhook(engine: "SystemEngine", request: Request) -> None:
 
 
 async def rotate_secret(engine: "SystemEngine", request: Request) -> Response | None:
-    """Replace the secret. The previous one also signs during the overlap, so that the receiver can switch later."""
+    """Replace the signing secret.
+
+    For `overlap` seconds, deliveries are signed with both secrets, so that the receiver has time to switch.
+    """
     name, key, service = CONFIGS.key(request), _parse_or_generate_key(request), engine.core.webhooks
     overlap = request.get("overlap")
     with service.store.view.transaction() as tx:

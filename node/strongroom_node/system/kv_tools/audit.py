@@ -1,4 +1,7 @@
-"""Audit entries for each secret that a tool changes, so that a search for the secret's path finds the change."""
+"""Audit entries for the KV operator tools, such as move and undo.
+
+Each changed secret gets its own entries, so that a search of the audit log for the secret's path finds the change.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
@@ -12,11 +15,14 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.kv_tools.location import KVCaller
 
 BATCH_ENTRIES: Final = 128
-"""Audit entries per batch. A batch is built without yielding, in about 4 ms, and shares one sync of the spool."""
+"""Audit entries per batch.
+
+Building a batch blocks the event loop for about 4 ms. Its entries share one fsync of the spool (the local audit queue).
+"""
 
 
 class SecretAccess(NamedTuple):
-    """An operation on an API path that a tool performs for its caller."""
+    """An operation on an API path that a KV operator tool performs on behalf of its caller."""
 
     operation: Operation
     mount: Mount

@@ -48,7 +48,9 @@ class KVLocation:
 
     def create_filter(self, acl: ACL) -> SecretFilter:
         """Create a filter for the secrets that a caller with this ACL could find by listing this location."""
-        return SecretFilter(acl, self.engine.mount.path, is_versioned=True, start=self.name, needs_all_listings=True)
+        return SecretFilter(
+            acl, self.engine.mount.path, is_versioned=True, start=self.name, require_listable_ancestors=True
+        )
 
     def iter_names(self, after: str = "") -> Iterator[str]:
         """Yield the sorted names of the existing secrets at this location that follow `after`."""
@@ -76,7 +78,7 @@ class KVLocation:
 
 
 class KVCaller:
-    """The caller of a tool, whose policies apply to each path that the tool touches."""
+    """The caller of a KV tool (`sys/move` or `sys/undo`). The caller's policies apply to each path that it accesses."""
 
     def __init__(self, request: Request, acl: ACL) -> None:
         self.request = request
@@ -90,7 +92,7 @@ class KVCaller:
         """Return why the policies forbid an operation, or None if they allow it with any parameters.
 
         A rule with parameter constraints counts as a denial, because a tool sends no request parameters to check.
-        Checking the stored values instead would let a caller who cannot read them test guesses.
+        Checking the constraints against the stored values would let a caller without read access guess those values.
         """
         decision = self.acl.check(operation, path)
         if not (self.acl.is_root or decision.capability_bits & capability.REQUIRED[operation]):

@@ -52,8 +52,11 @@ class MoveSize:
         return self.secrets > limit.secrets or self.values > limit.values or self.bytes > limit.bytes
 
 
-ATOMIC_MAX: Final = MoveSize(5000, 5000, TRANSACTION_BYTES_MAX)
-"""Size limit of an unbatched move. It delays other requests by 0.1 to 0.2 s; a leader must not be silent for 0.3 s."""
+UNBATCHED_SIZE_MAX: Final = MoveSize(5000, 5000, TRANSACTION_BYTES_MAX)
+"""Size limit of an unbatched move.
+
+A move of this size delays other requests by 0.1 to 0.2 s. The leader must not go 0.3 s without sending a heartbeat.
+"""
 BATCH_MAX: Final = MoveSize(250, 500, 1 << 20)
 """Size limit of one batch, which takes a few milliseconds. A larger secret gets a batch of its own."""
 
@@ -83,7 +86,9 @@ class _Move:
         self._now = source.engine.now()
 
     def scan(self, after: str) -> Iterator[None]:
-        """Check the secrets, one per step. After a cursor, check only the next batch: the first request checked all.
+        """Check the secrets, and yield before each one.
+
+        With a cursor (`after`), only the next batch is checked, because the first request already checked all secrets.
 
         A secret that the caller may not see makes the first or the last batch fail, regardless of its position and of
         other errors. Otherwise the caller could find its name by binary search on the sort order.
@@ -99,7 +104,7 @@ class _Move:
 
     def _check_secrets(self, after: str) -> Generator[None, None, bool]:
         """Check the visible secrets, and return whether the end of the source was reached."""
-        limit, size, is_over_limit = BATCH_MAX if self.is_batched else ATOMIC_MAX, self.size, False
+        limit, size, is_over_limit = BATCH_MAX if self.is_batched else UNBATCHED_SIZE_MAX, self.size, False
         source_view, target_view = self.source.engine.view, self.target.engine.view
         for name in self.source.iter_names(after):
             yield
@@ -110,9 +115,11 @@ class _Move:
             if item is None:
                 continue
             value_count, byte_count = self.mover.estimate_size(name, item.target_name, item.secret, len(item.packed))
-            if byte_count > ATOMIC_MAX.bytes:
+            if byte_count > UNBATCHED_SIZE_MAX.bytes:
                 path = self.source.engine.mount.path + name
-                raise BadRequest(f"the versions of {path} exceed {ATOMIC_MAX.bytes >> 20} MiB; destroy some of them")
+                raise BadRequest(
+                    f"the versions of {path} exceed {UNBATCHED_SIZE_MAX.bytes >> 20} MiB; destroy some of them"
+                )
             size.secrets += 1
             size.values += value_count
             size.bytes += byte_count
@@ -216,8 +223,8 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
     is_partial = len(move.checked_secrets) < move.size.secrets
     if is_partial and not move.is_batched:
         raise BadRequest(
-            f"{source.path} is too large for one transaction, which holds {ATOMIC_MAX.secrets:,} secrets, "
-            f"{ATOMIC_MAX.values:,} copied versions or {ATOMIC_MAX.bytes >> 20} MiB; use -batched"
+            f"{source.path} is too large for one transaction, which holds {UNBATCHED_SIZE_MAX.secrets:,} secrets, "
+            f"{UNBATCHED_SIZE_MAX.values:,} copied versions or {UNBATCHED_SIZE_MAX.bytes >> 20} MiB; use -batched"
         )
     data = {"from": source.path, "to": target.path, "already_copied": move.already_copied_count, "next": ""}
     if request.get("dry_run"):

@@ -29,7 +29,8 @@ class MoveAuthorizer:
     def authorize_locations(self) -> None:
         """Run the checks that do not depend on stored data, so that their errors reveal nothing about it.
 
-        A folder must be listable. The error for a hidden secret in it then reveals no more than a listing does.
+        The caller must be allowed to list a source folder, so that a later error about a hidden secret in that folder
+        reveals no more than a listing does.
         """
         if self._source.is_folder:
             self._caller.require(Operation.LIST, self._source.build_api_path("metadata", self._source.name))
@@ -39,11 +40,11 @@ class MoveAuthorizer:
 
     def is_visible(self, name: str) -> bool:
         """Return whether the caller may see a secret of the source."""
-        check = self._filter.check if self._source.is_folder else self._filter.check_named
+        check = self._filter.check if self._source.is_folder else self._filter.check_requested_secret
         return check(name) is not Visibility.HIDDEN
 
     def require_visible(self, name: str) -> None:
-        """Check that the caller may see a secret of the source. The error does not name a secret of a folder."""
+        """Check that the caller may see a source secret. If the source is a folder, the error names only the folder."""
         if not self.is_visible(name):
             subject = f"every secret below {self._source.path}" if self._source.is_folder else self._source.path
             raise self._caller.deny(f"the token lacks permission to list or read {subject}")

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 COMPARISONS_MAX: Final = 2_000_000
-"""Limit on relevant policies multiplied by secrets. It takes about 5 s if no two secrets share a folder."""
+"""Maximum number of (policy, secret) pairs to compare. That many take about 5 s if no two secrets share a folder."""
 
 
 @dataclass(slots=True)
@@ -50,7 +50,8 @@ async def list_read_access_changes(
 ) -> list[dict[str, Any]] | None:
     """Return the policies whose access changes, each evaluated alone and without an identity.
 
-    Return None if the work exceeds COMPARISONS_MAX, or if the caller may not use `sys/who`, which reveals this too.
+    Return None if more than COMPARISONS_MAX comparisons are needed. Also return None if the caller may not use
+    `sys/who`, because the result reveals the same information as that endpoint: which policies grant access to a path.
     """
     decision = caller.acl.check(Operation.UPDATE, "sys/who")
     if not (decision.allowed and decision.sudo):
@@ -67,7 +68,8 @@ async def list_read_access_changes(
             yield
             if (comparison_count := comparison_count + len(policy_changes)) > COMPARISONS_MAX:
                 return
-            # Only a resumed batch can meet a hidden secret here: a first request has already failed on it.
+            # Skip secrets that the caller may not see. Only a request that resumes a batched move can find one here,
+            # because such a secret makes the first request of a move fail before this comparison.
             if source.is_folder and secret_filter.check(name) is Visibility.HIDDEN:
                 continue
             paths = source_prefix + name, target_prefix + name[len(source.name) :]

@@ -64,7 +64,7 @@ class _Search:
         self._engine, self._acl, self._query, self._limit = engine, acl, query, limit
         self._deadline = engine.components.now() + DEADLINE_SECONDS
         self._last_visible: ScanPosition | None = None
-        self._has_progress = self._is_limit_reached = False
+        self._has_scanned_page = self._is_limit_reached = False
 
     async def run(self, start: ScanPosition) -> ScanPosition | None:
         """Collect the results after `start`. Return the position at which to continue, or None at the end."""
@@ -86,10 +86,10 @@ class _Search:
         except NotFound:  # the mount was disabled during the scan
             return None
         while True:
-            if self._has_progress and components.now() >= self._deadline:
+            if self._has_scanned_page and components.now() >= self._deadline:
                 # Prefer the last visible name, so that probing with the cursor reveals nothing about hidden names.
                 return self._last_visible or ScanPosition(mount.path, after)
-            self._has_progress = True
+            self._has_scanned_page = True
             try:
                 names = list_secret_names(view, folder, after, NAMES_PER_PAGE)
             except KeyTooLong:  # no secret can be below such a folder

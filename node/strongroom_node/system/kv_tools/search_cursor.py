@@ -1,8 +1,8 @@
 """Encrypted pagination cursors for scans of secrets and leases.
 
 A scan may stop at a name that the caller must not see. A cursor is therefore encrypted with AES-SIV (RFC 5297), and the
-name is padded so that its length is hidden too. The query is the associated data: a caller who could reuse a cursor
-with other folders could find its position by bisection.
+name is padded so that its length is hidden too. The query is the associated data, so that a cursor is valid only for
+that query. Otherwise a caller could reuse the cursor with other folders, and discover the name by binary search.
 """
 
 import base64
@@ -24,7 +24,11 @@ _PADDED_NAME_BYTES: Final = 512
 
 
 class ScanPosition(NamedTuple):
-    """The last name that a scan has covered, relative to its mount. For an undo, `counts` describes the work left."""
+    """The position of a scan: `name` is the last path that was scanned, relative to `mount`.
+
+    Only the KV undo operation uses `counts`. It holds the number of changes that remain to be undone, and 1 or 0 for
+    whether any of them involves a secret in the trash.
+    """
 
     mount: str = ""
     name: str = ""

@@ -17,7 +17,7 @@ from strongroom_node.core.components import Components
 from strongroom_node.engines.kv.author import identify_author
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.trash import iter_trash
-from strongroom_node.engines.kv.undo import PlannedUndo, SecretUndoer, SnapshotFolder
+from strongroom_node.engines.kv.undo import PlannedUndo, SecretUndoer, SnapshotRecords
 from strongroom_node.engines.kv.undo_plan import NO_CHANGE, UndoProblem, VersionAction, existed_at
 from strongroom_node.policy.visibility import ANY_NAME, Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound
@@ -91,13 +91,13 @@ class FolderUndo:
         self, components: Components, scans: ScanScheduler, caller: KVCaller, location: KVLocation, time: int | None
     ) -> None:
         """Run the checks that need no stored data, so that their errors reveal nothing. Raises PermissionDenied."""
-        self.archive = SnapshotFolder()
+        self.snapshot_folder = SnapshotRecords()
         self._components, self._scans = components, scans
         self._caller, self._location, self._time = caller, location, time
         self._filter = location.create_filter(caller.acl)
         self._trash_keys: dict[str, str] = {}
         author = identify_author(caller.request, "undo")
-        self._undoer = SecretUndoer(location.engine, author, time, self._trash_keys, self.archive)
+        self._undoer = SecretUndoer(location.engine, author, time, self._trash_keys, self.snapshot_folder)
         self._changes: list[PlannedUndo] = []
         self._change_descriptions: list[dict[str, Any]] = []
         self._problems: list[dict[str, str]] = []
@@ -150,7 +150,7 @@ class FolderUndo:
                 await self._apply(self._changes[start : start + batch_size])
         data = {
             "path": location.path,
-            "to": format_micros(self.archive.time if self._time is None else self._time),
+            "to": format_micros(self.snapshot_folder.time if self._time is None else self._time),
             "changes": self._change_descriptions,
             "remaining": self._remaining_count,
             "next": self._build_cursor(),
@@ -164,13 +164,13 @@ class FolderUndo:
         location, start = self._location, self._start
         after = "" if start is None else start.name
         if self._time is not None and (start is None or start.needs_trash_scan):
-            # Each plan reads its trash entry again, so saved keys cannot be stale.
-            if (saved_keys := self._scans.pop_lookup_table(self._caller.request.get("after", ""))) is None:
+            # Each plan reads its trash entry again, so the cached keys cannot cause a stale plan.
+            if (cached_keys := self._scans.pop_lookup_table(self._caller.request.get("after", ""))) is None:
                 yield from self._scan_trash(self._time, after)
             else:
-                self._trash_keys.update(saved_keys)
-        archived_names = self.archive.names[bisect_right(self.archive.names, after) :]
-        for name, _ in groupby(heapq.merge(location.iter_names(after), sorted(self._trash_keys), archived_names)):
+                self._trash_keys.update(cached_keys)
+        snapshot_names = self.snapshot_folder.names[bisect_right(self.snapshot_folder.names, after) :]
+        for name, _ in groupby(heapq.merge(location.iter_names(after), sorted(self._trash_keys), snapshot_names)):
             yield
             self._plan_secret(name)
             if start is not None and self._remaining_count:
@@ -183,7 +183,11 @@ class FolderUndo:
             self._add_problem(location.name, UndoProblem.DENIED, message)
 
     def _plan_secret(self, name: str) -> None:
-        """Plan a secret's undo if the caller may see it. Skip hidden removed secrets, which no listing reveals."""
+        """Plan a secret's undo if the caller may see the secret.
+
+        A removed secret that the caller may not see or restore is skipped without a report, because no listing would
+        reveal that it existed.
+        """
         location = self._location
         is_removed = not location.engine.view.index_of(METADATA + name)
         if is_removed and self._find_restore_denial(name):
@@ -322,9 +326,13 @@ class FolderUndo:
         location, kv_engine = self._location, self._location.engine
         window, warnings = micros(kv_engine.system.undo_window()), []
         reason = self._find_restore_denial(location.name + ANY_NAME if location.is_folder else location.name)
-        if reason and (window or self.archive.time):
+        if reason and (window or self.snapshot_folder.time):
             warnings.append(f"removed secrets are skipped where {reason.replace(ANY_NAME, '*')}")
-        if self._time is not None and not self.archive.time and (not window or self._time < kv_engine.now() - window):
+        if (
+            self._time is not None
+            and not self.snapshot_folder.time
+            and (not window or self._time < kv_engine.now() - window)
+        ):
             cause = "the time is before the undo_window" if window else "undo_window is not set"
             warnings.append(f"{cause}, so {_NO_TRASH_WARNING}")
         return warnings
@@ -372,7 +380,10 @@ RESPONSE_FIELDS: Final[dict[str, Field]] = {
     "problem_count": Int("Total number of problems."),
 }
 UNAUDITED_FIELDS: Final = frozenset({"changes", "problems"})
-"""Response fields that are not audited. Each change has its own entries; hashing thousands would stall the node."""
+"""Response fields that are not audited. Each change has its own audit entries.
+
+Hashing thousands of changes for the response's audit entry would stall the node.
+"""
 
 PATHS: Final = (
     Path(

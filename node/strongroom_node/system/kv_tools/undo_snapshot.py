@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from strongroom_node.engines.kv.engine import METADATA
-from strongroom_node.engines.kv.undo import SnapshotFolder
+from strongroom_node.engines.kv.undo import SnapshotRecords
 from strongroom_node.ha.snapshots.verdict import GOOD
 from strongroom_node.ha.snapshots.verifier import ExportedPart, ExportQuery, ExportRequest
 from strongroom_node.sdk.errors import BadRequest
@@ -27,27 +27,27 @@ EXPORT_BYTES_MAX: Final = 256 << 20
 _RECORD_OVERHEAD_BYTES: Final = 150
 
 
-class _ArchiveCollector:
-    """Collects the records exported from a snapshot into a SnapshotFolder."""
+class _SnapshotFolderCollector:
+    """Collects the records exported from a snapshot into a SnapshotRecords."""
 
-    def __init__(self, archive: SnapshotFolder, location: KVLocation) -> None:
-        self._archive, self._location = archive, location
+    def __init__(self, folder: SnapshotRecords, location: KVLocation) -> None:
+        self._folder, self._location = folder, location
         self._byte_count = 0
 
     def add_part(self, part: ExportedPart) -> None:
-        """Store one part. Raises BadRequest."""
+        """Store one exported record, or the snapshot's creation time if the part has no key. Raises BadRequest."""
         if not part.has_mount:
             raise BadRequest(f"the snapshot has no KV v2 mount at {self._location.engine.mount.path}")
         if not part.key:
-            self._archive.time = micros(datetime.fromisoformat(part.created).timestamp())
+            self._folder.time = micros(datetime.fromisoformat(part.created).timestamp())
             return
         self._byte_count += len(part.key) + len(part.value) + _RECORD_OVERHEAD_BYTES
         if self._byte_count > EXPORT_BYTES_MAX:
             limit = f"{EXPORT_BYTES_MAX >> 20} MiB"
             raise BadRequest(f"{self._location.path} exceeds {limit} in the snapshot; undo its subfolders separately")
-        self._archive.records[part.key] = part.value
+        self._folder.records[part.key] = part.value
         if part.key.startswith(METADATA):
-            self._archive.names.append(part.key.removeprefix(METADATA))
+            self._folder.names.append(part.key.removeprefix(METADATA))
 
 
 async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Response:
@@ -73,7 +73,7 @@ async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Respon
         location = await resolve_location(components, caller, "path")
         undo, mount = FolderUndo(components, engine.scans, caller, location, time), location.engine.mount
         query = ExportQuery(mount.uuid, mount.path, location.name, components.namespace.path)
-        export = ExportRequest(query, _ArchiveCollector(undo.archive, location).add_part)
+        export = ExportRequest(query, _SnapshotFolderCollector(undo.snapshot_folder, location).add_part)
         verification = await snapshot_services.verifier.verify_upload(upload, export)
         if verification.result != GOOD:
             raise BadRequest(f"cannot use the snapshot ({verification.reason}): {verification.error}")

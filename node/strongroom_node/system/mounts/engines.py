@@ -73,8 +73,8 @@ async def _find_tunable_mount(prefix: str, engine: "SystemEngine", request: Requ
         return mount
     if (route := engine.components.router.find(path)) is not None:
         # Without this check, a longer path would bypass a `deny` on the mount's own tune path.
-        own_path = f"{request.relative.removesuffix(f'{path}tune')}{route.mount.path}tune"
-        if not await engine.system.is_allowed_at(request, own_path):
+        mount_tune_path = f"{request.relative.removesuffix(f'{path}tune')}{route.mount.path}tune"
+        if not await engine.system.is_allowed_at(request, mount_tune_path):
             raise PolicyDenied
         mount = engine.components.mounts.get(route.mount.path)
     if mount is None:
@@ -89,7 +89,7 @@ async def read_tune(prefix: str, engine: "SystemEngine", request: Request) -> Re
 
 
 async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response | None:
-    """Change the settings that the request names. Nothing is written if they are unchanged."""
+    """Change the settings that the request contains. Nothing is written if they are unchanged."""
     mount = await _find_tunable_mount(prefix, engine, request)
     tuned = build_tuned_entry(engine.components, mount, request.fields)
     if tuned != mount:

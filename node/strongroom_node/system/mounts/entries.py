@@ -142,7 +142,8 @@ def _describe_config(mount: Mount) -> dict[str, Any]:
         },
     }
     if config.user_lockout:
-        # Vault returns only the `user_lockout_*` keys. Clients of earlier releases read the keys that they wrote.
+        # Vault returns only the `user_lockout_*` keys. The stored keys are returned too,
+        # because earlier releases returned them and clients may still read them.
         settings["user_lockout_config"] = {**config.user_lockout, **describe_lockout(config.user_lockout)}
     if mount.is_auth:
         settings["token_type"] = config.token_type or "default-service"

@@ -58,7 +58,7 @@ async def write_pin(engine: "SystemEngine", request: Request) -> Response:
     plugins = engine.components.plugins
     before = plugins.external.get(kind, name) or Registration()
     if pin(before) != before:
-        # A version that does not start would stop every mount at once.
+        # Test-run the version first, because pinning one that cannot start would stop all of the plugin's mounts.
         await plugins.external.inspect(before.versions[version].to_binary(kind, name, version))
         await plugins.external.update(kind, name, pin)
         await plugins.restart_external(kind, name)

@@ -26,7 +26,8 @@ def _uses_plugin(mount: Mount, kind: str, name: str) -> bool:
 async def _reload_by_name(components: Components, kinds: Iterable[str], name: str) -> list[str]:
     """Restart an external plugin in all namespaces, and recreate the root namespace's engines of that type.
 
-    Return Vault's warning for an unknown name. A known plugin that is not running causes no warning: it starts on use.
+    Return Vault's warning if the name is unknown. A known plugin that is not running causes no warning, because it is
+    started when it is next used.
     """
     is_known = False
     for kind in kinds:

@@ -55,7 +55,7 @@ def parse_plugin_type(request: Request) -> str:
 
 
 def _describe_in_process_plugin(plugins: PluginCatalog, kind: str, name: str) -> dict[str, Any]:
-    """Describe a plugin that is built in or comes from a Python package. The latter has no version to select."""
+    """Describe a plugin that is built in or comes from a Python package. A package's plugin is unversioned."""
     package = plugins.find_package(kind, name)
     return _BUILTIN if package is None else {"builtin": False, "package": package, "sha256": "", "version": ""}
 
@@ -173,12 +173,15 @@ async def register_plugin(engine: "SystemEngine", request: Request) -> Response 
     allowed_namespaces = None if patterns is None else tuple(pattern.strip("/") for pattern in patterns)
     await catalog.register(binary, allowed_namespaces)
     previous_executable = before.versions.get(binary.version)
-    is_replaced = (
+    is_binary_replaced = (
         previous_executable is not None
         and previous_executable.to_binary(binary.kind, binary.name, binary.version) != binary
     )
-    is_restricted = allowed_namespaces is not None and not set(before.allowed_namespaces) <= set(allowed_namespaces)
-    if is_restricted or (is_replaced and not warning):  # keep the old process if the new binary cannot start
+    may_revoke_namespace_access = allowed_namespaces is not None and not set(before.allowed_namespaces) <= set(
+        allowed_namespaces
+    )
+    # A warning means that the new binary failed to start, which is a reason to keep the old process.
+    if may_revoke_namespace_access or (is_binary_replaced and not warning):
         await engine.components.plugins.restart_external(binary.kind, binary.name)
     return Response(warnings=[warning]) if warning else None
 

@@ -10,11 +10,14 @@ from strongroom_node.system.openapi.external import load_documents
 from strongroom_storage.cache_budget import CacheBudget
 
 DOCUMENTS_BYTES_MAX: Final = 32 << 20
-"""The budget for cached documents. One takes about 1 MiB with a mount of every type."""
+"""The budget for cached documents. A document that covers one mount of every type takes about 1 MiB."""
 
 
 class DocumentCache:
-    """Documents by namespace, options and visible mounts. Each is valid for one mount table and its plugins."""
+    """Caches documents by namespace, options and visible mounts.
+
+    A document is rebuilt when the mount table or a plugin's own OpenAPI document changes.
+    """
 
     def __init__(self) -> None:
         self.budget = CacheBudget(DOCUMENTS_BYTES_MAX)

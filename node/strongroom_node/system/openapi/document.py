@@ -62,7 +62,10 @@ async def encode_document(
     *,
     generic_mount_paths: bool,
 ) -> bytes:
-    """Build the OpenAPI document for the given mounts as JSON, yielding regularly. Omit mounts disabled meanwhile."""
+    """Build the OpenAPI document for the given mounts as JSON.
+
+    The function regularly yields to the event loop. A mount that is disabled before it is reached is omitted.
+    """
     builder, described_types, pacer = _DocumentBuilder(), set[str](), Pacer()
     for mount_path in mount_paths:
         mount = components.mounts.all().get(mount_path)

@@ -64,7 +64,8 @@ def list_operations(item: dict[str, Any]) -> list[dict[str, Any]]:
 def _may_have_side_effects(url: str, item: dict[str, Any]) -> bool:
     """Return whether a GET may have side effects.
 
-    Plugins do not declare them, so only listings and reads of deletable records or of configuration count as safe.
+    Plugins do not declare side effects. A GET therefore counts as safe only if it lists keys, reads a record that can
+    be deleted, or reads a writable configuration.
     """
     if "get" not in item or "delete" in item or (url.startswith("/config") and "post" in item):
         return False

@@ -15,7 +15,7 @@ from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_
 from strongroom_node.namespaces.acl import ACLLayer, NestedACL
 from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.builtin import IMMUTABLE
-from strongroom_node.policy.explain import Explanation, Query, Reason, apply_grant, explain, is_allowed
+from strongroom_node.policy.explain import Explanation, Query, Reason, explain, is_allowed, update_reason_if_granted
 from strongroom_node.policy.parse import PolicyInvalid, decode_text
 from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
 from strongroom_node.policy.summary import describe_explanation
@@ -80,8 +80,9 @@ class _NamespacePolicies:
 
 @dataclass(frozen=True, slots=True)
 class _Subject:
-    """The caller whose request to `namespace` is explained. The first layer is the token's own namespace.
+    """The caller whose request to `namespace` is explained.
 
+    `layers` holds the caller's policies, one item per namespace. The first item is for the token's own namespace.
     `rejection` is set if the request fails before the policy check.
     """
 
@@ -92,7 +93,7 @@ class _Subject:
 
 @dataclass(frozen=True, slots=True)
 class RoutedQuery:
-    """The request to explain. `route` is None if no mount serves the path, or the caller may not know of it."""
+    """The request to explain. `route` is None if no mount serves the path, or the mount is hidden from the caller."""
 
     query: Query
     route: Route | None = None
@@ -115,17 +116,17 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
         viewer_acl = None if has_sudo else (await load_caller(target_components, request)).acl
         target = route_query(target_components, replace(query, path=path), viewer_acl)
         subject = _resolve_subject(target_components, entry, _parse_address(request))
-        caller_paths = target_components.router.list_caller_paths()
+        caller_info_paths = target_components.router.list_caller_info_paths()
     if proposed:
         subject = _add_policies(subject, components.namespace, proposed)
-    size = sum(len(stored.text) for layer in subject.layers for stored in layer.policies.values())
+    policy_characters = sum(len(stored.text) for layer in subject.layers for stored in layer.policies.values())
     try:
-        if size > INLINE_CHARACTERS_MAX:
+        if policy_characters > INLINE_CHARACTERS_MAX:
             data = await engine.system.run_blocking(
-                _compile_and_explain, subject, target, caller_paths, components.now()
+                _compile_and_explain, subject, target, caller_info_paths, components.now()
             )
         else:
-            data = _compile_and_explain(subject, target, caller_paths, components.now())
+            data = _compile_and_explain(subject, target, caller_info_paths, components.now())
     except PolicyInvalid as error:
         raise BadRequest(str(error)) from None
     if has_api_prefix(target):
@@ -264,7 +265,7 @@ def parse_proposed_policies(components: Components, request: Request, caller_acl
 
 
 def _explain_layers(
-    subject: _Subject, query: Query, caller_paths: frozenset[str], now: float
+    subject: _Subject, query: Query, caller_info_paths: frozenset[str], now: float
 ) -> tuple[ACL, Explanation, Namespace]:
     """Return the subject's ACL, the explanation, and the namespace whose policies decide the request."""
     parsed = [[stored.parse() for stored in layer.policies.values()] for layer in subject.layers]
@@ -277,11 +278,15 @@ def _explain_layers(
             )
             for layer, policies in zip(subject.layers, parsed, strict=True)
         ),
-        caller_paths,
+        caller_info_paths,
     )
-    home = nested.layers[0]
-    if home.acl.is_root or (len(nested.layers) == 1 and not home.prefix):
-        return home.acl, explain(parsed[0], query, subject.layers[0].identity, now, home.acl), home.namespace
+    token_layer = nested.layers[0]
+    if token_layer.acl.is_root or (len(nested.layers) == 1 and not token_layer.prefix):
+        return (
+            token_layer.acl,
+            explain(parsed[0], query, subject.layers[0].identity, now, token_layer.acl),
+            token_layer.namespace,
+        )
     results = []
     for layer, policies, compiled in zip(subject.layers, parsed, nested.layers, strict=True):
         canonicalizer = None if query.canonicalizer is None else compiled.qualify_canonicalizer(query.canonicalizer)
@@ -290,15 +295,19 @@ def _explain_layers(
     explanation, namespace = min(results, key=lambda result: _PRECEDENCE.index(result[0].reason))
     # One namespace may grant "create", another "update", and a third may require approval.
     condition_rules = tuple(rule for result, _ in results for rule in result.condition_rules)
-    return nested, apply_grant(replace(explanation, condition_rules=condition_rules), nested, query), namespace
+    return (
+        nested,
+        update_reason_if_granted(replace(explanation, condition_rules=condition_rules), nested, query),
+        namespace,
+    )
 
 
 def _compile_and_explain(
-    subject: _Subject, target: RoutedQuery, caller_paths: frozenset[str], now: float
+    subject: _Subject, target: RoutedQuery, caller_info_paths: frozenset[str], now: float
 ) -> dict[str, Any]:
     """Build the response data. This may run on a thread, and bypasses the ACL cache so that it evicts nothing."""
     query, declaration = target.query, target.declaration
-    acl, explanation, namespace = _explain_layers(subject, query, caller_paths, now)
+    acl, explanation, namespace = _explain_layers(subject, query, caller_info_paths, now)
     operations = query.operations
     if operations[0] in _WRITE_OPERATIONS and (declaration is None or declaration.exists is not None):
         operations = _WRITE_OPERATIONS
@@ -317,11 +326,13 @@ def _compile_and_explain(
         namespace_label = "the root namespace" if namespace.is_root else f"the namespace {namespace.path}"
         prefix = subject.namespace.path.removeprefix(namespace.path)
         hints.append(f"The rules belong to {namespace_label}, where this path starts with {prefix}.")
-    home = subject.layers[0].namespace.path
+    token_namespace_path = subject.layers[0].namespace.path
     return {
         **describe_explanation(explanation),
         "policies": sorted(
-            layer.namespace.path.removeprefix(home) + name for layer in subject.layers for name in layer.policies
+            layer.namespace.path.removeprefix(token_namespace_path) + name
+            for layer in subject.layers
+            for name in layer.policies
         ),
         "operations": decisions,
         "hints": hints,

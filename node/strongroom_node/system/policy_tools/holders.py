@@ -1,4 +1,4 @@
-"""Find the roles, users, groups, entities and tokens that hold a policy."""
+"""Find a policy's holders: the roles, users, groups, entities and tokens to which the policy is attached."""
 
 from collections.abc import AsyncGenerator, Collection, Iterable, Mapping
 from contextlib import aclosing
@@ -17,7 +17,7 @@ from strongroom_storage.view import StorageView
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-TOKEN_SCAN_SECONDS_MAX: Final = 10.0
+TOKEN_SCAN_TIMEOUT_SECONDS: Final = 10.0
 """Timeout of the token scan, well below client timeouts. After it, the policy is reported as having no holder."""
 
 _POLICY_FIELDS: Final = ("token_policies", "policies", "unregistered_user_policies", "value")
@@ -29,7 +29,10 @@ _ROLE_FIELDS: Final = frozenset(
 )
 
 _GROUP_MAPPINGS: Final = ("groups/", "map/teams/")
-"""Paths that map an external group to policies. Tokens do not record such groups, so no usage is attributed."""
+"""Paths that map an external group to policies.
+
+Requests cannot be counted for such a group, because tokens do not record it.
+"""
 
 
 class PolicyHolder(NamedTuple):
@@ -43,14 +46,14 @@ class PolicyHolder(NamedTuple):
 
 
 async def is_policy_held(engine: "SystemEngine", request: Request, name: str) -> bool:
-    """Return whether a role, user, group, entity or service token names a policy. Globs do not count.
+    """Return whether a role, user, group, entity or service token lists a policy by its exact name.
 
-    A glob in a token role would also match a mistyped policy name.
+    The globs of token roles are ignored, because they would also match a mistyped policy name.
     """
     async with aclosing(iter_holders(engine, request, (name,), with_globs=False)) as holders:
         if await anext(holders, None) is not None:
             return True
-    deadline = engine.components.now() + TOKEN_SCAN_SECONDS_MAX
+    deadline = engine.components.now() + TOKEN_SCAN_TIMEOUT_SECONDS
     async with aclosing(_iter_records(engine.components.tokens.view.within("id/"))) as records:
         async for record in records:
             if name.encode() in record and name in (entry := decode_entry(record)).policies and not entry.revoked:
@@ -109,7 +112,7 @@ def _list_group_policies(member_groups: Iterable[Group | None]) -> tuple[str, ..
 
 
 async def _iter_records(view: StorageView) -> AsyncGenerator[bytes, None]:
-    """Yield the records of a view. This bypasses the cache, from which a scan would evict the records in use."""
+    """Yield the records of a view. Bypass the cache, so that the scan does not evict frequently used records."""
     async for ids in iter_key_pages(view, "", FOREGROUND_DELAY_FACTOR):
         for record in filter(None, map(view.get, ids)):
             yield record

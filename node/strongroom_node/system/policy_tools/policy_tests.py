@@ -17,7 +17,10 @@ BODY_BYTES_MAX: Final = 256 << 10
 """Size limit of the request body; the CLI has none. Every test may compile every policy, so work is quadratic."""
 
 CPU_SECONDS_MAX: Final = 3.0
-"""CPU time limit of a run, which holds a shared thread even if its client disconnects. 1,000 tests take 0.6 s."""
+"""CPU time limit of a test run. 1,000 tests take 0.6 s.
+
+The limit is needed because a run occupies a shared worker thread even after its client disconnects.
+"""
 
 
 async def run_tests(engine: "SystemEngine", request: Request) -> Response:
@@ -41,7 +44,7 @@ def _run_within_budget(files: dict[str, str], now: float) -> dict[str, Any]:
                 "send fewer at once, or run them with `strongroom policy test`"
             )
 
-    return run_policy_tests(files, now, on_step=check_deadline)
+    return run_policy_tests(files, now, before_assertion=check_deadline)
 
 
 PATHS: Final = (

@@ -69,7 +69,7 @@ if TYPE_CHECKING:
 
 
 SUPPLIED_REQUESTS_MAX: Final = 1000
-"""Maximum requests that a caller may supply in one call, so that every change among them fits into the response."""
+"""Maximum requests that a caller may supply in one call, so that the response can list every changed decision."""
 
 POLICY_SETS_MAX: Final = 256
 """Maximum number of compiled policy sets that one request caches."""
@@ -78,14 +78,17 @@ _OPERATIONS: Final = {
     WATCH: Operation.READ,
     **{name: Operation(name) for name in ("read", "header", "list", "scan", "create", "update", "patch", "delete")},
 }
-_ANY_NAME: Final = "\x00"
-"""A placeholder name to append to a prefix. Only a wildcard rule matches the resulting path."""
+_PLACEHOLDER_SUFFIX: Final = "\x00"
+"""Appended to a recorded prefix in place of the rest of the path. Only a wildcard rule matches the result."""
 
 _SEVERITY: Final = {Effect.DENIED: 2, Effect.UNKNOWN: 1, Effect.ALLOWED: 0}
 
 
 class _SuppliedRequest(msgspec.Struct, forbid_unknown_fields=True):
-    """Identical requests from an audit log. `identity_policies` apply only if this namespace lacks the entity."""
+    """A group of identical requests from an audit log, which the caller supplies instead of the usage counters.
+
+    `identity_policies` is used only if the entity does not exist in this namespace.
+    """
 
     operation: str
     path: Annotated[str, msgspec.Meta(min_length=1, max_length=PATH_CHARACTERS_MAX)]
@@ -98,7 +101,7 @@ class _SuppliedRequest(msgspec.Struct, forbid_unknown_fields=True):
     last_time: Annotated[datetime, msgspec.Meta(tz=True)] | None = None
 
 
-class _Subject(NamedTuple):
+class _CompiledPolicies(NamedTuple):
     """A caller's compiled policies."""
 
     policies: tuple[Policy, ...]
@@ -113,7 +116,7 @@ class _PolicyCompiler:
         self._engine, self._proposed = engine, proposed
         self._policy_sets: dict[tuple[str, ...], PolicySet] = {}
 
-    async def compile(self, caller: Caller) -> _Subject:
+    async def compile(self, caller: Caller) -> _CompiledPolicies:
         """Compile a caller's token policies with the current policies of its entity."""
         components = self._engine.components
         names = _list_policy_names(self._engine, caller)
@@ -130,7 +133,7 @@ class _PolicyCompiler:
             )
         else:
             acl = policy_set.compile_acl(identity, components.now())
-        return _Subject(policy_set.policies, identity, acl)
+        return _CompiledPolicies(policy_set.policies, identity, acl)
 
 
 def _list_policy_names(engine: "SystemEngine", caller: Caller) -> tuple[str, ...]:
@@ -142,7 +145,7 @@ def _is_entity_rejected(engine: "SystemEngine", caller: Caller) -> bool:
 
 
 def _route_counter(engine: "SystemEngine", key: CounterKey) -> RoutedQuery:
-    path = key.path if key.kind is PathKind.EXACT else key.path + _ANY_NAME
+    path = key.path if key.kind is PathKind.EXACT else key.path + _PLACEHOLDER_SUFFIX
     return route_query(engine.components, Query((_OPERATIONS[key.operation],), path))
 
 
@@ -246,7 +249,9 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
     for change in evaluation.rank_changes(limit):
         await engine.scans.yield_to_others()
         changes.append(await evaluation.describe_change(*change))
-    unknown_policies = [  # no holder scan for supplied requests: they come in many batches and name their policies
+    # `is_held` reports whether a role, user, group, entity or token references the policy. That scan is skipped for
+    # supplied requests, because they arrive in many batches and already list their policies.
+    unknown_policies = [
         {"name": name, "is_held": not has_supplied_requests and await is_policy_held(engine, request, name)}
         for name in sorted(proposed.keys() - {policy.name for policy in before})
     ]

@@ -1,4 +1,7 @@
-"""`sys/who` and `sys/policies/holders`: the policies that allow a request, their holders, and its past callers."""
+"""`sys/who` and `sys/policies/holders`: the policies that allow a request, their holders, and its past callers.
+
+A holder is a role, user, group or entity to which a policy is attached.
+"""
 
 import heapq
 from collections.abc import Mapping
@@ -92,7 +95,7 @@ async def report_access(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def list_policy_holders(engine: "SystemEngine", request: Request) -> Response:
-    """List the roles, users, groups and entities that name a policy, which need not exist."""
+    """List the roles, users, groups and entities to which a policy is attached. The policy need not exist."""
     path_filter, limit = PathFilter(engine.components, await load_caller_acl(engine, request)), parse_limit(request)
     holders: list[dict[str, str]] = []
     totals = {"holders": 0, "hidden_holders": 0}
@@ -138,7 +141,10 @@ async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[
 
 
 async def _load_callers(usage: UsageQuery, query: Query, period_seconds: float) -> dict[Owner, Total] | None:
-    """Return each owner's total of allowed requests, or None if usage is not tracked or the caller may not see it."""
+    """Return the total of allowed requests for each past caller (`Owner`).
+
+    Return None if usage is not tracked, or if the current token may not see it.
+    """
     if not usage.engine.components.usage.process_counters.is_enabled:
         usage.warnings.append("Requests are not counted, because the server has disable_usage_tracking = true.")
         return None

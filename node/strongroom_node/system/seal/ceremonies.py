@@ -1,9 +1,11 @@
 """`sys/rekey`, `sys/generate-root` and `sys/rotate/root`: each step has an unauthenticated and an authenticated path.
 
+A *ceremony* is an operation that key holders perform together, here a rekey or the generation of a root token.
+
 The unauthenticated paths are Vault's, and are necessary because an operator who generates a root token may have no
 token. Those paths also accept a token, since clients send theirs anyway. An attempt that was started with an authorized
-token cannot be canceled or replaced without one. If `enable_unauthenticated_access` is set, the ceremonies that it
-does not list require a token.
+token cannot be canceled or replaced without one. If `enable_unauthenticated_access` is set, only the ceremonies in that
+list work without a token.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -76,7 +78,10 @@ async def authorize_step(engine: "SystemEngine", request: Request, family: Cerem
 
 
 async def _require_sudo(engine: "SystemEngine", request: Request) -> None:
-    """Raise PolicyDenied unless the caller has `sudo`, because the first recovery keys can generate a root token."""
+    """Raise PolicyDenied unless the caller has `sudo`.
+
+    Creating the first recovery keys requires `sudo`, because their holder can generate a root token.
+    """
     if request.auth is not None:
         acl = await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
         if acl.check(request.operation, request.path, request.data).sudo:
@@ -94,7 +99,8 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
         is_authorized = await authorize_step(engine, request, family)
         seal_manager = engine.core.seal_manager
-        # Only the authenticated path creates the first recovery keys; Vault's rekey clients would discard them.
+        # Only the authenticated path creates the first recovery keys, because Vault's rekey clients do not expect keys
+        # in the response to `init` and would discard them.
         is_recovery_init = method == "POST" and request.relative == "rotate/recovery/init"
         if is_recovery_init and seal_manager.rekey_recovery.lacks_recovery_keys:
             await _require_sudo(engine, request)

@@ -1,5 +1,7 @@
 """`sys/seal-change`: migrates an unsealed cluster to the seal in its reloaded configuration.
 
+The new seal is called the staged seal until it is in use.
+
 No request field describes the new seal. Otherwise a caller could have the root key wrapped by their own KMS.
 """
 

@@ -97,7 +97,7 @@ _ROTATION_FIELDS = {
     "interval": Duration("Maximum age of a key before it is rotated; 0 for no limit."),
 }
 
-_LOCAL_ONLY = OnSecondary.LOCAL | OnSecondary.NO_REDIRECT
+_LOCAL_NO_REDIRECT = OnSecondary.LOCAL | OnSecondary.NO_REDIRECT
 
 PATHS = (
     Path(
@@ -143,20 +143,23 @@ PATHS = (
             pattern,
             read=read_unseal_key_backup,
             delete=delete_unseal_key_backup,
-            on_secondary=rule,
+            on_secondary=on_secondary,
             help="Backup of the unseal keys from the last rekey.",
         )
-        for pattern, rule in (("rekey/backup", OnSecondary.LOCAL), ("rotate/root/backup", _LOCAL_ONLY))
+        for pattern, on_secondary in (("rekey/backup", OnSecondary.LOCAL), ("rotate/root/backup", _LOCAL_NO_REDIRECT))
     ),
     *(
         Path(
             pattern,
             read=read_recovery_backup,
             delete=delete_recovery_backup,
-            on_secondary=rule,
+            on_secondary=on_secondary,
             help="Backup of the recovery keys from the last rekey.",
         )
-        for pattern, rule in (("rekey/recovery-key-backup", OnSecondary.LOCAL), ("rotate/recovery/backup", _LOCAL_ONLY))
+        for pattern, on_secondary in (
+            ("rekey/recovery-key-backup", OnSecondary.LOCAL),
+            ("rotate/recovery/backup", _LOCAL_NO_REDIRECT),
+        )
     ),
     Path(
         "decode-token",

@@ -26,7 +26,7 @@ from strongroom_node.system.kv_tools.location import PATH_CHARACTERS_MAX, KVLoca
 from strongroom_node.system.sync.config import require_upgraded_cluster
 from strongroom_node.system.sync.delivery import read_current_version
 from strongroom_node.system.sync.destinations import NAME_FIELD, require_destination, require_not_being_deleted
-from strongroom_node.system.sync.task import wait_for_task
+from strongroom_node.system.sync.task import wait_for_sync_task
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -73,7 +73,7 @@ def _describe_status(association: Association) -> dict[str, str]:
     status = {"sync_status": association.status.value, "updated_at": format_micros(micros(association.updated_at))}
     if not association.error:
         return status
-    # Without the action, a client would retry a failed removal with `set`, which sends the secret again.
+    # Without `failed_action`, a client would retry a failed removal with `set`, which sends the secret again.
     return status | {"error": association.error, "failed_action": "remove" if association.is_removed else "set"}
 
 
@@ -139,7 +139,10 @@ def _require_capacity(store: SyncStore, destination_key: str) -> None:
 
 
 async def set_association(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
-    """Associate a secret that the caller may read, or send it again under the destination's current template."""
+    """Associate a secret with a destination. The caller must be allowed to read the secret.
+
+    If the association exists, the secret is synced again with the destination's current name template.
+    """
     components, store, destination_key = engine.components, engine.components.sync, f"{kind.name}/{request.get('name')}"
     location = await _resolve_readable_secret(components, request)
     require_upgraded_cluster(store)
@@ -178,7 +181,7 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
         store.enqueue(tx, destination_key, secret_id, is_forced=True)
         enable_sync_for_path(tx.at(location.engine.view), location.name)
     await tx.commit()
-    return await _await_delivery(components, destination_key, secret_id, association)
+    return await _wait_for_sync_result(components, destination_key, secret_id, association)
 
 
 async def remove_association(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
@@ -197,20 +200,20 @@ async def remove_association(kind: DestinationType, engine: "SystemEngine", requ
             store.put_association(tx, destination_key, secret_id, replace(association, is_removed=True))
             store.enqueue(tx, destination_key, secret_id)
         await tx.commit()
-        return await _await_delivery(components, destination_key, secret_id, association)
+        return await _wait_for_sync_result(components, destination_key, secret_id, association)
     return _build_response(destination_key, {})
 
 
-async def _await_delivery(
+async def _wait_for_sync_result(
     components: Components, destination_key: str, secret_id: str, before: Association
 ) -> Response:
-    """Wait briefly for the delivery, because Vault's clients expect the outcome in the response."""
+    """Wait briefly for the change to be synced, because Vault's clients expect the outcome in the response."""
 
     def get_current() -> Association:
         removed_association = replace(before, status=SyncStatus.UNSYNCED, error="", updated_at=components.now())
         return components.sync.get_association(destination_key, secret_id) or removed_association
 
-    await wait_for_task(components, lambda: get_current().status is not SyncStatus.PENDING)
+    await wait_for_sync_task(components, lambda: get_current().status is not SyncStatus.PENDING)
     association = get_current()
     warnings = [association.error] if association.error else []
     if association.status is SyncStatus.PENDING and components.sync.get_config().disabled:

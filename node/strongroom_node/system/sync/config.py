@@ -65,7 +65,10 @@ async def _change_config(store: SyncStore, changes: dict[str, object]) -> SyncCo
 
 
 async def read_activation_flags(_engine: "SystemEngine", _request: Request) -> Response:
-    """Report secret sync as activated. In Vault the flag only accepts license costs, so nothing is stored."""
+    """Report secret sync as activated, which it always is.
+
+    Nothing is stored, because in Vault the flag only records that the operator accepts the feature's license costs.
+    """
     return Response(data={"activated": ["secrets-sync"], "unactivated": []})
 
 

@@ -39,7 +39,8 @@ REJECTION_BACKOFF: Final = Backoff(10.0, 3600.0)
 RESEND_DELAY_SECONDS: Final = 600.0
 """Delay before resending a secret after a call with an unknown outcome, which may still overwrite a newer value.
 
-A destination cannot fence a former leader or a delayed call, but AWS rejects a signature after five minutes.
+A destination cannot detect that a call is delayed or comes from a former leader. AWS rejects a request signature after
+five minutes, so such a call cannot take effect there after this delay.
 """
 ERROR_CHARACTERS_MAX: Final = 1024
 
@@ -53,7 +54,7 @@ def read_current_version(engine: KVEngine, path: str) -> tuple[bytes | None, flo
     if secret is None or version is None or version.is_deleted_or_destroyed(engine.now()):
         return None, 0.0
     body = engine.view.get(build_data_key(secret, secret.current_version))
-    if body is None:  # must not count as a deletion
+    if body is None:  # returning None would delete the remote secrets
         raise Internal(f"the data of version {secret.current_version} of {path} is missing")
     return body, version.deletion_time / MICROSECONDS
 
@@ -113,7 +114,7 @@ class Delivery:
         if association is None:
             raise Internal(f"the sync queue of {self._destination_key} has an entry without an association")
         try:
-            copies = await self._plan(association)
+            copies = await self._plan_copies(association)
             if not self._destination.is_abandoned:
                 await self._send(copies)
         except Exception as error:
@@ -123,7 +124,7 @@ class Delivery:
         else:
             await self._store_success(association, SyncStatus.SYNCED if copies else SyncStatus.UNSYNCED)
 
-    async def _plan(self, association: Association) -> dict[str, SecretCopy]:
+    async def _plan_copies(self, association: Association) -> dict[str, SecretCopy]:
         components = self._components
         self._is_removed = association.is_removed or bool(self._destination.purged_at)
         if self._is_removed:
@@ -183,11 +184,13 @@ class Delivery:
             for name in copies:
                 remote = store.claim_name(tx, key, name, self._secret_id)
                 if remote.digest != digests[name] or association.is_forced or is_resend:
-                    store.put_remote(tx, key, name, replace(remote, digest=""))
+                    store.put_remote_secret(tx, key, name, replace(remote, digest=""))
                     outdated.append(name)
             obsolete = [name for name in association.names if name not in copies]
             for name in obsolete:
-                store.put_remote(tx, key, name, replace(store.claim_name(tx, key, name, self._secret_id), digest=""))
+                store.put_remote_secret(
+                    tx, key, name, replace(store.claim_name(tx, key, name, self._secret_id), digest="")
+                )
             association = replace(
                 association,
                 names=association.names | {name: copy.key for name, copy in copies.items()},
@@ -200,7 +203,8 @@ class Delivery:
         return outdated, obsolete
 
     def _load_receipt(self, name: str) -> Receipt:
-        remote = self._store.get_remote(self._destination_key, name)
+        """Return the stored proof, such as an ARN, that secret sync created the remote secret."""
+        remote = self._store.get_remote_secret(self._destination_key, name)
         return Receipt(dict(remote.receipt) if remote else {}, partial(self._store_receipt, name))
 
     async def _store_receipt(self, name: str, values: dict[str, str]) -> None:
@@ -208,8 +212,8 @@ class Delivery:
 
     async def _update_remote(self, name: str, **changes: object) -> None:
         with self._store.view.transaction() as tx:
-            if (remote := self._store.get_remote(self._destination_key, name, tx)) is not None:
-                self._store.put_remote(tx, self._destination_key, name, replace(remote, **changes))
+            if (remote := self._store.get_remote_secret(self._destination_key, name, tx)) is not None:
+                self._store.put_remote_secret(tx, self._destination_key, name, replace(remote, **changes))
         await tx.commit()
 
     async def _delete(self, client: DestinationClient, name: str) -> None:
@@ -223,7 +227,7 @@ class Delivery:
                 self._store.put_association(
                     tx, self._destination_key, self._secret_id, replace(association, names=names)
                 )
-                self._store.put_remote(tx, self._destination_key, name, None)
+                self._store.put_remote_secret(tx, self._destination_key, name, None)
         await tx.commit()
 
     async def _store_success(self, original: Association, status: SyncStatus) -> None:

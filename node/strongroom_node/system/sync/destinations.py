@@ -23,14 +23,17 @@ from strongroom_node.sync.records import SECRET_PATH, Destination
 from strongroom_node.sync.store import SyncStore
 from strongroom_node.system.kv_tools.location import load_caller
 from strongroom_node.system.sync.config import require_upgraded_cluster
-from strongroom_node.system.sync.task import compute_owner_tag, wait_for_task
+from strongroom_node.system.sync.task import compute_owner_tag, wait_for_sync_task
 from strongroom_storage.transaction import Transaction
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 DESTINATIONS_MAX: Final = 200
-"""Maximum destinations per namespace. A KV write queues its secret for all in one transaction: at most 20 ms."""
+"""Maximum number of destinations per namespace.
+
+A KV write queues its secret for all destinations in one transaction, which takes at most 20 ms at this limit.
+"""
 REMOVALS_CHECKED_MAX: Final = 256
 """Deleting a destination with more associations than this needs `purge`, even if all of them are being removed."""
 
@@ -156,7 +159,8 @@ async def _resolve_location(engine: "SystemEngine", destination: Destination) ->
 async def _require_readable_secrets(engine: "SystemEngine", request: Request, destination_key: str) -> None:
     """Raise PermissionDenied unless the caller may read each of a destination's secrets.
 
-    This includes secrets that are being removed: a removal may first retry the creation, which sends the value.
+    This includes secrets that are being removed, because a removal may first retry creating the remote secret, which
+    sends the secret's value to the destination.
     """
     components = engine.components
     caller = await load_caller(components, request)
@@ -179,7 +183,10 @@ async def _require_readable_secrets(engine: "SystemEngine", request: Request, de
 async def write_destination(
     kind: DestinationType, engine: "SystemEngine", request: Request, *, is_patch: bool = False
 ) -> Response:
-    """Create or change a destination. Its associations are queued, so that new credentials and tags take effect."""
+    """Create or update a destination, and start a sweep so that new credentials and tags take effect.
+
+    A sweep is a background pass that queues all of the destination's associations to be synced again.
+    """
     store, name = engine.components.sync, request.get("name")
     if not _NAME.fullmatch(name):
         raise BadRequest('a destination name must consist of letters, digits and "_", with "-" and "." allowed inside')
@@ -216,23 +223,27 @@ def _strip_sweep_state(destination: Destination) -> Destination:
 
 
 async def delete_destination(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response | None:
-    """Delete a destination once its task has removed the associations. Return the destination if it still exists."""
+    """Delete a destination after the sync task has removed its associations. Return it if it still exists."""
     store, destination_key = engine.components.sync, f"{kind.name}/{request.get('name')}"
-    is_abandoned = bool(request.get("force_delete", False))
+    keeps_remote_secrets = bool(request.get("force_delete", False))
     with store.view.transaction() as tx:
         destination = store.get_destination(destination_key, tx)
         if destination is None:
             return None
-        if not (request.get("purge", False) or is_abandoned or destination.purged_at):
+        if not (request.get("purge", False) or keeps_remote_secrets or destination.purged_at):
             _require_no_associations(store, tx, destination_key)
         if store.list_associations(destination_key, limit=1, tx=tx):
-            is_abandoned = is_abandoned or destination.is_abandoned
-            store.start_sweep(tx, replace(destination, purged_at=engine.components.now(), is_abandoned=is_abandoned))
+            keeps_remote_secrets = keeps_remote_secrets or destination.is_abandoned
+            store.start_sweep(
+                tx, replace(destination, purged_at=engine.components.now(), is_abandoned=keeps_remote_secrets)
+            )
         else:
             store.delete_destination(tx, destination_key)
     await tx.commit()
-    await wait_for_task(
-        engine.components, lambda: store.get_destination(destination_key) is None, runs_while_paused=is_abandoned
+    await wait_for_sync_task(
+        engine.components,
+        lambda: store.get_destination(destination_key) is None,
+        runs_while_paused=keeps_remote_secrets,
     )
     if (destination := store.get_destination(destination_key)) is None:
         await engine.sync_clients.evict(destination_key)

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.core.components import Components
-from strongroom_node.expiration.clock_steps import STEP_SECONDS_MIN
+from strongroom_node.expiration.clock_steps import CLOCK_STEP_SECONDS_MIN
 from strongroom_node.sync.store import BATCH_SIZE, SyncStore, compute_digest
 from strongroom_node.system.sync.delivery import Delivery, DestinationSession
 
@@ -19,12 +19,18 @@ PAUSED_POLL_SECONDS: Final = 60.0
 """How often a destination with queued changes checks whether sync has been resumed."""
 
 RESPONSE_WAIT_SECONDS: Final = 15.0
-"""How long a request waits for the task. It exceeds a call's timeout and the delay of tasks after a failover."""
+"""How long an API request waits for the task.
+
+This is longer than the timeout of a call to the destination, and than the delay before tasks start after a failover.
+"""
 RESPONSE_POLL_SECONDS: Final = 0.02
 
 
 def compute_owner_tag(engine: "SystemEngine", destination_key: str) -> str:
-    """Return the value of a destination's owner tag. It survives a restore, and the destination's re-creation."""
+    """Return the value of the owner tag, which marks the external secrets that were synced to this destination.
+
+    The value stays the same after a snapshot restore, and if the destination is deleted and created again.
+    """
     return compute_digest(f"{engine.mount.uuid}/{destination_key}")
 
 
@@ -32,7 +38,7 @@ async def process_queue(engine: "SystemEngine", destination_key: str) -> float |
     """Deliver a destination's due secrets. Return when the next one is due, or None if the queue is empty."""
     store, now = engine.components.sync, engine.components.now
     while (destination := store.get_destination(destination_key)) is not None:
-        if destination.sweep_after is not None:
+        if destination.sweep_after is not None:  # a sweep, which queues all associations in batches, is in progress
             with store.view.transaction() as tx:
                 store.continue_sweep(tx, destination_key)
             await tx.commit()
@@ -69,7 +75,7 @@ async def _requeue_future_dated_entries(store: SyncStore, destination_key: str, 
     with store.view.transaction() as tx:
         for _, secret_id in store.list_queue(destination_key, BATCH_SIZE, tx):
             association = store.get_association(destination_key, secret_id, tx)
-            if association is not None and association.updated_at > now + STEP_SECONDS_MIN:
+            if association is not None and association.updated_at > now + CLOCK_STEP_SECONDS_MIN:
                 store.enqueue(tx, destination_key, secret_id)
                 is_requeued = True
     if is_requeued:
@@ -88,7 +94,7 @@ async def _finish_purge(engine: "SystemEngine", destination_key: str) -> None:
     await engine.sync_clients.evict(destination_key)
 
 
-async def wait_for_task(
+async def wait_for_sync_task(
     components: Components, is_done: Callable[[], bool], *, runs_while_paused: bool = False
 ) -> None:
     """Wait until a condition on the store holds, sync is paused, or `RESPONSE_WAIT_SECONDS` have passed."""

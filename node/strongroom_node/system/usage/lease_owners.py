@@ -1,7 +1,10 @@
 """`sys/leases/owners` and `sys/leases/revoke-owner`: leases by application.
 
-Each request scans the leases in slices, up to a deadline, and returns a cursor if more remain. The scan bypasses the
-record cache, so that it does not evict the tokens that are in use.
+A lease's *owner* is the application that holds it, identified by the entity, auth mount and role of its token.
+
+Each request scans the leases up to a deadline, and returns a cursor if more remain. The scan runs in short time slices,
+and yields to the event loop between them. It bypasses the record cache, so that it does not evict the tokens that are
+in use.
 """
 
 from collections import defaultdict
@@ -39,11 +42,11 @@ if TYPE_CHECKING:
 SCAN_TIMEOUT_SECONDS: Final = 10.0
 """Time limit of one scan, well below client and load balancer timeouts. It covers a few hundred thousand leases."""
 
-SLICE_LEASES: Final = 64
-"""Number of leases to list, or of owners to describe, in one slice. A slice takes about a millisecond."""
+SCAN_BATCH_SIZE: Final = 64
+"""Number of leases to list, or of owners to describe, in one batch. A batch takes about a millisecond."""
 
-IDLE_FACTOR: Final = 1.0
-"""A scan idles as long as it works, so that all scans together take at most half of a core."""
+SCAN_DELAY_FACTOR: Final = 1.0
+"""Ratio of a scan's sleep time to its work time. At 1, all scans together use at most half of a CPU core."""
 
 OWNERS_MAX: Final = 2000
 """Owners per response, which take about 20 ms to describe and encode."""
@@ -55,7 +58,7 @@ LEASES_DEFAULT: Final = 200
 LEASES_MAX: Final = 5000
 """Leases that one request lists or revokes."""
 
-REVOKE_BATCH_LEASES: Final = 256
+REVOKE_BATCH_SIZE: Final = 256
 
 _LOOKUP_PREFIX: Final = "sys/leases/lookup/"
 _REVOKE_PREFIXES: Final = ("sys/leases/revoke/", "sys/leases/revoke-prefix/", "sys/revoke/", "sys/revoke-prefix/")
@@ -85,16 +88,16 @@ class _LeaseScan:
         leases, deadline = components.scope.view("lease/id/"), components.now() + SCAN_TIMEOUT_SECONDS
         is_first_page = not self._after
         while True:
-            lease_ids = leases.walk("", self._after, SLICE_LEASES)
-            await self._engine.scans.run_steps(self._visit_leases(leases, lease_ids, visit), IDLE_FACTOR)
-            if len(lease_ids) < SLICE_LEASES and not self._is_page_full:
+            lease_ids = leases.walk("", self._after, SCAN_BATCH_SIZE)
+            await self._engine.scans.run_steps(self._visit_leases(leases, lease_ids, visit), SCAN_DELAY_FACTOR)
+            if len(lease_ids) < SCAN_BATCH_SIZE and not self._is_page_full:
                 return {"hidden": self._hidden_count, "next": ""}
             if self._is_page_full or components.now() >= deadline:
                 cursor = encrypt_cursor(self._key, self._associated_data, ScanPosition(name=self._after))
                 page = {"hidden": self._hidden_count, "next": cursor, "scanned": self._scanned_count}
                 # Counting needs a pass over all keys, which is too expensive for a short page.
                 if is_first_page and (self._scanned_count >= LEASES_MAX or not self._is_page_full):
-                    page["total"] = await count_keys(leases, "", IDLE_FACTOR)
+                    page["total"] = await count_keys(leases, "", SCAN_DELAY_FACTOR)
                 return page
 
     def _visit_leases(
@@ -114,12 +117,15 @@ class _LeaseScan:
             self._scanned_count += 1
 
     def _is_denied(self, lease: OwnedLease) -> bool:
-        """Return whether a lease's issuing path is denied, or its lookup or revocation is denied or conditional."""
+        """Return whether the caller's policies deny the path that issued a lease, or its lookup or revocation.
+
+        A lookup or revocation that requires MFA or a control group ("conditional") also counts as denied.
+        """
         if self._acl.is_root:
             return False
-        names = (lease.id, get_folder(lease.id))
+        suffixes = (lease.id, get_folder(lease.id))
         return self._paths.is_denied(lease.path) or any(
-            self._is_denied_or_conditional(prefix + name) for prefix in self._prefixes for name in names
+            self._is_denied_or_conditional(prefix + suffix) for prefix in self._prefixes for suffix in suffixes
         )
 
     def _is_denied_or_conditional(self, path: str) -> bool:
@@ -146,13 +152,13 @@ async def list_owners(engine: "SystemEngine", request: Request) -> Response:
         return True
 
     page = await (await _start_scan(engine, request)).run(count_lease)
-    if not totals and any(page.values()):  # an empty list would become a 404, without these fields
+    if not totals and any(page.values()):  # an empty list would become a 404, which drops the `page` fields
         totals[Owner()] = OwnerTotals()
     sorted_owners = sorted(totals, key=lambda owner: (-totals[owner].paths.total(), owner))
     key_info: dict[str, Any] = {}
-    for start in range(0, len(sorted_owners), SLICE_LEASES):
+    for start in range(0, len(sorted_owners), SCAN_BATCH_SIZE):
         async with engine.scans.run_slice():
-            for owner in sorted_owners[start : start + SLICE_LEASES]:
+            for owner in sorted_owners[start : start + SCAN_BATCH_SIZE]:
                 key_info[owner.id] = describe_owner(engine.components, owner) | _describe_totals(totals[owner])
     return Response(data={"keys": list(key_info), "key_info": key_info, **page})
 
@@ -229,8 +235,8 @@ async def revoke_owner_leases(engine: "SystemEngine", request: Request) -> Respo
     tokens = [lease_id for lease_id in tokens if lease_id != own_lease_id]
     secrets = [lease.id for lease in leases if not lease.is_token]
     lease_ids = tokens + secrets  # tokens first, so that they cannot create further secrets
-    for start in range(0, len(lease_ids), REVOKE_BATCH_LEASES):
-        await engine.components.leases.schedule_revocation(*lease_ids[start : start + REVOKE_BATCH_LEASES])
+    for start in range(0, len(lease_ids), REVOKE_BATCH_SIZE):
+        await engine.components.leases.schedule_revocation(*lease_ids[start : start + REVOKE_BATCH_SIZE])
     return Response(data={"tokens": len(tokens), "secrets": len(secrets), **page}, warnings=warnings)
 
 
@@ -282,7 +288,7 @@ PATHS: Final = allow_in_namespaces(
         frees_storage=True,
         where=Where.ACTIVE,
         response_fields={
-            "tokens": Int("The number of tokens that were revoked, without their children."),
+            "tokens": Int("The number of tokens that were revoked, not counting their child tokens."),
             "secrets": Int("The number of secrets that were queued for revocation."),
             "hidden": _HIDDEN,
             "next": _NEXT,

@@ -25,7 +25,7 @@ def _describe_usage(usage: Usage, record: NamespaceRecord | None) -> dict[str, A
 
 
 async def read_usage(engine: "SystemEngine", _request: Request) -> Response:
-    """Return the usage and the limits of the request's namespace together with its descendants."""
+    """Return the limits and the usage of the request's namespace. Both include its descendants."""
     descendants = engine.descendants
     return Response(data=_describe_usage(await descendants.sum_usage(), descendants.get_own_record()))
 

@@ -1,4 +1,4 @@
-"""Decide which API paths of other callers' requests a caller may see."""
+"""Decide which API paths a caller may see in usage reports, which cover the requests of other callers too."""
 
 from typing import Final, NamedTuple
 
@@ -15,21 +15,22 @@ CACHED_PATHS_MAX: Final = 50_000
 
 class _PathAccess(NamedTuple):
     is_denied: bool = False
-    is_listable: bool = False
+    is_discoverable: bool = False
     is_readable: bool = False
 
 
 _DENIED: Final = _PathAccess(is_denied=True)
-_ALLOWED: Final = _PathAccess(is_listable=True, is_readable=True)
+_ALLOWED: Final = _PathAccess(is_discoverable=True, is_readable=True)
 
 
 class PathFilter:
     """Decides which paths a caller may see.
 
-    A path is visible if the caller may list its folder, or has `read` from a rule that spells out the path. A `deny`
-    takes precedence.
+    A path is visible if the caller may list its folder, or has `read` from a policy rule that contains the path
+    literally, without a wildcard. A `deny` takes precedence.
 
-    KV secrets follow the rules of `sys/search`. A path without parameters needs only some access to its mount.
+    KV secrets follow the rules of `sys/search`. A path whose route has no parameters is visible if the caller has any
+    access to its mount.
     """
 
     def __init__(self, components: Components, acl: ACL) -> None:
@@ -39,12 +40,12 @@ class PathFilter:
 
     def is_visible(self, path: str) -> bool:
         """Return whether the caller may see a full API path that it did not supply itself."""
-        return self._get_access(path).is_listable
+        return self._get_access(path).is_discoverable
 
     def is_supplied_path_visible(self, path: str) -> bool:
         """Return whether the caller may see a path that it supplied itself, for which `read` is enough."""
         access = self._get_access(path)
-        return access.is_listable or access.is_readable
+        return access.is_discoverable or access.is_readable
 
     def is_denied(self, path: str) -> bool:
         """Return whether a `deny` applies to a path, the listing of its folder, or the KV secret that it names."""
@@ -85,16 +86,17 @@ class PathFilter:
                 return _check_secret(SecretFilter(acl, mount.path, is_versioned=is_versioned), name)
             match = route.match(relative.removesuffix("/"), Operation.HELP)
             if match is not None and not match[0].captures:
-                return _PathAccess(is_listable=self.is_mount_visible(mount.path))
+                return _PathAccess(is_discoverable=self.is_mount_visible(mount.path))
             if match is not None and (canonicalizer := route.find_canonicalizer(match[0])) is not None:
                 acl, path = acl.with_canonical_names(canonicalizer), canonicalizer.canonicalize(path)
         folder = get_folder(path)
         if is_explicitly_denied(acl, path) or is_explicitly_denied(acl, folder):
             return _DENIED
         is_readable, permission = acl.check(Operation.READ, path).allowed, acl.find_permission(Operation.READ, path)
-        is_named_by_rule = is_readable and permission is not None and permission.pattern.endswith(path)
+        is_readable_by_exact_rule = is_readable and permission is not None and permission.pattern.endswith(path)
         return _PathAccess(
-            is_listable=is_named_by_rule or acl.check(Operation.LIST, folder).allowed, is_readable=is_readable
+            is_discoverable=is_readable_by_exact_rule or acl.check(Operation.LIST, folder).allowed,
+            is_readable=is_readable,
         )
 
     def _is_denied_as_unmounted_kv_secret(self, path: str) -> bool:
@@ -110,6 +112,6 @@ def _check_secret(secret_filter: SecretFilter, name: str) -> _PathAccess:
     if secret_filter.is_denied(name):
         return _DENIED
     return _PathAccess(
-        is_listable=secret_filter.check(name) is not Visibility.HIDDEN,
-        is_readable=secret_filter.check_named(name) is Visibility.METADATA,
+        is_discoverable=secret_filter.check(name) is not Visibility.HIDDEN,
+        is_readable=secret_filter.check_requested_secret(name) is Visibility.METADATA,
     )

@@ -1,4 +1,7 @@
-"""Shared logic of the paths that query usage counters: the period, its coverage, and the visibility of counters."""
+"""Shared logic of the paths that query usage counters.
+
+It selects the period, warns if some of its requests were not counted, and decides which counters the caller may see.
+"""
 
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
@@ -46,7 +49,7 @@ async def load_caller_acl(engine: "SystemEngine", request: Request) -> ACL:
 
 
 async def iter_in_slices(engine: "SystemEngine", items: Iterable[T]) -> AsyncIterator[T]:
-    """Yield the items, and yield to other requests and scans after every SLICE_SECONDS."""
+    """Iterate over the items, and let other requests and scans run after every SLICE_SECONDS."""
     deadline = time.perf_counter() + SLICE_SECONDS
     for item in items:
         yield item

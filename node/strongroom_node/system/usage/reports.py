@@ -1,4 +1,4 @@
-"""`sys/usage/{callers,growth,stale,counters}`: who sends the requests, what grows, and which secrets are not read."""
+"""`sys/usage/{callers,growth,stale,counters}`: reports on top callers, growth in record counts and unread secrets."""
 
 import heapq
 from collections import Counter as Tally
@@ -20,7 +20,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit, scan_secrets
-from strongroom_node.system.usage.lease_owners import IDLE_FACTOR, describe_owner
+from strongroom_node.system.usage.lease_owners import SCAN_DELAY_FACTOR, describe_owner
 from strongroom_node.system.usage.query import (
     PERIOD_RESPONSE_FIELDS,
     UsageQuery,
@@ -50,7 +50,7 @@ STALE_DAYS_MAX: Final = 3650
 async def _visit_leases(engine: "SystemEngine", visit: Callable[[OwnedLease], None]) -> bool:
     """Call `visit` for each lease until the deadline, and return whether all were visited."""
     deadline = engine.components.now() + LEASE_SCAN_SECONDS_MAX
-    async with aclosing(engine.components.usage.iter_leases(IDLE_FACTOR)) as leases:
+    async with aclosing(engine.components.usage.iter_leases(SCAN_DELAY_FACTOR)) as leases:
         async for lease in leases:
             if engine.components.now() > deadline:
                 return False
@@ -170,7 +170,7 @@ def _is_group_visible(query: UsageQuery, group: Group) -> bool:
 
 
 async def _sum_daily_sizes(query: UsageQuery, current_sizes: Tally[Group]) -> list[dict[str, Any]]:
-    """Sum the visible groups by kind for each UTC day, using the day's last census. A day without one has None."""
+    """Sum the visible groups by kind for each UTC day, from its last census. The sums are None without a census."""
     censuses, today = query.engine.components.usage.censuses, int(query.engine.components.now()) // DAY * DAY
     last_times = {time // DAY * DAY: time for time in censuses.list_times()}
     series = []
@@ -218,16 +218,17 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
         secret = read_secret_metadata(view, name) if last_read < cutoff and visibility is Visibility.METADATA else None
         version = None if secret is None else secret.get_version(secret.current_version)
         write_time = 0 if version is None else version.created // MICROSECONDS
-        arrival_time = 0 if secret is None else secret.arrived_at // MICROSECONDS  # reads before this time are unknown
+        # Reads from before the secret was put at this path are unknown.
+        arrival_time = 0 if secret is None else secret.arrived_at // MICROSECONDS  # time of a move, copy or import
         if last_read >= cutoff or max(write_time, arrival_time) >= query.since:
             return None
         last_read_day = (format_time(last_read) or "")[:10] or None
         return {"path": mount.path + name, "updated_time": format_time(write_time), "last_read": last_read_day}
 
-    if (overflow := get_last_read(OVERFLOW)) >= cutoff:
+    if (last_overflow_time := get_last_read(OVERFLOW)) >= cutoff:
         query.warnings.append(
-            f"The counters last reached a limit at {format_time(overflow)}, and some reads were counted without "
-            "their paths. A listed secret may have been read."
+            f"The counters last reached a limit at {format_time(last_overflow_time)}, and some reads were counted "
+            "without their paths. A listed secret may have been read."
         )
     results, cursor = await scan_secrets(engine, request, query.acl, describe)
     return query.build_response(counting_began=format_time(query.counting_since), results=results, next=cursor)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 INTERVALS: Final = {"minute": (MINUTE, HOUR), "hour": (HOUR, DAY), "day": (DAY, RETENTION_SECONDS)}
-"""By interval name: its length, and how far back counters exist at that resolution, both in seconds."""
+"""Maps each interval name to its length and to the retention of counters at that resolution, both in seconds."""
 
 
 async def report_requests(engine: "SystemEngine", request: Request) -> Response:

@@ -1,4 +1,7 @@
-"""The converters. A mount whose type is not listed here is omitted. Names are relative to this package."""
+"""The converters that a takeover (an offline migration from Vault) runs.
+
+A mount whose type is not listed here is not migrated. Module names are relative to this package.
+"""
 
 from importlib import import_module
 from typing import Any, Final
@@ -58,7 +61,10 @@ STEPS: Final = (
     "core.leftovers:omit_unsupported_tables",
     "core.leftovers:discard_node_state",
 )
-"""Functions that take a `SourceNamespace`. Each runs for all namespaces, parents first, before the next one starts."""
+"""The conversion steps, which are functions that take a `SourceNamespace`.
+
+Each step runs for all namespaces, parents first, before the next step starts.
+"""
 
 
 def load_attribute(name: str) -> Any:

@@ -11,7 +11,10 @@ from strongroom_node.takeover.errors import Omitted
 
 
 def build_request(paths: Iterable[Path], pattern: str, data: Mapping[str, Any]) -> Request:
-    """Build a request to the path with this pattern. None is an absent field. Raises Omitted, naming the field."""
+    """Build a request to the path with this pattern. Fields whose value is None are left out.
+
+    Raises Omitted, with the field's name, if the API rejects a value, so that the record is not imported.
+    """
     path = next(path for path in paths if path.pattern == pattern)
     fields: dict[str, Any] = {}
     for name, value in data.items():

@@ -42,7 +42,7 @@ def _read_duration(fields: JSONFields, name: str) -> float:
 
 
 def schedule_rotation(mount: SourceMount, item: Item, task: str, name: str, due_at: float, system: str = "") -> None:
-    """Schedule a task and add it to the report, unless `due_at` is 0. An overdue task runs at activation."""
+    """Schedule a task and add it to the report, unless `due_at` is 0. An overdue task runs at cluster activation."""
     if due_at:
         due_at = max(due_at, mount.conversion.now)
         mount.engine.system.schedule(item.tx, task, name, due_at, system)
@@ -54,13 +54,16 @@ def schedule_root_rotation(mount: SourceMount, item: Item, schedule: RootSchedul
     schedule_rotation(mount, item, root_schedule.TASK.name, "root", schedule.times.compute_next(mount.conversion.now))
 
 
-def compute_due_time(item: Item, record: RotatedRecord, now: float, source_due: float = 0.0) -> float:
-    """Return when a password is rotated next, or 0. `source_due` is the time that the source had planned, if any."""
+def compute_due_time(item: Item, record: RotatedRecord, now: float, source_due_at: float = 0.0) -> float:
+    """Return the time of a password's next rotation, or 0 if there is none.
+
+    `source_due_at` is the rotation time that the old server had scheduled, if any.
+    """
     times = record.rotation_times
-    if times.schedule and source_due and times.compute_next(source_due - 1) != source_due:
+    if times.schedule and source_due_at and times.compute_next(source_due_at - 1) != source_due_at:
         item.report_change("rotation_schedule is now in UTC, and was in the time zone of the old server")
-        source_due = times.compute_next(min(source_due, now))
+        source_due_at = times.compute_next(min(source_due_at, now))
     if record.passwords.next:
         item.report_change("its interrupted password rotation is completed at activation")
         return now
-    return source_due or times.compute_next(record.passwords.changed_at or now)
+    return source_due_at or times.compute_next(record.passwords.changed_at or now)

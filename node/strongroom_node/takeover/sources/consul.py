@@ -1,4 +1,4 @@
-"""The `consul` storage: keys below a path, whose values are the records.
+"""Read the records of a Vault cluster from its `consul` storage, where each is a KV entry below the configured path.
 
 Consul has no pagination. A listing that is too large is therefore split: first by directory, and then by the next
 byte of the key. Values are read in transactions.
@@ -28,7 +28,7 @@ _TRANSACTION_BYTES_MAX: Final = 16 << 20
 """Maximum response size; above it, the keys are requested in two halves. By default, a value has at most 512 KiB."""
 
 _PREFIX_BYTES_MAX: Final = 512
-"""Longest prefix for splitting a listing, so that splitting always terminates. Vault's keys differ much earlier."""
+"""Longest prefix for splitting a listing, so that splitting terminates. Vault's keys share far shorter prefixes."""
 
 _REQUEST_TIMEOUT_SECONDS: Final = 300.0
 _INVALID_RESPONSE: Final = "the old storage: the response is not a valid Consul response"
@@ -75,7 +75,7 @@ def read_consul(
 
 
 class _ConsulClient:
-    """Consistent reads over one connection. All raise ConsulRequestFailed or TakeoverFailed."""
+    """Performs consistent reads over one connection. A failed read raises ConsulRequestFailed or TakeoverFailed."""
 
     def __init__(self, agent: ConsulAgent, runner: Runner) -> None:
         self._agent = agent

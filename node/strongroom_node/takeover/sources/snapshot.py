@@ -12,7 +12,10 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.protobuf import read_varint
 
 RECORD_BYTES_MAX: Final = 64 << 20
-"""Maximum size of a source record: twice Vault's default request limit, above which `max_entry_size` is of no use."""
+"""Maximum size of a source record: twice Vault's default `max_request_size`.
+
+The request size limits a record even if the source's `max_entry_size` is larger.
+"""
 
 _CHUNK_BYTES: Final = 1 << 20
 _SMALL_FILE_BYTES_MAX: Final = 1 << 20
@@ -149,7 +152,10 @@ def _parse_state(content: IO[bytes], on_chunk: Callable[[bytes], None]) -> Itera
 
 
 def _parse_record(message: bytes) -> tuple[bytes, bytes]:
-    """Parse a key and its value, which is absent if empty. A general decoder would accept millions of fields."""
+    """Parse the protobuf message of one record into its key and value. Protobuf omits an empty value.
+
+    The message is parsed by hand, because a general protobuf decoder would accept millions of fields.
+    """
     length, start = read_varint(message, 1)
     end = start + length
     value_length, value_start = read_varint(message, end + 1) if message[end : end + 1] == _VALUE_TAG else (0, end)

@@ -1,4 +1,4 @@
-"""The storages of a stopped Vault or OpenBao, as their `storage` stanza describes them."""
+"""Read the records of a stopped Vault or OpenBao from the storage backend that its `storage` stanza configures."""
 
 import os
 from asyncio import Runner
@@ -38,7 +38,10 @@ def _read_file_storage(settings: Mapping[str, Any], _environ: Mapping[str, str],
 
 
 def _read_tree(path: Path, prefix: bytes) -> RecordStream:
-    """Read a file, or a directory in the order of the file system, which needs no memory for its entries."""
+    """Yield the record in a file, or all records below a directory.
+
+    Directory entries are not sorted, so that they need not be held in memory.
+    """
     name = os.fsencode(path.name)
     if path.is_dir():
         if prefix.count(b"/") >= _DEPTH_MAX:
@@ -50,7 +53,8 @@ def _read_tree(path: Path, prefix: bytes) -> RecordStream:
         if not path.is_file() or path.stat().st_size > RECORD_BYTES_MAX:
             raise TakeoverFailed(f"the source is corrupt: {path} is too large, or is not a regular file")
         try:
-            # A crash leaves an empty file. It cannot be decrypted, so it is omitted and needs consent.
+            # A crash leaves an empty file. It cannot be decrypted, so the takeover omits the record, which the
+            # operator must accept with `-omit`.
             value = JSONFields.decode(path.read_bytes() or b"{}").data("Value")
         except FormatInvalid as error:
             raise TakeoverFailed(f"the source is corrupt: {path}: {error}") from error

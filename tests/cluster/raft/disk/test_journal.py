@@ -340,7 +340,7 @@ def test_truncated_restore_entry_is_no_longer_pending(tmp_path: Path) -> None:
         journal.add(b"\x03" + bytes(16), index, 1)
     journal.deleteEntriesFrom(2)
     journal.close()
-    assert journal.restores == [(1, bytes(16))]
+    assert journal.unapplied_restores == [(1, bytes(16))]
 
 
 def test_trimming_keeps_unapplied_entries_and_the_last_committed_membership(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.disk.space import DiskSpace, DiskStatus
 from strongroom_cluster.raft.events import RaftEventLogger
-from strongroom_cluster.raft.progress import SNAPSHOT_PART_BYTES, FollowerProgress
+from strongroom_cluster.raft.progress import SNAPSHOT_CHUNK_BYTES, FollowerProgress
 from strongroom_cluster.raft.restore.catchup import DISK_FULL_RETRY_SECONDS, PROGRESS_INTERVAL_SECONDS, SnapshotCatchup
 from strongroom_cluster.raft.stats import RaftStats
 from strongroom_storage.errors import StoreFull
@@ -59,7 +59,7 @@ class Reader:
     index, term = 50, 2
 
     def read(self, offset: int, size: int) -> tuple[bytes, bool]:
-        return bytes(size), offset >= 20 * SNAPSHOT_PART_BYTES
+        return bytes(size), offset >= 20 * SNAPSHOT_CHUNK_BYTES
 
     def close(self) -> None:
         pass
@@ -262,8 +262,8 @@ def test_long_transfer_logs_its_progress(catchup_setup, clock) -> None:
         catchup.send("n2", progress, 1)
         for number in range(1, 22):
             clock[0] += PROGRESS_INTERVAL_SECONDS / 4
-            catchup.on_ack("n2", wire.SnapshotAck(3, 50, number * SNAPSHOT_PART_BYTES, 1))
+            catchup.on_ack("n2", wire.SnapshotAck(3, 50, number * SNAPSHOT_CHUNK_BYTES, 1))
         catchup.on_caught_up("n2", progress)
     events = [entry["event"] for entry in logs]
     assert events == ["snapshot transfer started", *["sending snapshot"] * 5, "snapshot sent"]
-    assert logs[-1]["bytes"] == 21 * SNAPSHOT_PART_BYTES
+    assert logs[-1]["bytes"] == 21 * SNAPSHOT_CHUNK_BYTES

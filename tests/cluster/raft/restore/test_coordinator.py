@@ -320,7 +320,7 @@ def is_violated(seeds: int) -> bool:
 
 @pytest.mark.integration
 def test_simulator_detects_a_restore_entry_without_its_staged_state(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(RestoreCoordinator, "truncate_unstaged", lambda _self, _peer, message: message)
+    monkeypatch.setattr(RestoreCoordinator, "truncate_at_unstaged_restore", lambda _self, _peer, message: message)
     monkeypatch.setattr(RestoreCoordinator, "filter_sendable", lambda _self, _peer, entries: entries)
     monkeypatch.setattr(RestoreCoordinator, "may_send", lambda *_arguments: True)
     assert is_violated(100)
@@ -329,7 +329,7 @@ def test_simulator_detects_a_restore_entry_without_its_staged_state(monkeypatch:
 @pytest.mark.integration
 def test_simulator_detects_log_replication_across_a_restore(monkeypatch: pytest.MonkeyPatch) -> None:
     def restored_at(self: RaftJournal, index: int) -> None:
-        self.restores = [pair for pair in self.restores if pair[0] > index]
+        self.unapplied_restores = [pair for pair in self.unapplied_restores if pair[0] > index]
 
     monkeypatch.setattr(RaftJournal, "evict_before_restore", restored_at)
     assert is_violated(100)

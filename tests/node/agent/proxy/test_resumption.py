@@ -86,7 +86,7 @@ def pod(tmp_path):
 async def test_login_is_resumed_with_the_ttl_that_the_server_confirms(pod, lookup, ttl_seconds):
     pod.restart()
     pod.responses = [lookup]
-    login = await pod.auth.resume(pod)
+    login = await pod.auth.load_persisted_login(pod)
     assert (None if login is None else login.auth["lease_duration"]) == ttl_seconds
 
 

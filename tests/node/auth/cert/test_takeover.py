@@ -5,7 +5,7 @@ from support.fakes.vault import FakeResponse, running_fake
 from support.samples.certificates import DAY, SampleCA
 
 from strongroom_node.auth.cert import ENGINE, revocation
-from strongroom_node.auth.cert.login import KEY_IDS
+from strongroom_node.auth.cert.login import KEY_IDS_FIELD
 from strongroom_node.auth.cert.records import CRLS, StoredCRL, encode_serial
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation, Request
@@ -49,7 +49,7 @@ async def test_token_with_key_ids_renews_only_for_the_same_key_ca_and_name(cert,
     metadata = (await cert.login(client)).metadata
 
     async def renew(issued):
-        internal = {KEY_IDS: [metadata["subject_key_id"], metadata["authority_key_id"]]}
+        internal = {KEY_IDS_FIELD: [metadata["subject_key_id"], metadata["authority_key_id"]]}
         token = TokenEntry(key="h", meta=metadata)
         request = Request(Operation.RENEW, "", auth=token, secret_data=internal, client_certificate=issued.der)
         return await ENGINE.renew_login(cert.engine, request)

@@ -193,7 +193,7 @@ async def test_outage_is_reported_and_delays_revocation(node, tree, monkeypatch)
         await node.request("read", "ldap/creds/app")
         relay.passes.clear()
         with monkeypatch.context() as patched:
-            patched.setattr(engine, "RESPONSE_SECONDS_MAX", 0.05)
+            patched.setattr(engine, "REQUEST_TIMEOUT_SECONDS_MAX", 0.05)
             error = await node.expect_error("read", "ldap/creds/app")
             assert isinstance(error, SystemUnreachable)
             assert str(error).startswith(f'ldap "ldap/" is unreachable (ldap://{relay.address}: ')

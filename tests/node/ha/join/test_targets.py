@@ -5,7 +5,7 @@ import datetime as dt
 import pytest
 import trustme
 
-from strongroom_node.ha.join.targets import JoinTarget, parse_discovery
+from strongroom_node.ha.join.targets import JoinTarget, parse_auto_join
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.secret import SecretBytes
 
@@ -28,8 +28,8 @@ def test_invalid_url_is_rejected(address) -> None:
 
 
 def test_dns_discovery_string_is_parsed_and_validated() -> None:
-    assert parse_discovery("provider=dns name=vault.example") == ("vault.example", 0)
-    assert parse_discovery(" name=v  provider=dns port=99") == ("v", 99)
+    assert parse_auto_join("provider=dns name=vault.example") == ("vault.example", 0)
+    assert parse_auto_join(" name=v  provider=dns port=99") == ("v", 99)
     for text in (
         "",
         "provider=aws tag_key=x",
@@ -41,20 +41,20 @@ def test_dns_discovery_string_is_parsed_and_validated() -> None:
         "provider=dns name=",
     ):
         with pytest.raises(BadRequest):
-            parse_discovery(text)
+            parse_auto_join(text)
     with pytest.raises(BadRequest, match="scheme"):
-        JoinTarget(discovery="provider=dns name=a", scheme="ftp").validate()
+        JoinTarget(auto_join="provider=dns name=a", scheme="ftp").validate()
 
 
 async def test_dns_target_resolves_to_addresses() -> None:
-    target = JoinTarget(discovery="provider=dns name=localhost", scheme="http", port=8205).validate()
+    target = JoinTarget(auto_join="provider=dns name=localhost", scheme="http", port=8205).validate()
     assert "http://127.0.0.1:8205" in await target.resolve_addresses()
-    assert await JoinTarget(discovery="provider=dns name=127.0.0.1 port=7").resolve_addresses() == [
+    assert await JoinTarget(auto_join="provider=dns name=127.0.0.1 port=7").resolve_addresses() == [
         "https://127.0.0.1:7"
     ]
     assert await JoinTarget("http://a:1").resolve_addresses() == ["http://a:1"]
     with pytest.raises(OSError):
-        await JoinTarget(discovery="provider=dns name=no-such-host.invalid").resolve_addresses()
+        await JoinTarget(auto_join="provider=dns name=no-such-host.invalid").resolve_addresses()
 
 
 def test_tls_certificates_and_key_are_validated() -> None:

@@ -157,7 +157,7 @@ async def test_slowly_arriving_bytes_do_not_extend_the_deadline():
 
 
 async def test_zero_timeouts_disable_all_deadlines():
-    async with edge(timeouts=Timeouts(0, 0, 0, 0), request_seconds_max=0) as node:
+    async with edge(timeouts=Timeouts(0, 0, 0, 0), request_timeout_seconds=0) as node:
         client = await node.connect()
         for data in (b"", message("GET", "/v1/a"), b"GET", b" /v1/a HTTP/1.1\r\nHost: a\r\n\r\n"):
             client.send(data)
@@ -270,7 +270,7 @@ async def test_half_close_discards_an_incomplete_request():
 
 
 async def test_request_over_its_time_limit_is_cancelled_with_503():
-    async with edge(create_blocking_core(), request_seconds_max=5) as node:
+    async with edge(create_blocking_core(), request_timeout_seconds=5) as node:
         client = await node.connect()
         client.send(message("GET", "/v1/a") + message("GET", "/v1/b"))
         await node.core.started.wait()

@@ -91,7 +91,7 @@ async def test_new_settings_apply_to_open_connections():
         client = await node.connect()
         assert (await client.get("/v1/sys/in-flight-req")).data["path"]
         node.listener.apply_settings(
-            replace(node.listener.settings, custom_headers=CUSTOM, in_flight_unauthenticated=True)
+            replace(node.listener.settings, custom_headers=CUSTOM, allows_unauthenticated_in_flight_access=True)
         )
         response = await client.get("/v1/sys/in-flight-req")
         assert (response.json, response["X-B"]) == ({}, "fine")

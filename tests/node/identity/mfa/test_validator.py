@@ -8,7 +8,7 @@ from support.fakes.mfa_services import FakeDuo
 from support.harness.mounted import build_mount
 
 from strongroom_node.identity.mfa.records import DuoSettings, Enforcement
-from strongroom_node.identity.mfa.services.service import CONFIRM_TIMEOUT_SECONDS, ServiceEnvironment
+from strongroom_node.identity.mfa.services.service import PUSH_APPROVAL_TIMEOUT_SECONDS, ServiceEnvironment
 from strongroom_node.identity.mfa.validator import SERVICE_ATTEMPTS_MAX, MFAValidator, match_enforcements
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.errors import PermissionDenied
@@ -177,7 +177,7 @@ async def test_validated_method_does_not_satisfy_a_later_enforcement_that_omits_
 
 async def test_push_that_times_out_counts_as_a_failed_attempt(mfa, user, push, clock):
     async def time_out(*_args, **_kwargs):
-        clock.advance(CONFIRM_TIMEOUT_SECONDS)
+        clock.advance(PUSH_APPROVAL_TIMEOUT_SECONDS)
         raise WebRequestFailed("timed out")
 
     validator = MFAValidator(mfa, ServiceEnvironment(now=clock, send_request=time_out))

@@ -20,7 +20,7 @@ SECRET = "User: arn:aws:iam::123456789012:user/ops is not authorized; token AQoD
 
 @pytest.fixture
 def server(monkeypatch):
-    monkeypatch.setitem(keys._ATTEMPT_CONFIG, "retries", {"mode": "standard", "total_max_attempts": 1})
+    monkeypatch.setitem(keys._TIMEOUT_AND_RETRY_CONFIG, "retries", {"mode": "standard", "total_max_attempts": 1})
     with running_fake() as fake:
         yield fake
 

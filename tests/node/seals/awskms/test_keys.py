@@ -13,7 +13,7 @@ from strongroom_node.seals.awskms.settings import is_same_key, read_settings, re
 from strongroom_node.seals.registry import create_seal
 from strongroom_node.seals.stanza import SealStanza
 from strongroom_storage.seal.errors import SealRefused, UnwrapFailed
-from strongroom_storage.seal.wrapped import WrappedKey, read_wrapped_key, seal_wrapped
+from strongroom_storage.seal.wrapped import WrappedKey, encrypt_envelope, read_wrapped_key
 
 pytestmark = pytest.mark.integration
 
@@ -29,7 +29,7 @@ class ForeignSeal:
     """Produces a blob that an attacker with their own AWS account could write to our disk."""
 
     async def wrap(self, key):
-        return seal_wrapped(bytes(32), WrappedKey(FOREIGN, b"under a key of theirs"), key)
+        return encrypt_envelope(bytes(32), WrappedKey(FOREIGN, b"under a key of theirs"), key)
 
 
 class TestAWSKMS(SealSuite):

@@ -14,7 +14,7 @@ from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.seal_environment import apply_seal_environment
 from strongroom_node.seals.registry import create_seal
 from strongroom_storage.seal.errors import SealConfigInvalid, SealRefused, SealUnavailable, UnwrapFailed
-from strongroom_storage.seal.wrapped import WrappedKey, seal_wrapped
+from strongroom_storage.seal.wrapped import WrappedKey, encrypt_envelope
 
 pytestmark = pytest.mark.integration
 
@@ -107,7 +107,7 @@ async def test_missing_key_or_denied_access_is_not_reported_as_a_wrong_key(vault
 @pytest.mark.parametrize("key_id", ["https://other.vault.azure.net/keys/root/1", "../other/1", ""])
 async def test_stored_key_id_cannot_point_to_another_vault_or_key(azure, seal, key_id):
     with pytest.raises(UnwrapFailed):
-        await seal.unwrap(seal_wrapped(bytes(32), WrappedKey(key_id, b"wrapped"), KEY))
+        await seal.unwrap(encrypt_envelope(bytes(32), WrappedKey(key_id, b"wrapped"), KEY))
     assert not azure.requests
 
 

@@ -224,7 +224,7 @@ async def test_a_denial_is_the_same_whether_or_not_the_path_exists(node, team, s
 
 @pytest.fixture
 def small_limits(monkeypatch):
-    monkeypatch.setattr(move_module, "ATOMIC_MAX", MoveSize(2, 100, 1 << 20))
+    monkeypatch.setattr(move_module, "UNBATCHED_SIZE_MAX", MoveSize(2, 100, 1 << 20))
     monkeypatch.setattr(move_module, "BATCH_MAX", MoveSize(1, 100, 1 << 20))
 
 
@@ -315,13 +315,13 @@ async def test_cursor_does_not_reveal_the_sort_position_of_a_hidden_name(node, t
     [(MoveSize(100, 2, 1 << 20), "use -batched"), (MoveSize(100, 100, 20), "versions of secret/team/db exceed")],
 )
 async def test_copy_that_exceeds_any_transaction_limit_is_rejected(node, team, monkeypatch, limit, message):
-    monkeypatch.setattr(move_module, "ATOMIC_MAX", limit)
+    monkeypatch.setattr(move_module, "UNBATCHED_SIZE_MAX", limit)
     assert message in await reject(node, BadRequest, copy=True)
 
 
 async def test_copy_whose_total_size_exceeds_the_transaction_limit_needs_the_batched_flag(node, monkeypatch):
     await node.request("update", "sys/mounts/other", type="kv-v2")
-    monkeypatch.setattr(move_module, "ATOMIC_MAX", MoveSize(100, 100, 15_000))
+    monkeypatch.setattr(move_module, "UNBATCHED_SIZE_MAX", MoveSize(100, 100, 15_000))
     for name in ("a", "b"):
         await put(node, f"secret/team/{name}", "x" * 10_000)
     assert "use -batched" in await reject(node, BadRequest, copy=True)

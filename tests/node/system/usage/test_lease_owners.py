@@ -102,7 +102,7 @@ async def test_leases_under_a_deny_rule_are_skipped_and_counted_as_hidden(node):
 
 
 async def test_a_page_of_only_hidden_leases_has_its_count_and_an_opaque_cursor(node, monkeypatch):
-    monkeypatch.setattr(lease_owners, "SLICE_LEASES", 1)
+    monkeypatch.setattr(lease_owners, "SCAN_BATCH_SIZE", 1)
     monkeypatch.setattr(lease_owners, "SCAN_TIMEOUT_SECONDS", 0)
     token = await create_token(node, {"sys/leases/*": "list sudo", "sys/leases/lookup/*": "deny"})
     page = (await node.request("list", "sys/leases/owners", token)).data
@@ -121,7 +121,7 @@ async def test_callers_own_token_is_not_revoked(node):
 
 
 async def test_scan_yields_to_the_event_loop_and_counts_each_lease_once_across_pages(node, monkeypatch):
-    monkeypatch.setattr(lease_owners, "SLICE_LEASES", 4)
+    monkeypatch.setattr(lease_owners, "SCAN_BATCH_SIZE", 4)
     for _ in range(30):
         await node.token("app")
 

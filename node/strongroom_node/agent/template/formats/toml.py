@@ -25,7 +25,7 @@ def encode_toml(value: Any) -> str:
         return _encode_inline(value)
     lines, size = [], 0
     for line in _encode_table(value, ()):
-        size += len(line)  # each header repeats the keys above it
+        size += len(line)  # the output can outgrow the input, because table headers repeat their parent keys
         check_size(size)
         lines.append(line)
     return "\n".join(lines)

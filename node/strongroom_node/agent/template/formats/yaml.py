@@ -1,7 +1,7 @@
 """YAML as gopkg.in/yaml.v2 writes and reads it.
 
-That library is a port of libyaml, so only the layer above events differs from PyYAML: which plain scalars are numbers
-or booleans, which style a string gets, and the order of keys.
+That library is a port of libyaml, so PyYAML's event parser and emitter behave the same way and are reused. This module
+implements what differs: which plain scalars are numbers or booleans, which style a string gets, and the order of keys.
 """
 
 import base64
@@ -175,7 +175,10 @@ def parse_yaml(text: str) -> Any:
 
 
 class _Reader:
-    """Builds values from events. An alias shares its anchor's value; the evaluator measures the expanded size."""
+    """Builds values from parser events.
+
+    An alias shares its anchor's value and is not expanded here. The template evaluator measures the expanded size.
+    """
 
     def __init__(self, events: Iterator[Any]) -> None:
         self._events = events

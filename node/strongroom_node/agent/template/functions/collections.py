@@ -5,7 +5,7 @@ from functools import reduce
 from typing import Any, Final
 
 from strongroom_node.agent.template.functions.numbers import cast_int
-from strongroom_node.agent.template.functions.reflection import name_kind
+from strongroom_node.agent.template.functions.reflection import get_kind_name
 from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.formatting import format_value
 from strongroom_node.gotemplate.limits import DEPTH_MAX, check_item_count
@@ -22,7 +22,10 @@ from strongroom_node.gotemplate.values import (
 
 
 def _build_member_key(value: Any) -> Hashable:
-    """Return what `in` compares: a signed integer, float or string with its kind. Other values match nothing."""
+    """Return the key by which the template function `in` compares a value.
+
+    The key of a signed integer, float or string is `(type, value)`. Any other value gets a key that matches nothing.
+    """
     if is_integer(value) and not isinstance(value, Unsigned):
         return int, value
     return (type(value), value) if isinstance(value, (str, float)) else object()
@@ -178,7 +181,7 @@ def _check_list(value: Any, action: str) -> list[Any]:
         return value
     if value is None:
         raise FunctionError("runtime error: invalid memory address or nil pointer dereference")
-    raise FunctionError(f"Cannot {action} on type {name_kind(value)}")
+    raise FunctionError(f"Cannot {action} on type {get_kind_name(value)}")
 
 
 def _build_deep_key(value: Any) -> Hashable:

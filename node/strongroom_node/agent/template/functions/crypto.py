@@ -1,6 +1,7 @@
 """Sprig's functions on passwords, keys and certificates. Their libraries are imported on first use.
 
-These functions block the event loop, so each is charged to the evaluation's step budget: 1,000 steps for about 3 ms.
+These functions block the event loop, so each call counts against the step budget that limits the work of one template
+evaluation. A call costs 1,000 steps for about every 3 ms that it runs.
 """
 
 import base64
@@ -53,7 +54,7 @@ def _hash_password(context: FunctionContext, password: str) -> str:
     import bcrypt  # noqa: PLC0415
 
     context.budget.spend(_HASH_STEPS)
-    if len(to_bytes(password)) > _BCRYPT_BYTES_MAX:  # Sprig would put this message in the password file
+    if len(to_bytes(password)) > _BCRYPT_BYTES_MAX:  # Sprig returns this error as if it were the hash
         raise FunctionError(f"bcrypt: password length exceeds {_BCRYPT_BYTES_MAX} bytes")
     return bcrypt.hashpw(to_bytes(password), bcrypt.gensalt(_BCRYPT_COST, b"2a")).decode()
 

@@ -56,7 +56,7 @@ def _decode_base64_url(text: str) -> str:
 
 
 def _decode_base64_or_error_text(text: str) -> str:
-    """Decode as Sprig does, whose result is the error message if the text is not base64."""
+    """Decode Base64. As in Sprig, return the error message as the result if the text is invalid."""
     try:
         return _decode(text, "+/", "")
     except FunctionError as error:

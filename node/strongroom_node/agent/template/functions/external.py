@@ -1,4 +1,4 @@
-"""The functions that need the state of an evaluation: its dependencies, environment or scratch pad."""
+"""Template functions that need the state of an evaluation: its dependencies, environment or scratch pad."""
 
 import posixpath
 import re
@@ -72,16 +72,16 @@ class ExternalFunctions:
         self._has_missing_read = False
         self.writes: list[FileWrite] = []
         self.certificates: dict[PKICertificate, tuple[PEMBundle, set[str]]] = {}
-        """Each certificate so far, with the names of the fields that the template has read."""
+        """Each certificate used so far, with the names of the fields that the template has read."""
 
     @property
     def used(self) -> tuple[Dependency, ...]:
-        """The dependencies so far, in order of first use."""
+        """The dependencies that the template has used so far, in order of first use."""
         return tuple(self._used)
 
     @property
     def missing(self) -> tuple[Dependency, ...]:
-        """The dependencies so far that have no value, or an incomplete one."""
+        """The used dependencies that have no value yet, and the certificates whose private key is needed but lost."""
         return (
             *(dependency for dependency, value in self._used.items() if value is None),
             *self.certificates_with_lost_key,
@@ -89,7 +89,7 @@ class ExternalFunctions:
 
     @property
     def certificates_with_lost_key(self) -> tuple[PKICertificate, ...]:
-        """The reused certificates whose key the template has read, although no file held it."""
+        """The reused certificates whose `Key` field the template read, but whose private key is not in any file."""
         certificates = self.certificates.items()
         return tuple(request for request, (bundle, fields) in certificates if bundle.is_key_lost and "Key" in fields)
 
@@ -104,7 +104,7 @@ class ExternalFunctions:
             value = self._values.get(dependency)
             has_side_effect = isinstance(dependency, (SecretWrite, PKICertificate, PluginOutput))
             if value is None and has_side_effect and (self._has_missing_read or self.certificates_with_lost_key):
-                return None  # its arguments may depend on the missing value, so it waits for the next evaluation
+                return None  # defer the side effect, because its arguments may depend on a value that is still missing
             self._has_missing_read |= value is None and not has_side_effect
             if isinstance(dependency, PKICertificate) and isinstance(value, PEMBundle):
                 _, accessed_fields = self.certificates[dependency] = (value, set())

@@ -34,7 +34,10 @@ _BOOLEANS: Final = {
     **dict.fromkeys(("", "0", "f", "F", "false", "False", "FALSE"), False),
 }
 _DECIMAL_BITS_MAX: Final = 4096
-"""The size limit of an intermediate result: four times a float's range. Without it, products take quadratic time."""
+"""Maximum bit length of an intermediate result: four times that of the largest float.
+
+Without a limit, multiplying many operands would take quadratic time.
+"""
 _DECIMAL_FLOAT: Final = re.compile(r"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?")
 _SPECIAL_FLOAT: Final = re.compile(r"[+-]?inf(?:inity)?|nan", re.IGNORECASE | re.ASCII)
 
@@ -163,7 +166,7 @@ def _parse_octal(value: Any) -> Int64:
 
 
 def _cast_int64(value: Any) -> Int64:
-    """Convert any value as Sprig does: a float loses its fraction, and a string that is no integer is 0."""
+    """Convert any value as Sprig does: a float loses its fraction, and a non-integer string is 0."""
     with suppress(ValueError, OverflowError):
         if isinstance(value, str):
             number = parse_integer(re.sub(r"\A([+-]?[0-9]++)\.0+\Z", r"\1", value))

@@ -21,15 +21,15 @@ def _clean_path(path: str) -> str:
     return posixpath.normpath(path).replace("//", "/")  # POSIX keeps two leading slashes
 
 
-def _take_base(path: str) -> str:
+def _get_basename(path: str) -> str:
     return path.rstrip("/").rpartition("/")[2] or ("/" if path else ".")
 
 
-def _take_directory(path: str) -> str:
+def _get_dirname(path: str) -> str:
     return _clean_path(path[: path.rfind("/") + 1])
 
 
-def _take_extension(path: str) -> str:
+def _get_extension(path: str) -> str:
     _, dot, extension = path.rpartition("/")[2].rpartition(".")
     return dot and dot + extension
 
@@ -100,10 +100,10 @@ def _join_url(parts: dict[str, Any]) -> str:
 
 
 PATH_FUNCTIONS: Final[dict[str, Function]] = {
-    **dict.fromkeys(("sprig_base", "sprig_osBase"), _take_base),
+    **dict.fromkeys(("sprig_base", "sprig_osBase"), _get_basename),
     **dict.fromkeys(("sprig_clean", "sprig_osClean"), _clean_path),
-    **dict.fromkeys(("sprig_dir", "sprig_osDir"), _take_directory),
-    **dict.fromkeys(("sprig_ext", "sprig_osExt"), _take_extension),
+    **dict.fromkeys(("sprig_dir", "sprig_osDir"), _get_dirname),
+    **dict.fromkeys(("sprig_ext", "sprig_osExt"), _get_extension),
     **dict.fromkeys(("sprig_isAbs", "sprig_osIsAbs"), _is_absolute),
     "sprig_urlJoin": _join_url,
     "sprig_urlParse": _parse_url,

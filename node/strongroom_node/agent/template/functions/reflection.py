@@ -1,4 +1,4 @@
-"""Sprig's functions on Go's types."""
+"""The Sprig template functions that inspect a value's Go type or deep-copy a value."""
 
 from typing import Any, Final
 
@@ -10,12 +10,12 @@ _KINDS: Final = {"<nil>": "invalid", "json.Number": "string", "[]": "slice", "ma
 
 
 @shallow
-def _name_type(value: Any) -> str:
+def _get_type_name(value: Any) -> str:
     return get_type_name(value)
 
 
 @shallow
-def name_kind(value: Any) -> str:
+def get_kind_name(value: Any) -> str:
     """Return the kind of a value's type, as Go's package `reflect` names it."""
     go_type = get_type_name(value)
     default = "struct" if isinstance(value, Struct) else go_type
@@ -34,7 +34,7 @@ def _has_type_or_pointer(go_type: str, value: Any) -> bool:
 
 @shallow
 def _has_kind(kind: str, value: Any) -> bool:
-    return name_kind(value) == kind
+    return get_kind_name(value) == kind
 
 
 def _copy(value: Any) -> Any:
@@ -45,17 +45,17 @@ def _copy(value: Any) -> Any:
     return Struct(value.go_type, _copy(dict(value.fields))) if type(value) is Struct else value
 
 
-def _copy_deeply(value: Any) -> Any:
+def _deep_copy(value: Any) -> Any:
     if value is None:
         raise FunctionError("reflect: call of reflect.Value.Type on zero Value")
     return _copy(value)
 
 
 REFLECTION_FUNCTIONS: Final[dict[str, Function]] = {
-    **dict.fromkeys(("sprig_deepCopy", "sprig_mustDeepCopy"), _copy_deeply),
+    **dict.fromkeys(("sprig_deepCopy", "sprig_mustDeepCopy"), _deep_copy),
     "sprig_kindIs": _has_kind,
-    "sprig_kindOf": name_kind,
+    "sprig_kindOf": get_kind_name,
     "sprig_typeIs": _has_type,
     "sprig_typeIsLike": _has_type_or_pointer,
-    "sprig_typeOf": _name_type,
+    "sprig_typeOf": _get_type_name,
 }

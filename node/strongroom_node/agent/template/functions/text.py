@@ -1,4 +1,4 @@
-"""Functions on strings. As in Go, lengths and offsets are in bytes, and a change of case maps one character to one."""
+"""Functions on strings. As in Go, lengths and offsets are in bytes, and case conversion keeps the character count."""
 
 import re
 import unicodedata
@@ -31,12 +31,12 @@ def _map_case(text: str, convert: Callable[[str], str]) -> str:
 
 
 def to_upper(text: str) -> str:
-    """Convert to upper case, one character to one."""
+    """Convert to upper case. As in Go, a character that would expand to several, such as `ß`, is left unchanged."""
     return _map_case(text, str.upper)
 
 
 def to_lower(text: str) -> str:
-    """Convert to lower case, one character to one."""
+    """Convert to lower case. As in Go, each character maps to exactly one character."""
     return _map_case(text, lambda part: part.lower()[: len(part)])
 
 
@@ -182,7 +182,7 @@ def _split_to_limited_map(separator: str, count: int, text: str) -> StringMap:
     return StringMap((f"_{index}", part) for index, part in enumerate(parts))
 
 
-def _quote_pattern(text: str) -> str:
+def _escape_regex(text: str) -> str:
     return replace_matches(re.compile(r"[][\\.+*?()|{}^$]"), lambda match: "\\" + match[0], text)
 
 
@@ -244,7 +244,7 @@ TEXT_FUNCTIONS: Final[dict[str, Function]] = {
     "sprig_lower": to_lower,
     "sprig_nindent": _indent_on_new_line,
     "sprig_quote": _quote,
-    "sprig_regexQuoteMeta": _quote_pattern,
+    "sprig_regexQuoteMeta": _escape_regex,
     "sprig_repeat": _repeat,
     "sprig_replace": _replace,
     "sprig_snakecase": _to_snake_case,

@@ -10,9 +10,11 @@ from strongroom_node.gotemplate.values import UINT_MAX, Struct, Unsigned
 _LENGTH_MAX: Final = 512
 """The length limit of a version or constraint. It is far above any real one, and bounds regex backtracking."""
 
-_LABEL: Final = r"[0-9A-Za-z-]++(?:\.[0-9A-Za-z-]++)*+"
-_VERSION: Final = re.compile(rf"v?([0-9]+(?:\.[0-9]+){{0,2}})(?:-({_LABEL}))?(?:\+({_LABEL}))?")
-_BOUND: Final = rf"v?([0-9xX*]++(?:\.[0-9xX*]++){{0,2}})(-{_LABEL})?(?:\+{_LABEL})?"
+_DOTTED_IDENTIFIERS: Final = r"[0-9A-Za-z-]++(?:\.[0-9A-Za-z-]++)*+"
+_VERSION: Final = re.compile(
+    rf"v?([0-9]+(?:\.[0-9]+){{0,2}})(?:-({_DOTTED_IDENTIFIERS}))?(?:\+({_DOTTED_IDENTIFIERS}))?"
+)
+_BOUND: Final = rf"v?([0-9xX*]++(?:\.[0-9xX*]++){{0,2}})(-{_DOTTED_IDENTIFIERS})?(?:\+{_DOTTED_IDENTIFIERS})?"
 _COMPARISON: Final = re.compile(rf"(!=|>=|=>|<=|=<|~>|[=><~^]|)\s*+{_BOUND}")
 _CONJUNCTION: Final = re.compile(rf"\s*+{_COMPARISON.pattern}(?:(?:\s*+,|\s)\s*+{_COMPARISON.pattern})*\s*")
 _RANGE: Final = re.compile(rf"(?P<low>{_BOUND})\s++-\s++(?P<high>{_BOUND})")
@@ -25,11 +27,13 @@ class _Version(Struct):
             raise FunctionError("invalid semantic version")
         self.numbers = tuple(map(int, [*match[1].split("."), "0", "0"][:3]))
         self.prerelease, self._metadata, self._original = match[2] or "", match[3] or "", text
-        labels = self.prerelease.split(".")
-        if max(self.numbers) > UINT_MAX or any(re.fullmatch("0[0-9]+", label) for label in labels):
+        identifiers = self.prerelease.split(".")
+        if max(self.numbers) > UINT_MAX or any(re.fullmatch("0[0-9]+", identifier) for identifier in identifiers):
             raise FunctionError("invalid semantic version")
-        label_keys = [(0, int(label), "") if label.isdecimal() else (1, 0, label) for label in labels]
-        self.sort_key = (self.numbers, not self.prerelease, label_keys)
+        identifier_sort_keys = [
+            (0, int(identifier), "") if identifier.isdecimal() else (1, 0, identifier) for identifier in identifiers
+        ]
+        self.sort_key = (self.numbers, not self.prerelease, identifier_sort_keys)
 
     @property
     def methods(self) -> Mapping[str, Callable[..., Any]]:
@@ -93,7 +97,10 @@ def _satisfies(version: _Version, operator: str, pattern: str, prerelease: str) 
 
 
 def _meets_constraint(constraint: str, text: str) -> bool:
-    """Return whether a version meets a constraint. A prerelease matches only a `||` branch with a prerelease."""
+    """Return whether a version meets a constraint.
+
+    A prerelease version can match a `||` alternative only if that alternative also contains a prerelease version.
+    """
     alternatives = _RANGE.sub(r">=\g<low>, <=\g<high>", constraint[:_LENGTH_MAX]).split("||")
     if len(constraint) > _LENGTH_MAX or not all(map(_CONJUNCTION.fullmatch, alternatives)):
         raise FunctionError("improper constraint: {}", constraint)

@@ -46,7 +46,7 @@ def _remove_spaces(text: str) -> str:
 
 
 def _to_pascal_case(text: str) -> str:
-    """Capitalize each word, and remove one separator before it. An upper-case word keeps only its first capital."""
+    """Capitalize each word, and remove one separator between words. As in Sprig, `FOO_BAR` becomes `FooBar`."""
     check_item_count(len(text))
     runs = ["".join(run) for _, run in groupby(text, _WORD_SEPARATORS.__contains__)]
     parts = []

@@ -200,7 +200,7 @@ def _build_flag_predicate(values: str) -> _Predicate:
 
 
 def _sort(criteria: str, addresses: Any) -> _Addresses:
-    """Use insertion sort, as Go does for a short list. The order is partial, so the algorithm matters."""
+    """Sort by insertion, as Go does for a short list. The order is partial, so other algorithms may differ."""
     clauses = [clause.strip() for clause in criteria.lower().split(",")]
     if not all(re.sub("^[+-]", "", clause) in _SORT_KEYS for clause in clauses):
         raise FunctionError('unknown sort type in "{}"', criteria)

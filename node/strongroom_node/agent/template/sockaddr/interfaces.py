@@ -12,7 +12,7 @@ from strongroom_node.agent.template.sockaddr.addresses import InterfaceAddress
 
 _ADDRESS_SPANS: Final[dict[int, tuple[int, int]]] = {socket.AF_INET: (4, 4), socket.AF_INET6: (8, 16)}
 """The offset and size of the address in `sockaddr_in` and `sockaddr_in6`."""
-_ROUTES: Final = Path("/proc/net/route")
+_ROUTING_TABLE_PATH: Final = Path("/proc/net/route")
 
 
 class _IfAddrs(ctypes.Structure):
@@ -58,7 +58,7 @@ def _parse_entry(entry: _IfAddrs, family: int, default_interface: str) -> Interf
 def _find_default_interface() -> str:
     """Return the name of the interface with the preferred IPv4 default route, or "" if there is none."""
     try:
-        routes = [line.split() for line in os.fsdecode(_ROUTES.read_bytes()).splitlines()[1:]]
+        routes = [line.split() for line in os.fsdecode(_ROUTING_TABLE_PATH.read_bytes()).splitlines()[1:]]
     except FileNotFoundError:
         return ""
     defaults = ((int(metric), name) for name, _, _, _, _, _, metric, mask, *_ in routes if not int(mask, 16))

@@ -16,7 +16,7 @@ from strongroom_node.sdk.parsing.protobuf_struct import decode_struct, encode_st
 T = TypeVar("T")
 
 CALL_TIMEOUT_SECONDS: Final = 25.0
-"""Timeout of one plugin call. A revocation has one minute, and may need both `Initialize` and `DeleteUser`."""
+"""Timeout of one plugin call. Both `Initialize` and `DeleteUser` must fit in a revocation's one-minute timeout."""
 
 
 class PluginRejected(BadRequest):
@@ -77,7 +77,8 @@ class ExternalDatabase:
         """Return an initialized instance.
 
         After a failed call, the instance is reinitialized unless other calls are using it. The protocol has no error
-        code for an outage, so only a failed login shows that revocations must wait instead of using up their attempts.
+        code for an outage, so only a failed database login can reveal one. It raises SystemUnreachable, so that
+        revocations wait for the database instead of using up their retry attempts.
         """
         with self._get_health().track_waiting():
             async with self._channel_lock:
@@ -94,13 +95,13 @@ class ExternalDatabase:
 
     async def _log_in(self) -> PluginChannel:
         """Initialize an instance, trying the pending root password too during a rotation."""
-        pending = self.config.root.next
+        pending_password = self.config.root.next
         try:
-            return (await self._initialize(None, verify=self.config.verify_connection or bool(pending)))[0]
+            return (await self._initialize(None, verify=self.config.verify_connection or bool(pending_password)))[0]
         except PluginRejected:
-            if not pending:
+            if not pending_password:
                 raise
-            return (await self._initialize(pending, verify=True))[0]
+            return (await self._initialize(pending_password, verify=True))[0]
 
     async def _initialize(self, password: str | None, *, verify: bool) -> tuple[PluginChannel, dict[str, Any]]:
         details = build_details(self.config, password)

@@ -19,7 +19,7 @@ DEPTH_MAX: Final = 16
 
 _SUPPORTED_TYPES: Final = "supported_credential_types"
 _REDACTED_SETTINGS: Final = frozenset({"password", "private_key", "service_account_json", "tls_certificate_key"})
-"""The settings that reads omit."""
+"""The settings that are omitted when a client reads the connection."""
 _SECRET_NAME: Final = re.compile(r"passw|secret|token|key|credential(?!_types)|pem_|_json", re.IGNORECASE)
 _URL_PASSWORD: Final = re.compile(r"(?:[a-z][\w+.:-]{0,63}://)?[^:/@]*[:/](?!/)(.+)@[^@]*", re.DOTALL)
 """Matches `scheme://user:password@host`, and Oracle's `user/password@host`."""
@@ -32,7 +32,10 @@ def build_details(config: Config, password: str | None = None) -> dict[str, Any]
 
 
 def apply_details(config: Config, details: Mapping[str, Any]) -> Config:
-    """Return a connection with `details`, whose password becomes the root password unless a rotation replaced it."""
+    """Return a copy of the connection's configuration with these `details`.
+
+    The password in `details` becomes the root password, unless it is the old password that a root rotation replaced.
+    """
     check_details(details)
     username = details.get("username") or ""
     password = details.get("password") or ""
@@ -88,7 +91,7 @@ def _iter_secrets(details: Mapping[str, Any]) -> Iterator[str]:
 
 
 def redact_error(message: str, config: Config, secrets: Iterable[str] = ()) -> str:
-    """Remove a connection's secrets and `secrets` from a plugin's error, also where they are escaped for a URL."""
+    """Remove a connection's secrets and `secrets` from a plugin's error, including their URL-encoded forms."""
     values = {*_iter_secrets(build_details(config)), config.root.next, *secrets} - {""}
     encoded_secrets = {
         encoded_secret for value in values for encoded_secret in (value, quote(value, safe=""), quote_plus(value))

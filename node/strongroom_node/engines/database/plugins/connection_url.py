@@ -33,7 +33,7 @@ _FILE_OPTIONS: Final = {
     "service": "provide its parameters in connection_url",
     "servicefile": "provide its parameters in connection_url",
 }
-"""Rejected options: permission to configure a connection must not allow reading the node's files."""
+"""Options that are rejected, because a caller who may configure a connection must not be able to read node files."""
 
 _MYSQL: Final = re.compile(
     r"\s*(?:(?P<user>[^:]*)(?::(?P<password>.*))?@)?(?:(?P<network>\w+)(?:\((?P<hosts>[^)]*)\))?)?"
@@ -51,7 +51,7 @@ _MYSQL_TLS: Final = {
 
 
 def parse_postgresql_url(url: str) -> ConnectionURL:
-    """Parse a URL, or a list such as `host=db dbname=app`. Raises BadRequest."""
+    """Parse a URL, or a keyword/value connection string such as `host=db dbname=app`. Raises BadRequest."""
     with _guard_parsing(url):
         info = resolve_parameters(parse_parameters(url))
         template = replace_passwords(url, PASSWORD)

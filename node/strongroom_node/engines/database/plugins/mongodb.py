@@ -24,8 +24,8 @@ class MongoDB:
     """See `port.DatabasePlugin` and `port.PluginWithUserDatabases`."""
 
     dialect = PLAIN_TEXT
-    username_max = 1024  # MongoDB has no limit of its own
-    statement_seconds = CHANGE_TIMEOUT_SECONDS
+    username_max = 1024  # maximum length in bytes; MongoDB has no limit of its own
+    statement_seconds = CHANGE_TIMEOUT_SECONDS  # the timeout of one statement
     username_template = (
         '{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time)'
         ' | replace "." "-" | truncate 100 }}'
@@ -37,7 +37,7 @@ class MongoDB:
     parse_url = staticmethod(parse_mongodb_url)
 
     def can_share_session(self, change: UserChange) -> bool:  # noqa: ARG002
-        """Return True: no statement changes the session."""
+        """Return True, because no MongoDB statement changes the session's state."""
         return True
 
     def fill(self, statements: Sequence[Statement], values: dict[str, str], verifier: str) -> tuple[str, ...]:  # noqa: ARG002

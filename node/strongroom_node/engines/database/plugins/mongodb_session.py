@@ -32,7 +32,7 @@ from strongroom_storage.memory_file import expose_as_file
 CONNECT_TIMEOUT_SECONDS: Final = 4
 """The driver's connect timeout. It is shorter than the engine's login timeout, so that errors come from the driver."""
 SOCKET_TIMEOUT_SECONDS: Final = 60
-"""The driver's socket timeout. It exceeds every deadline of the engine, so it only limits closing a session."""
+"""The driver's socket timeout. The engine's deadlines are shorter, so it takes effect only when closing a session."""
 MARK_FIELD: Final = "strongroom_lease"
 """The key in a user's `customData` that holds its ownership mark, which names the mount and the lease."""
 
@@ -95,7 +95,7 @@ class MongoDBSession:
         return not self._username or bool(reply.get("authInfo", {}).get("authenticatedUsers"))
 
     async def begin(self) -> bool:
-        """Return whether the login still works: the driver may reconnect with a password that was since rotated."""
+        """Return whether the login still works. It fails if the driver reconnects after the password was rotated."""
         try:
             return await self.is_authenticated()
         except PasswordRejected:
@@ -116,7 +116,7 @@ class MongoDBSession:
             raise StatementRejected("roles array is required in creation statement")
 
     async def create_user(self, change: UserChange, mark: str) -> None:
-        """Create the user and its mark in one command, which fails for an existing name."""
+        """Create the user with its ownership mark in one command, which fails if the username exists."""
         statement = parse_user_statement(change.statements)
         command = {
             "createUser": change.username,
@@ -211,7 +211,10 @@ def _translate_failure(error: OperationFailure, command: str, database: str, cha
 
 
 async def open_session(address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> MongoDBSession:
-    """Connect and log in. After `authSource`, try the URL's database, which holds the users of static roles."""
+    """Connect and log in.
+
+    If the `authSource` database rejects the password, try the URL's database, which holds the users of static roles.
+    """
     options: dict[str, Any] = {name: value for name, value in address.settings if name not in _WRITE_CONCERN_OPTIONS}
     auth_source = options.pop("authsource", "")
     mechanism = options.pop("authmechanism", "")

@@ -34,13 +34,13 @@ _URL: Final = re.compile(
 )
 _HOST: Final = re.compile(r"(?:\[(?P<ipv6>[0-9a-f:.]+)\]|(?P<name>[a-z0-9_.-]+))(?::(?P<port>[0-9]{1,5}))?")
 
-_FLAG: Final = "true|false"
-_NUMBER: Final = "[0-9]{1,9}"
+_BOOLEAN_PATTERN: Final = "true|false"
+_NUMBER_PATTERN: Final = "[0-9]{1,9}"
 _OPTIONS: Final = {
     **dict.fromkeys(("appname", "authsource", "replicaset", "srvservicename", "w"), r"[^\x00-\x1f]{1,128}"),
-    **dict.fromkeys(("directconnection", "journal", "loadbalanced"), _FLAG),
-    **dict.fromkeys(("tls", "ssl", "tlsinsecure", "sslinsecure", "tlsallowinvalidcertificates"), _FLAG),
-    **dict.fromkeys(("srvmaxhosts", "wtimeoutms"), _NUMBER),
+    **dict.fromkeys(("directconnection", "journal", "loadbalanced"), _BOOLEAN_PATTERN),
+    **dict.fromkeys(("tls", "ssl", "tlsinsecure", "sslinsecure", "tlsallowinvalidcertificates"), _BOOLEAN_PATTERN),
+    **dict.fromkeys(("srvmaxhosts", "wtimeoutms"), _NUMBER_PATTERN),
     "authmechanism": f"SCRAM-SHA-1|SCRAM-SHA-256|PLAIN|{X509}",
 }
 """The supported options in lower case, with the patterns of their values."""
@@ -131,9 +131,9 @@ def parse_write_concern(text: str) -> tuple[tuple[str, str], ...]:
 
 
 def build_write_concern(options: dict[str, str]) -> dict[str, Any]:
-    """Return the `writeConcern` of commands. It is never unacknowledged, and by default survives a failover."""
+    """Return the `writeConcern` of commands. `w` is never 0. It defaults to `majority`, so writes survive failover."""
     mode = options.get("w", "majority")
-    concern: dict[str, Any] = {"w": max(int(mode), 1) if re.fullmatch(_NUMBER, mode) else mode}
+    concern: dict[str, Any] = {"w": max(int(mode), 1) if re.fullmatch(_NUMBER_PATTERN, mode) else mode}
     if timeout := int(options.get("wtimeoutms", 0)):
         concern["wtimeout"] = timeout
     if options.get("journal") == "true":

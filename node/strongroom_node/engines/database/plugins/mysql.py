@@ -1,4 +1,8 @@
-"""MySQL and MariaDB. Each statement commits on its own, so a partially created user is removed explicitly."""
+"""MySQL and MariaDB. Each statement commits on its own, so a partially created user is removed explicitly.
+
+A *mark* is a text stored with a database user that names the mount and the lease that created the user. This plugin
+stores no marks.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -82,7 +86,8 @@ class MySQLSession:
     async def begin(self) -> bool:
         """Set the session's idle and lock timeouts.
 
-        Return False if the session has state or the server is read-only.
+        Return False if the server is read-only, or if an earlier statement such as USE or SET may have changed the
+        session's state.
         """
         if self._may_have_state:
             return False
@@ -113,7 +118,10 @@ class MySQLSession:
         """Do nothing: MySQL commits a user as soon as its statement runs."""
 
     async def create_user(self, change: UserChange, mark: str) -> None:  # noqa: ARG002  -- MySQL stores no mark
-        """Run the creation statements. A failure drops the partly created user, so the name must be unused."""
+        """Run the creation statements, and drop the partly created user if they fail.
+
+        A username that already exists is rejected first, so that this cleanup cannot drop an existing user.
+        """
         with _translate_errors(change):
             accounts = await self._query_accounts(_quote_string(change.username))
         if accounts:
@@ -151,7 +159,8 @@ class MySQLSession:
     async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
         """Remove users with the operator's statements, or else with DROP USER.
 
-        A removal that requires a mark is skipped, because its user cannot be distinguished from another of that name.
+        A removal that applies only to a user with a given ownership mark is skipped. MySQL stores no marks, so an
+        unrelated user with the same name could be dropped.
         """
         removals = [removal for removal in removals if not removal.mark]
         usernames_to_drop = [removal.change.username for removal in removals if not removal.change.statements]
@@ -246,7 +255,7 @@ class MySQLSession:
         return {str(name): "" for (name,) in rows}
 
     async def list_memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
-        """Return pairs of these users and their roles, or none if the connection's user may not read them."""
+        """Return the (user, role) pairs of these users, or an empty set if the connection's user may not read them."""
         names = ", ".join(_quote_string(name) for name in usernames)
         user, role, table = (
             ("user", "role", "roles_mapping") if self._is_mariadb else ("to_user", "from_user", "role_edges")
@@ -273,7 +282,7 @@ class MySQL:
 
     dialect = MYSQL
     username_max = 80  # MariaDB's limit; MySQL enforces its own limit of 32
-    statement_seconds = 2 * CHANGE_TIMEOUT_SECONDS
+    statement_seconds = 2 * CHANGE_TIMEOUT_SECONDS  # the timeout of one statement
     username_template = '{{ printf "v-%s-%s-%s" (.DisplayName | truncate 4) (.RoleName | truncate 8) (random 16) }}'
     creation_statement = ""
     unused_statements = ()

@@ -1,6 +1,7 @@
 """The interface of a database plugin.
 
-A *change* is the statements of one operation, such as a user's creation; a transaction, where the database has them.
+A *change* is the statements of one operation, such as a user's creation. It runs as one transaction if the database
+supports transactions.
 A *mark* is an ownership mark: a text stored with a database user that names the mount and the lease that created it.
 """
 
@@ -64,7 +65,7 @@ class ConnectionURL:
     username: str
     password: str = field(repr=False)
     unsupported: str = ""
-    """Why a requirement of the URL cannot be met. Earlier releases stored such URLs, and those stay usable."""
+    """The error message if the URL has an unsupported requirement. Such a URL is accepted only if already stored."""
     is_percent_encoded: bool = False
     """Whether this is a PostgreSQL URI, whose password is percent-encoded, and not a `key=value` list."""
     is_never_escaped: bool = False
@@ -126,6 +127,7 @@ class UserRemoval:
     reassign_to: str = ""
     """The new owner of the user's objects; if empty, they stay with the locked user."""
     ends_sessions: bool = False
+    """Whether to terminate the user's open sessions."""
     database: str = ""
     """The database that the user was created in, for a `PluginWithUserDatabases`; empty if it was not recorded."""
     mark_prefix: str = ""
@@ -171,7 +173,7 @@ class DatabaseSession(Protocol):
         """
 
     async def list_memberships(self, usernames: Sequence[str]) -> set[tuple[str, str]]:
-        """Return (user, role) memberships of these users, or none without permission to read them."""
+        """Return these users' memberships as (user, role) pairs, or an empty set if the session may not read them."""
 
     async def close(self) -> None:
         """Close the session gracefully."""
@@ -190,7 +192,7 @@ class DatabasePlugin(Protocol):
     username_max: int
     """Maximum length of a username, in bytes of UTF-8."""
     statement_seconds: int
-    """Maximum duration of one statement."""
+    """The timeout of one statement, in seconds."""
     creation_statement: str
     """The default creation statement; empty if each role must have its own."""
     renew_statement: str
@@ -204,7 +206,10 @@ class DatabasePlugin(Protocol):
 
     @property
     def parse_url(self) -> Callable[[str], ConnectionURL] | None:
-        """Return the parser of `connection_url`, which raises BadRequest; None to take `host` and `port`."""
+        """Return the parser of `connection_url`, or None if the plugin uses the `host` and `port` fields instead.
+
+        The parser raises BadRequest for an invalid URL.
+        """
 
     def can_share_session(self, change: UserChange) -> bool:
         """Return whether another change can follow this one in a batch without seeing its session state."""

@@ -54,7 +54,10 @@ _TRANSACTION_END_COMMANDS: Final = ("COMMIT ", "END ", "PREPARE ", "ROLLBACK ", 
 """Commands that end the transaction. If an operator's statements contain one, a change may be partly committed."""
 
 LOCK_TIMEOUT_MILLISECONDS: Final = 250
-"""Lock timeout for revocations. A user can hold locks indefinitely, and other requests wait for the session."""
+"""Lock timeout for revocations.
+
+It is short because a database user can hold a lock indefinitely, and other requests need the blocked connection.
+"""
 
 _SET_LOCAL_SETTINGS: Final = f"""SET LOCAL statement_timeout = '{CHANGE_TIMEOUT_SECONDS}s';
 SET LOCAL idle_in_transaction_session_timeout = '{CHANGE_TIMEOUT_SECONDS}s'; \
@@ -63,7 +66,10 @@ SET LOCAL standard_conforming_strings = on"""
 _BEGIN: Final = f"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; {_SET_LOCAL_SETTINGS}"
 _RESET: Final = """CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DEALLOCATE ALL; UNLISTEN *;
 DISCARD TEMP"""
-"""Resets the session after an operator's statements and before COMMIT, after which a pooler may reassign it."""
+"""Resets the session state that an operator's statements may have changed.
+
+It runs before COMMIT, because after COMMIT a connection pooler may assign the session to another client.
+"""
 _SET_LOCK_TIMEOUT: Final = f"SET LOCAL lock_timeout = {LOCK_TIMEOUT_MILLISECONDS}"
 _SET_SEARCH_PATH: Final = "SET LOCAL search_path = pg_catalog, pg_temp"
 """The search path of the plugin's queries. It prevents a user's function or operator from shadowing a built-in
@@ -176,7 +182,7 @@ class PostgreSQLSession:
         return bool(await self._query_catalog(_EXISTING_ROLES_QUERY, [username]))
 
     async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
-        """Remove the roles that exist, with the operator's statements or else as `UserRevocation` does."""
+        """Remove the roles that exist, with the operator's statements or, if there are none, with `UserRevocation`."""
         marks = dict(
             await self._query_catalog(_EXISTING_ROLES_QUERY, [removal.change.username for removal in removals])
         )
@@ -221,7 +227,7 @@ class PostgreSQLSession:
         return None
 
     async def list_marked_users(self, mark_prefix: str, name_prefix: str, limit: int) -> dict[str, str]:  # noqa: ARG002
-        """Return the roles whose marks have a prefix, with their marks."""
+        """Return the ownership mark (the role's comment) of each role whose mark starts with `mark_prefix`."""
         rows = await self._query_catalog(_MARKS_QUERY, mark_prefix, limit)
         await self._send(UserChange(""), "COMMIT")
         return dict(rows)
@@ -246,7 +252,7 @@ class PostgreSQL:
 
     dialect = POSTGRESQL
     username_max = 63
-    statement_seconds = CHANGE_TIMEOUT_SECONDS
+    statement_seconds = CHANGE_TIMEOUT_SECONDS  # the timeout of one statement
     username_template = (
         '{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) }}'
     )
@@ -261,7 +267,7 @@ class PostgreSQL:
         return True
 
     def fill(self, statements: Sequence[Statement], values: dict[str, str], verifier: str) -> tuple[str, ...]:
-        """Fill in the values; statements that set a role's password get the verifier."""
+        """Fill in the placeholders. A statement that sets a role's password gets the SCRAM verifier, if any."""
         return tuple(statement.fill(values, verifier) for statement in statements)
 
     async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> PostgreSQLSession:
@@ -301,7 +307,7 @@ def _ends_transaction(change: UserChange) -> bool:
 
 
 def _combine_removals(removals: Sequence[UserRemoval]) -> UserChange:
-    """Combine the text of several removals that error messages may quote."""
+    """Combine the usernames and statement texts of several removals, so that error messages do not redact them."""
     changes = [removal.change for removal in removals]
     return UserChange(
         "",

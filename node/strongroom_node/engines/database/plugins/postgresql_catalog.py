@@ -13,8 +13,11 @@ class CatalogUser:
     oid: int
     name: str
     can_log_in: bool
-    attribute_resets: str
-    """The options of ALTER ROLE that remove its special attributes. Other options may need a superuser."""
+    attribute_reset_options: str
+    """The ALTER ROLE options, such as NOCREATEDB, that remove the user's special attributes.
+
+    Only attributes that the user has are included, because resetting the others may need a superuser.
+    """
     has_memberships: bool
     has_dependents: bool
     """Whether anything prevents DROP ROLE."""
@@ -25,12 +28,13 @@ class CatalogUser:
     is_inherited_by_connection_user: bool
     """Whether the connection's user has this user's privileges."""
     can_be_signalled: bool
+    """Whether the connection's user may terminate this user's sessions."""
     is_connection_user: bool
 
     @property
     def has_no_login_or_privileges(self) -> bool:
         """Return whether the user has no login, attributes, memberships or privileges beyond owning objects."""
-        return not (self.can_log_in or self.attribute_resets or self.has_memberships or self.may_have_privileges)
+        return not (self.can_log_in or self.attribute_reset_options or self.has_memberships or self.may_have_privileges)
 
 
 USERS_QUERY: Final = """SELECT r.oid, r.rolname::text, r.rolcanlogin,

@@ -28,7 +28,7 @@ POLL_INTERVAL_SECONDS: Final = 0.01
 LOCK_TIMEOUTS_MAX: Final = 2
 """After this many lock timeouts, a step skips its remaining statements: other requests wait for the session."""
 NAME_BYTES_MAX: Final = 63
-GRANT_OPTIONS_VERSION: Final = 16
+MEMBERSHIP_OPTIONS_VERSION_MIN: Final = 16
 """The first PostgreSQL version in which each membership has its own grantor and INHERIT option."""
 
 _log = structlog.get_logger("database")
@@ -51,7 +51,7 @@ class UserRevocation:
     """Revokes a batch of users. A failure for one user does not stop the revocation of the others."""
 
     def __init__(self, session: TransactionalSession, removals: Sequence[UserRemoval]) -> None:
-        """Prepare to revoke the users of `removals`, ignoring the operator's statements."""
+        """Prepare to revoke the users of `removals`, ignoring any custom revocation statements."""
         self._session = session
         self._removals = {removal.change.username: removal for removal in removals}
 
@@ -85,10 +85,10 @@ class UserRevocation:
                 await self._signal_sessions(users)  # their open transactions may hold the locks
             error = await self._revoke_access(users, as_grantor=True)
             users = await self._load_users()
-        # A session keeps the role that it chose with SET ROLE, even after its user is dropped. A user that cannot log
-        # in may have lost its memberships in an earlier attempt.
+        # A session keeps the role that it chose with SET ROLE, even after its user is dropped. Users that cannot log
+        # in are included, because an earlier revocation attempt may already have removed their memberships.
         oids_to_terminate = {
-            user.oid for user in before if user.has_memberships or user.attribute_resets or not user.can_log_in
+            user.oid for user in before if user.has_memberships or user.attribute_reset_options or not user.can_log_in
         }
         oids_to_terminate |= {user.oid for user in users if user.has_dependents or not user.has_no_login_or_privileges}
         oids_to_terminate |= {
@@ -110,16 +110,19 @@ class UserRevocation:
     async def _revoke_access(self, users: Sequence[CatalogUser], *, as_grantor: bool) -> RequestError | None:
         """Disable the users' logins, and revoke their attributes, memberships and privileges (step 1).
 
-        REVOKE removes only the grants made by the role that runs it; for a superuser, those made by the object's owner.
+        REVOKE removes only the grants made by the role that runs it, and a superuser acts as the object's owner. With
+        `as_grantor`, each privilege is therefore also revoked as the role that granted it.
         """
         session, oids = self._session, [user.oid for user in users]
         statements = [f"ALTER ROLE {_quote_name(user)} NOLOGIN PASSWORD NULL" for user in users if user.can_log_in]
         statements += [
-            f"ALTER ROLE {_quote_name(user)} {user.attribute_resets}" for user in users if user.attribute_resets
+            f"ALTER ROLE {_quote_name(user)} {user.attribute_reset_options}"
+            for user in users
+            if user.attribute_reset_options
         ]
         if any(user.has_memberships for user in users):
             rows = await session.query(
-                catalog.MEMBERSHIP_REVOCATIONS_QUERY, oids, session.version >= GRANT_OPTIONS_VERSION
+                catalog.MEMBERSHIP_REVOCATIONS_QUERY, oids, session.version >= MEMBERSHIP_OPTIONS_VERSION_MIN
             )
             statements += [statement for (statement,) in rows]
         if any(user.may_have_privileges for user in users):
@@ -198,19 +201,20 @@ class UserRevocation:
         """Return the script that reassigns a user's objects, or else renames the user."""
         if new_owner := self._removals[user.name].reassign_to:
             rows = await self._session.query(catalog.NEW_OWNER_QUERY, new_owner)
-            is_administrator, is_inherited_by_connection_user = (
-                rows[0] if rows else (False, True)
-            )  # the server reports a missing role
+            # If the new owner does not exist, continue, so that the script fails with PostgreSQL's own error.
+            is_administrator, is_inherited_by_connection_user = rows[0] if rows else (False, True)
             if not is_administrator:
                 return self._plan_reassignment(
                     user, quote_sql(new_owner, '"'), is_inherited_by_connection_user=is_inherited_by_connection_user
                 )
             _log.warning(
-                "objects not reassigned: the new owner is an administrator", user=user.name, reassign_to=new_owner
+                "revoked user's objects not reassigned because the new owner is an administrator",
+                user=user.name,
+                reassign_to=new_owner,
             )
         prefix = f"revoked-{user.oid}-"
         if user.name.startswith(prefix) or not user.has_no_login_or_privileges:
-            return f"DROP ROLE {_quote_name(user)}"  # fails, with the server's list of what is left
+            return f"DROP ROLE {_quote_name(user)}"  # fails with an error that lists the remaining dependencies
         new_name = (prefix + user.name).encode()[:NAME_BYTES_MAX].decode(errors="ignore")
         _log.warning("revoked user owns objects and is kept without privileges", user=user.name, new_name=new_name)
         return f"ALTER ROLE {_quote_name(user)} RENAME TO " + quote_sql(new_name, '"')
@@ -221,7 +225,7 @@ class UserRevocation:
         REASSIGN OWNED needs both owners' privileges, so a NOINHERIT administrator must run it as the new owner.
         """
         name = _quote_name(user)
-        option = " WITH INHERIT TRUE" if self._session.version >= GRANT_OPTIONS_VERSION else ""
+        option = " WITH INHERIT TRUE" if self._session.version >= MEMBERSHIP_OPTIONS_VERSION_MIN else ""
         if not is_inherited_by_connection_user:
             setup_sql = f"GRANT {name} TO {new_owner}{option}; SET LOCAL ROLE {new_owner}; "
         else:

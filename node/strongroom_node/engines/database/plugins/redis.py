@@ -28,10 +28,10 @@ from strongroom_node.engines.database.redaction import redact_message
 from strongroom_node.engines.database.statements import PLAIN_TEXT, Statement
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable
 
-_TEMPORARY_CODES: Final = frozenset({"BUSY", "LOADING", "MASTERDOWN", "OOM", "TRYAGAIN"})
-_CLIENT_LIMIT: Final = "max number of clients"
-_NO_ACL_FILE: Final = "not configured to use an ACL file"
-_SAVE_FAILED: Final = "ACL SAVE failed; see its log"
+_TRANSIENT_ERROR_CODES: Final = frozenset({"BUSY", "LOADING", "MASTERDOWN", "OOM", "TRYAGAIN"})
+_MAX_CLIENTS_ERROR_TEXT: Final = "max number of clients"
+_NO_ACL_FILE_ERROR_TEXT: Final = "not configured to use an ACL file"
+_SAVE_FAILED: Final = "ACL SAVE failed; see the Redis log"
 _GLOB_CHARACTERS: Final = re.compile(r"[][*?\\]")
 
 NOT_PERSISTENT_WARNING: Final = "Redis will restore the previous password when it restarts"
@@ -48,13 +48,13 @@ class RedisSession:
         self._connection = connection
 
     async def _execute(self, *arguments: str, change: UserChange | None = None) -> Reply:
-        """Run a command. An error may quote only the operator's own rules from `change`."""
+        """Run a command. Error messages are redacted, but may quote the rules that the operator wrote for `change`."""
         try:
             return await self._connection.execute(*arguments)
         except RedisError as error:
             change = change or UserChange("")
             message = redact_message(str(error), change.original_text, (change.username, "acl|setuser"), change.secrets)
-            if error.code in _TEMPORARY_CODES:
+            if error.code in _TRANSIENT_ERROR_CODES:
                 raise SystemUnreachable(message) from None
             if error.code in {"NOPERM", "NOAUTH"}:
                 raise SystemRejected(f"the connection's user requires the ACL rules +@admin +ping: {message}") from None
@@ -66,7 +66,7 @@ class RedisSession:
             await self._connection.execute("PING")
         except RedisError as error:
             # A replica that has lost its primary may reject PING, but it still accepts ACL commands.
-            if error.code in _TEMPORARY_CODES and error.code != "MASTERDOWN":
+            if error.code in _TRANSIENT_ERROR_CODES and error.code != "MASTERDOWN":
                 raise SystemUnreachable(f"Redis is not ready: {error.code}") from None
         return True
 
@@ -97,7 +97,8 @@ class RedisSession:
     async def delete_users(self, removals: Sequence[UserRemoval]) -> None:
         """Delete users, which also closes their connections.
 
-        A removal that requires a mark is skipped, because its user cannot be distinguished from another of that name.
+        A removal that requires an ownership mark (a text that names the lease that created the user) is skipped. Redis
+        stores no such mark, so the user cannot be distinguished from an unrelated user with the same name.
         Raises SystemRejected if the users may still be in the ACL file, from which a restart would restore them.
         """
         if usernames := [removal.change.username for removal in removals if not removal.mark]:
@@ -113,7 +114,7 @@ class RedisSession:
         try:
             await self._connection.execute("ACL", "SAVE")
         except RedisError as error:
-            if _NO_ACL_FILE in str(error):
+            if _NO_ACL_FILE_ERROR_TEXT in str(error):
                 return "its configuration has no aclfile"
             if error.code == "NOPERM":  # operators deny ACL SAVE if the file is read-only, such as a ConfigMap
                 return "the connection's user is not authorized to run ACL SAVE"
@@ -122,7 +123,7 @@ class RedisSession:
         return ""
 
     async def list_marked_users(self, mark_prefix: str, name_prefix: str, limit: int) -> dict[str, str]:  # noqa: ARG002
-        """Return the users whose names start with `name_prefix`, each with an empty mark."""
+        """Return the users whose names start with `name_prefix`, each with an empty ownership mark."""
         reply = await self._execute("ACL", "USERS")
         names = [str(name) for name in reply] if isinstance(reply, list) else []
         return dict.fromkeys(sorted(name for name in names if name.startswith(name_prefix))[:limit], "")
@@ -150,7 +151,7 @@ class Redis:
 
     dialect = PLAIN_TEXT
     username_max = 255  # Redis has no limit of its own
-    statement_seconds = CHANGE_TIMEOUT_SECONDS
+    statement_seconds = CHANGE_TIMEOUT_SECONDS  # the timeout of one statement
     username_template = (
         '{{ printf "v_%s_%s_%s_%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time)'
         ' | replace " " "_" | uppercase }}'
@@ -167,8 +168,8 @@ class Redis:
 
     def fill(self, statements: Sequence[Statement], values: dict[str, str], verifier: str) -> tuple[str, ...]:  # noqa: ARG002
         """Return the rules. Glob characters in the username are escaped, because callers influence that name."""
-        names = {key: _GLOB_CHARACTERS.sub(r"\\\g<0>", values[key]) for key in ("name", "username")}
-        rules = (statement.fill({**values, **names}) for statement in statements)
+        escaped_names = {key: _GLOB_CHARACTERS.sub(r"\\\g<0>", values[key]) for key in ("name", "username")}
+        rules = (statement.fill({**values, **escaped_names}) for statement in statements)
         return tuple(_build_password_rule(rule[1:]) if rule.startswith(">") else rule for rule in rules)
 
     async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> RedisSession:
@@ -192,7 +193,7 @@ async def _log_in(connection: RedisConnection, username: str, password: str) -> 
     except RedisError as error:
         if error.code == "WRONGPASS":
             raise PasswordRejected("WRONGPASS invalid username-password pair or user is disabled") from None
-        if error.code in _TEMPORARY_CODES or _CLIENT_LIMIT in str(error):
+        if error.code in _TRANSIENT_ERROR_CODES or _MAX_CLIENTS_ERROR_TEXT in str(error):
             raise SystemUnreachable("Redis is starting, is busy, or has reached maxclients") from None
         if error.code == "DENIED":
             raise SystemRejected("Redis is in protected mode") from None

@@ -12,7 +12,8 @@ from strongroom_node.sdk.errors import BadRequest
 def build_client_context(mode: str, files: TLSFiles) -> ssl.SSLContext | None:
     """Build a TLS context, or return None for `disable`. Raises BadRequest for an invalid certificate or key.
 
-    As in libpq, a configured CA is verified in every other mode, and the hostname only in `verify-full`.
+    As in libpq, if a CA is configured, the server's certificate is verified against it in every mode except `disable`.
+    The hostname is verified only in `verify-full`.
     """
     if mode == "disable":
         return None

@@ -48,8 +48,8 @@ async def _write_method(method_type: str, engine: IdentityEngine, request: Reque
     """Create a method or replace its settings. Omitted fields get their defaults, except `username_format`."""
     name, method_id = validate_name(request.get("method_name", "")), request.get("method_id", "")
     for method in engine.store.mfa.list_methods():
-        is_updated_method = method.id == method_id if method_id else name and method.name == name
-        if is_updated_method and (template := getattr(method.settings, "username_format", "")):
+        is_target_method = method.id == method_id if method_id else name and method.name == name
+        if is_target_method and (template := getattr(method.settings, "username_format", "")):
             request.fields.setdefault("username_format", template)
     stored_id = await engine.store.mfa.put_method(method_id, name, PARSERS[method_type](request))
     return None if method_id else Response(data={"method_id": stored_id})

@@ -77,7 +77,7 @@ async def verify_for_entity(engine: IdentityEngine, request: Request) -> Respons
 
 
 async def _verify_passcode(engine: IdentityEngine, request: Request, entity: Entity) -> None:
-    """Check a passcode, and count a failure as a login does. Otherwise a caller could brute-force passcodes here."""
+    """Check a passcode. A failure counts as a failed MFA attempt, so that callers cannot brute-force passcodes here."""
     method = _require_totp_method(engine, request)
     settings = cast("TOTPSettings", method.settings)
     try:

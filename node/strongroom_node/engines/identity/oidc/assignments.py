@@ -3,7 +3,7 @@
 import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.engines.identity.oidc.records import ANY, Assignment, OIDCClient
+from strongroom_node.engines.identity.oidc.records import WILDCARD, Assignment, OIDCClient
 from strongroom_node.engines.identity.oidc.store import ASSIGNMENTS
 from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.records import apply_request_fields
@@ -14,10 +14,10 @@ def is_entity_assigned(engine: IdentityEngine, entity_id: str, client: OIDCClien
     if not engine.store.is_active(entity_id):
         return False
     direct_ids, inherited_ids = engine.store.list_group_ids(entity_id)
-    groups = {*direct_ids, *inherited_ids, ANY}
+    groups = {*direct_ids, *inherited_ids, WILDCARD}
     assignments = (ASSIGNMENTS.get(engine.store.oidc, name) for name in client.assignments)
     return any(
-        {entity_id, ANY} & set(assignment.entity_ids) or groups & set(assignment.group_ids)
+        {entity_id, WILDCARD} & set(assignment.entity_ids) or groups & set(assignment.group_ids)
         for assignment in assignments
         if assignment is not None
     )

@@ -22,7 +22,7 @@ from strongroom_node.sdk.response import Response, build_plain_response
 from strongroom_node.sdk.web.redirects import matches_redirect_uri
 
 CODE: Final = "code"
-TEXT_CHARACTERS_MAX: Final = 4096
+PARAMETER_CHARACTERS_MAX: Final = 4096
 """Limit for `nonce` and `scope`, which are stored until the code is exchanged."""
 
 PKCE_METHODS: Final = ("plain", "S256")
@@ -63,8 +63,8 @@ def _build_grant(engine: IdentityEngine, request: Request) -> Grant:
         raise build_invalid_request_error('scope parameter must contain the "openid" value')
     if request.get("response_type", "") != CODE:
         raise OAuthError("unsupported_response_type", "unsupported response_type value")
-    if max(len(request.get(field, "")) for field in ("nonce", "scope")) > TEXT_CHARACTERS_MAX:
-        raise build_invalid_request_error(f"nonce and scope must have at most {TEXT_CHARACTERS_MAX} characters")
+    if max(len(request.get(field, "")) for field in ("nonce", "scope")) > PARAMETER_CHARACTERS_MAX:
+        raise build_invalid_request_error(f"nonce and scope must have at most {PARAMETER_CHARACTERS_MAX} characters")
     challenge, method = _parse_pkce_challenge(request, client)
     return Grant(
         provider=name,

@@ -17,13 +17,13 @@ from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.crypto.entropy import random_base62
 
 CLIENT_TYPES: Final = ("confidential", "public")
-_ID_CHARACTERS: Final = 32
-_SECRET_CHARACTERS: Final = 64
+_CLIENT_ID_LENGTH: Final = 32
+_CLIENT_SECRET_RANDOM_LENGTH: Final = 64
 
 
 def find_client_by_id(engine: IdentityEngine, client_id: str) -> tuple[str, OIDCClient] | None:
     """Return the name and settings of the client with this ID, or None."""
-    is_valid_id = len(client_id) <= _ID_CHARACTERS and client_id.isalnum() and client_id.isascii()
+    is_valid_id = len(client_id) <= _CLIENT_ID_LENGTH and client_id.isalnum() and client_id.isascii()
     name = engine.store.oidc.get(CLIENT_IDS + client_id) if is_valid_id else None
     client_record = None if name is None else CLIENTS.get(engine.store.oidc, name.decode())
     return None if name is None or client_record is None else (name.decode(), client_record)
@@ -49,8 +49,10 @@ def _update_client(before: OIDCClient | None, request: Request) -> OIDCClient:
 def _create_client(client_type: str, key: str) -> OIDCClient:
     if client_type not in CLIENT_TYPES:
         raise BadRequest(f'invalid client_type "{client_type[:32]}"')
-    secret = f"hvo_secret_{random_base62(_SECRET_CHARACTERS)}" if client_type == "confidential" else ""
-    return OIDCClient(client_id=random_base62(_ID_CHARACTERS), client_secret=secret, client_type=client_type, key=key)
+    secret = f"hvo_secret_{random_base62(_CLIENT_SECRET_RANDOM_LENGTH)}" if client_type == "confidential" else ""
+    return OIDCClient(
+        client_id=random_base62(_CLIENT_ID_LENGTH), client_secret=secret, client_type=client_type, key=key
+    )
 
 
 def _describe_client(client: OIDCClient) -> dict[str, Any]:

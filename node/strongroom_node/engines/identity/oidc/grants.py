@@ -1,4 +1,4 @@
-"""Storage of authorization codes and access tokens, both of which expire.
+"""Storage of grants: the records behind authorization codes and access tokens, both of which expire.
 
 The key is `grant/<minute of expiry, 8 hexadecimal digits>/<SHA-256>`. A code or token starts with that minute, so it is
 found without an index, and expired grants are deleted one minute at a time.
@@ -29,7 +29,10 @@ _CLEANUP_MINUTES_MAX: Final = 1500
 
 
 def issue_grant(tx: Transaction, token_type: str, grant: Grant, expiry: int) -> str:
-    """Store a grant until `expiry` and return its code or token. `token_type` separates codes from tokens."""
+    """Store a grant until `expiry` and return its code or token.
+
+    `token_type` is hashed into the storage key, so that a code cannot be used as an access token, or vice versa.
+    """
     token = f"{-(-expiry // 60):08x}{random_base62(_SECRET_CHARACTERS)}"
     tx.put(_build_grant_key(token_type, token), _encode((expiry, grant)))
     return token

@@ -9,7 +9,7 @@ from joserfc.jwk import Key
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import jws
-from strongroom_node.engines.identity.oidc.records import ANY, DAY_SECONDS, NamedKey, SigningKey
+from strongroom_node.engines.identity.oidc.records import DAY_SECONDS, WILDCARD, NamedKey, SigningKey
 from strongroom_node.engines.identity.oidc.store import DEFAULT, KEYS, ROTATION_INDEX
 from strongroom_node.sdk.errors import BadRequest, RequestError
 
@@ -92,7 +92,7 @@ def build_default_key(signing_key: SigningKey, next_key: SigningKey, now: int) -
     """Build the default key with its initial settings."""
     return NamedKey(
         algorithm=DEFAULT_ALGORITHM,
-        allowed_client_ids=(ANY,),
+        allowed_client_ids=(WILDCARD,),
         rotation_period=DAY_SECONDS,
         verification_ttl=DAY_SECONDS,
         signing_key=signing_key,

@@ -8,7 +8,7 @@ from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
 from strongroom_node.engines.identity.oidc.keyring import DEFAULT_ALGORITHM, get_unix_time
-from strongroom_node.engines.identity.oidc.records import ANY, DAY_SECONDS, NamedKey, SigningKey
+from strongroom_node.engines.identity.oidc.records import DAY_SECONDS, WILDCARD, NamedKey, SigningKey
 from strongroom_node.engines.identity.oidc.store import DEFAULT, KEYS, RECORD_OPTIONS, check_and_index_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, StringList, Text
@@ -19,8 +19,8 @@ from strongroom_node.sdk.response import Response
 
 _SETTINGS: Final = ("algorithm", "allowed_client_ids", "rotation_period", "verification_ttl")
 ROTATION_SECONDS_MIN: Final = 60
-VERIFICATION_PERIODS_MAX: Final = 10
-"""Maximum `verification_ttl` in rotation periods, which bounds the number of published retired keys."""
+VERIFICATION_TTL_FACTOR_MAX: Final = 10
+"""Maximum `verification_ttl` as a multiple of `rotation_period`. This bounds the number of published retired keys."""
 
 _DEFAULTS: Final = keyring.build_default_key(SigningKey(public={}), SigningKey(public={}), 0)
 _KEYS_WITH_DEFAULT: Final = Records(
@@ -44,8 +44,8 @@ def _resolve_settings(request: Request, before: NamedKey | None) -> dict[str, An
         raise BadRequest(f'unknown signing algorithm "{new_settings["algorithm"][:32]}"')
     if new_settings["rotation_period"] < ROTATION_SECONDS_MIN:
         raise BadRequest("rotation_period must be at least one minute")
-    if new_settings["verification_ttl"] > VERIFICATION_PERIODS_MAX * new_settings["rotation_period"]:
-        raise BadRequest(f"verification_ttl cannot be longer than {VERIFICATION_PERIODS_MAX}x rotation_period")
+    if new_settings["verification_ttl"] > VERIFICATION_TTL_FACTOR_MAX * new_settings["rotation_period"]:
+        raise BadRequest(f"verification_ttl cannot be longer than {VERIFICATION_TTL_FACTOR_MAX}x rotation_period")
     return new_settings
 
 
@@ -55,20 +55,26 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     await keyring.ensure_default_key(engine, name)
     before = KEYS.get(engine.store.oidc, name)
     settings_after_write = _resolve_settings(request, before)
-    needs_pairs = before is None or before.algorithm != settings_after_write["algorithm"]
-    new_pairs = await keyring.generate_key_pairs(engine, settings_after_write["algorithm"], 2) if needs_pairs else []
+    needs_key_pairs = before is None or before.algorithm != settings_after_write["algorithm"]
+    new_key_pairs = (
+        await keyring.generate_key_pairs(engine, settings_after_write["algorithm"], 2) if needs_key_pairs else []
+    )
     now = get_unix_time(engine)
     with engine.store.oidc.transaction() as tx:
         before = KEYS.get(tx, name)
         settings_after_write = _resolve_settings(request, before)
-        if new_pairs:
+        if new_key_pairs:
             retired = (
                 ()
                 if before is None
-                else keyring.build_rotated_key(before, new_pairs[1], now, before.verification_ttl).retired
+                else keyring.build_rotated_key(before, new_key_pairs[1], now, before.verification_ttl).retired
             )
             after = NamedKey(
-                signing_key=new_pairs[0], next_key=new_pairs[1], retired=retired, rotated_at=now, **settings_after_write
+                signing_key=new_key_pairs[0],
+                next_key=new_key_pairs[1],
+                retired=retired,
+                rotated_at=now,
+                **settings_after_write,
             )
         elif before is None:
             raise BadRequest(f'key "{name}" was deleted concurrently')
@@ -103,7 +109,9 @@ PATHS = (
         fields={
             "name": _NAME,
             "algorithm": Text("Signing algorithm.", default=DEFAULT_ALGORITHM, choices=ALGORITHMS),
-            "allowed_client_ids": StringList(f"IDs of clients that may use the key; {ANY} for all, none if empty."),
+            "allowed_client_ids": StringList(
+                f"IDs of clients that may use the key; {WILDCARD} for all, none if empty."
+            ),
             "rotation_period": Duration("Time between automatic rotations.", default=DAY_SECONDS),
             "verification_ttl": Duration(
                 "How long a public key stays published after a rotation.", default=DAY_SECONDS

@@ -14,7 +14,7 @@ from strongroom_node.engines.identity.oidc.issuer import (
     validate_issuer_url,
 )
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
-from strongroom_node.engines.identity.oidc.records import ANY, OIDCProvider
+from strongroom_node.engines.identity.oidc.records import WILDCARD, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import CLIENTS, OPENID, PROVIDERS, SCOPES
 from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
 from strongroom_node.sdk.errors import NotFound
@@ -136,9 +136,7 @@ async def read_jwks(engine: IdentityEngine, request: Request) -> Response | None
     key_names = {client.key async for client in pace(clients.values()) if provider.allows_client(client.client_id)}
     now = keyring.get_unix_time(engine)
     keys = (keyring.find_named_key(engine, name) for name in sorted(key_names))  # a key may have been deleted meanwhile
-    return build_plain_response(
-        {"keys": [public for key in keys if key is not None for public in key.iter_public_keys(now)]}
-    )
+    return build_plain_response({"keys": [jwk for key in keys if key is not None for jwk in key.iter_public_keys(now)]})
 
 
 _NAME: Final = Text("Name of the provider.")
@@ -148,7 +146,7 @@ _LIST_PATH, _ITEM_PATH = PROVIDERS.paths(
     fields={
         "name": _NAME,
         "issuer": Text("Scheme, host and port of the issuer; empty for the active node's api_addr."),
-        "allowed_client_ids": StringList(f"IDs of clients that may use it; {ANY} for all."),
+        "allowed_client_ids": StringList(f"IDs of clients that may use it; {WILDCARD} for all."),
         "scopes_supported": StringList("Names of scopes that clients may request.", values_from="oidc/scope"),
     },
     read=read,

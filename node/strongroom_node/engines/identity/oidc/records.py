@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 DAY_SECONDS: Final = 86400
-ANY: Final = "*"
+WILDCARD: Final = "*"
 
 
 class OIDCRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -50,7 +50,7 @@ class NamedKey(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
 
     def allows_client(self, client_id: str) -> bool:
         """Return whether the key may sign tokens for this client."""
-        return client_id in self.allowed_client_ids or ANY in self.allowed_client_ids
+        return client_id in self.allowed_client_ids or WILDCARD in self.allowed_client_ids
 
 
 class Role(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
@@ -98,7 +98,7 @@ class OIDCProvider(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
 
     def allows_client(self, client_id: str) -> bool:
         """Return whether this client may use the provider."""
-        return client_id in self.allowed_client_ids or ANY in self.allowed_client_ids
+        return client_id in self.allowed_client_ids or WILDCARD in self.allowed_client_ids
 
 
 class Grant(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):

@@ -5,7 +5,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from strongroom_node.engines.identity.oidc.records import (
-    ANY,
+    WILDCARD,
     Assignment,
     Config,
     NamedKey,
@@ -134,7 +134,7 @@ SCOPES: Final = Records("scope/", Scope, on_change=_reject_deleting_used_scope, 
 ASSIGNMENTS: Final = Records(
     "assignment/",
     Assignment,
-    built_in={ALLOW_ALL: Assignment(entity_ids=(ANY,), group_ids=(ANY,))},
+    built_in={ALLOW_ALL: Assignment(entity_ids=(WILDCARD,), group_ids=(WILDCARD,))},
     on_change=_check_assignment_change,
     **RECORD_OPTIONS,
 )
@@ -142,7 +142,7 @@ CLIENTS: Final = Records("client/", OIDCClient, on_change=_check_and_index_clien
 PROVIDERS: Final = Records(
     "provider/",
     OIDCProvider,
-    built_in={DEFAULT: OIDCProvider(allowed_client_ids=(ANY,))},
+    built_in={DEFAULT: OIDCProvider(allowed_client_ids=(WILDCARD,))},
     on_change=_check_provider,
     **RECORD_OPTIONS,
 )

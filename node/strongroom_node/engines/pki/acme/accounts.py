@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.engines.pki.acme.jws import encode_jwk, parse_jwk, parse_jws, verify_eab, verify_signature
 from strongroom_node.engines.pki.acme.problems import ACMEProblem
-from strongroom_node.engines.pki.acme.quotas import NEW_ACCOUNTS, QUOTAS
+from strongroom_node.engines.pki.acme.quotas import NEW_ACCOUNTS_QUOTA, QUOTAS
 from strongroom_node.engines.pki.acme.records import (
     ACCOUNTS,
     BINDINGS,
@@ -82,7 +82,7 @@ def _create_account(tx: Transaction, acme_request: ACMERequest, account_id: str)
     )
     ACCOUNTS.put(tx, account_id, None, account)
     if not account.binding:
-        QUOTAS[NEW_ACCOUNTS].acquire(tx, 1, account.created + UNUSED_ACCOUNT_TTL_SECONDS, account.created)
+        QUOTAS[NEW_ACCOUNTS_QUOTA].acquire(tx, 1, account.created + UNUSED_ACCOUNT_TTL_SECONDS, account.created)
         schedule_deletion(tx, f"account/{account_id}", account.created + UNUSED_ACCOUNT_TTL_SECONDS)
     return account
 

@@ -29,12 +29,18 @@ RETRY_DELAY_SECONDS: Final = 5.0
 ATTEMPT_TIMEOUT_SECONDS: Final = 5.0
 REDIRECTS_MAX: Final = 5
 ADDRESSES_MAX: Final = 32
-"""Maximum addresses per name that are checked against the configured ranges. The name's owner controls their number."""
+"""Maximum IP addresses per DNS name that are checked against the configured ranges.
+
+The limit is needed because the domain's owner can publish any number of addresses.
+"""
 BODY_BYTES_MAX: Final = 512
 _HEADER_BYTES_MAX: Final = 16 << 10
 VALIDATIONS_MAX: Final = 64
 VALIDATIONS_PER_ADDRESS_MAX: Final = 4
-"""Maximum concurrent validations of a namespace, in total and per client address. The target host may hang."""
+"""Maximum concurrent validations in a namespace, in total and per client address.
+
+The limits are needed because an unresponsive host keeps a validation in flight until it times out.
+"""
 
 HTTP_PORT: Final = 80
 TLS_PORT: Final = 443

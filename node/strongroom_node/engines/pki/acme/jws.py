@@ -15,7 +15,7 @@ from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 ALGORITHMS: Final = ("ES256", "ES384", "ES512", "EdDSA", "RS256", "PS256")
 KEY_BYTES_MAX: Final = 4096
 """Maximum size of an account's JWK. An RSA-8192 key is 1.4 KiB."""
-_RSA_MODULUS_CHARACTERS: Final = range(342, 1367)
+_RSA_MODULUS_BASE64_LENGTHS: Final = range(342, 1367)
 """Valid lengths of a modulus in base64url: 2048 to 8192 bits. Smaller keys are weak, larger ones slow to verify."""
 RSA_EXPONENT_BITS_MAX: Final = 32
 """Maximum size of an RSA public exponent, because verification time grows with it. Real keys use 65537."""
@@ -63,7 +63,7 @@ def parse_jwk(document: object) -> Key:
     key_type = document.get("kty")
     if not isinstance(key_type, str) or key_type not in {"EC", "OKP", "RSA"} or "d" in document:
         raise ACMEProblem("badPublicKey", "jwk must be a public key of type EC, OKP or RSA")
-    if key_type == "RSA" and len(str(document.get("n", ""))) not in _RSA_MODULUS_CHARACTERS:
+    if key_type == "RSA" and len(str(document.get("n", ""))) not in _RSA_MODULUS_BASE64_LENGTHS:
         raise ACMEProblem("badPublicKey", "an RSA key must have 2048 to 8192 bits")
     try:
         public_members = {name: value for name, value in document.items() if name in {"kty", "crv", "x", "y", "n", "e"}}

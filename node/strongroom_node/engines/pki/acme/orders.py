@@ -7,7 +7,7 @@ from cryptography.x509.oid import NameOID
 
 from strongroom_node.engines.pki import records as pki_records
 from strongroom_node.engines.pki.acme.problems import ACMEProblem
-from strongroom_node.engines.pki.acme.quotas import NEW_ACCOUNTS, QUOTAS, select_order_quota
+from strongroom_node.engines.pki.acme.quotas import NEW_ACCOUNTS_QUOTA, QUOTAS, select_order_quota
 from strongroom_node.engines.pki.acme.records import (
     ACCOUNTS,
     AUTHORIZATIONS,
@@ -165,7 +165,10 @@ async def _evaluate_order(
 
 
 def _restrict_role_validity(role: Role, validity: ValidityRequest, default_ttl: int, acme_request: ACMERequest) -> Role:
-    """Restrict a role: an order's `notAfter` can only shorten the validity, and `notBefore` backdate up to a day."""
+    """Return a copy of the role that limits the validity period that an order can request.
+
+    The order's `notAfter` can only shorten the validity. Its `notBefore` can backdate the certificate by up to a day.
+    """
     changes: dict[str, Any] = {}
     now = acme_request.engine.now()
     if role.not_after:
@@ -288,7 +291,7 @@ async def finalize_order(acme_request: ACMERequest) -> Response:
         if order.quota:
             QUOTAS[order.quota].release(tx, len(order.authorizations), order.expires)
         if not account.binding and not account.last_not_after:
-            QUOTAS[NEW_ACCOUNTS].release(tx, 1, account.created + UNUSED_ACCOUNT_TTL_SECONDS)
+            QUOTAS[NEW_ACCOUNTS_QUOTA].release(tx, 1, account.created + UNUSED_ACCOUNT_TTL_SECONDS)
         last_not_after = max(account.last_not_after, issued.not_after)
         ACCOUNTS.put(
             tx, acme_request.account_id, account, msgspec.structs.replace(account, last_not_after=last_not_after)

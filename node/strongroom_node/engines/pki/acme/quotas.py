@@ -37,7 +37,7 @@ class ACMEQuota(NamedTuple):
         schedule_deletion(tx, path, bucket_expiry)
 
     def release(self, tx: Transaction, count: int, expires: int) -> None:
-        """Stop counting records before they expire. Records that an earlier release wrote were never counted."""
+        """Subtract unexpired records from the count. It stops at 0, because older versions did not count records."""
         path, _ = self._find_bucket(expires)
         if used := _read_counter(tx, PREFIX + path):
             tx.put(PREFIX + path, max(0, used - count).to_bytes(_COUNTER_BYTES))
@@ -51,21 +51,23 @@ def _read_counter(tx: Transaction, key: str) -> int:
     return int.from_bytes(tx.get(key) or b"")
 
 
-NEW_ACCOUNTS: Final = "accounts"
-_NEW_ACCOUNT_ORDERS: Final = "first-orders"
-_ESTABLISHED_ACCOUNT_ORDERS: Final = "later-orders"
+NEW_ACCOUNTS_QUOTA: Final = "accounts"
+_NEW_ACCOUNT_ORDERS_QUOTA: Final = "first-orders"
+_ESTABLISHED_ACCOUNT_ORDERS_QUOTA: Final = "later-orders"
 QUOTAS: Final = {
     quota.name: quota
     for quota in (
-        ACMEQuota(NEW_ACCOUNTS, 10_000, 24 * _HOUR_SECONDS, "accounts that have neither an EAB nor a certificate"),
         ACMEQuota(
-            _NEW_ACCOUNT_ORDERS,
+            NEW_ACCOUNTS_QUOTA, 10_000, 24 * _HOUR_SECONDS, "accounts that have neither an EAB nor a certificate"
+        ),
+        ACMEQuota(
+            _NEW_ACCOUNT_ORDERS_QUOTA,
             20_000,
             _HOUR_SECONDS,
             "open authorizations of accounts without an EAB or a certificate",
         ),
         ACMEQuota(
-            _ESTABLISHED_ACCOUNT_ORDERS,
+            _ESTABLISHED_ACCOUNT_ORDERS_QUOTA,
             20_000,
             _HOUR_SECONDS,
             "open authorizations of established accounts without an EAB",
@@ -82,4 +84,4 @@ def select_order_quota(account: ACMEAccount) -> str:
     """
     if account.binding:
         return ""
-    return _ESTABLISHED_ACCOUNT_ORDERS if account.last_not_after else _NEW_ACCOUNT_ORDERS
+    return _ESTABLISHED_ACCOUNT_ORDERS_QUOTA if account.last_not_after else _NEW_ACCOUNT_ORDERS_QUOTA

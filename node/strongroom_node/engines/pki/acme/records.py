@@ -18,7 +18,10 @@ THUMBPRINT_INDEX: Final = "acme/owner/"
 OPEN_ORDER_INDEX: Final = "acme/open/"
 """`acme/open/<account>/<order>`: orders that have no certificate yet."""
 UNUSED_ACCOUNT_TTL_SECONDS: Final = 30 * 24 * 3600
-"""Retention of an account without an EAB that never obtained a certificate. Any client can create one."""
+"""How long an account is retained if it has no external account binding (EAB) and never obtained a certificate.
+
+Such accounts must expire because any client can create them.
+"""
 DELETIONS_PER_TRANSACTION_MAX: Final = 1000
 """Records deleted per transaction."""
 ACCOUNTS_PER_TRANSACTION_MAX: Final = 200
@@ -69,7 +72,7 @@ class ACMEAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     revoked_at: int = msgspec.field(name="revoked", default=0)
     """When an operator revoked the account; 0 if it is not revoked."""
     assumed_not_after: int = 0
-    """The expiry that tidy assumes if `last_not_after` is 0. Unlike that field, it is no evidence of a certificate."""
+    """The certificate expiry that tidy assumes if `last_not_after` is 0. It does not imply that one was issued."""
 
 
 class ExternalAccountBinding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -28,15 +28,15 @@ from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 
-REASONS: Final = frozenset({0, 1, 3, 4, 5})
+ALLOWED_REVOCATION_REASONS: Final = frozenset({0, 1, 3, 4, 5})
 """The reason codes that a subscriber may give (RFC 5280, section 5.3.1). CA compromise is not one of them."""
 
 
 async def revoke(acme_request: ACMERequest) -> Response:
     """Revoke a certificate for the account that ordered it, or for the holder of its private key."""
     reason = acme_request.data.get("reason", 0)
-    if not isinstance(reason, int) or isinstance(reason, bool) or reason not in REASONS:
-        raise ACMEProblem("badRevocationReason", f"reason must be one of {sorted(REASONS)}")
+    if not isinstance(reason, int) or isinstance(reason, bool) or reason not in ALLOWED_REVOCATION_REASONS:
+        raise ACMEProblem("badRevocationReason", f"reason must be one of {sorted(ALLOWED_REVOCATION_REASONS)}")
     try:
         certificate = ParsedCertificate(decode_base64url(str(acme_request.data.get("certificate", ""))))
     except (*PARSE_ERRORS, Base64Invalid):

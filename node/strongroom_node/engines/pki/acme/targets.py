@@ -1,7 +1,7 @@
-"""The IP addresses that challenge validation may connect to. Pure; check each address before connecting.
+"""The IP addresses that challenge validation may connect to. No I/O. Check each address before connecting.
 
-Unauthenticated clients choose the names. Without these rules they could make the active node send requests to servers
-that only it can reach (SSRF).
+Unauthenticated clients choose the hostnames to validate. Without these rules they could make the active node send
+requests to servers that only it can reach (SSRF).
 """
 
 from collections.abc import Sequence
@@ -25,7 +25,7 @@ def may_connect(
 
     Private networks are allowed, because the clients of an internal CA are there. Loopback, link-local and multicast
     addresses, cloud metadata services and their IPv6 translations are denied unless they are in `exempt`. `permitted`
-    and `excluded` only restrict further, so `0.0.0.0/0` in `permitted` opens no metadata service.
+    and `excluded` only restrict further, so `0.0.0.0/0` in `permitted` does not allow a metadata service.
     """
     try:
         ip = ip_address(address.partition("%")[0])

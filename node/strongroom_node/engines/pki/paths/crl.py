@@ -32,7 +32,7 @@ PEM_CONTENT_TYPE: Final = "application/x-pem-file"
 CRL_PEM_LABEL: Final = "X509 CRL"
 IN_MEMORY_BYTES_MAX: Final = 1 << 20
 """Maximum size of a DER CRL that is sent from memory. Larger ones are streamed from the store."""
-TEXT_BYTES_MAX: Final = 16 << 20
+PEM_OR_JSON_CRL_BYTES_MAX: Final = 16 << 20
 """Maximum size of a CRL that is sent as PEM or JSON, which requires all of it in memory."""
 
 
@@ -50,7 +50,7 @@ def _compute_crl_size(head: CRLHead) -> int:
 
 
 class _CRLStream:
-    """A large CRL, streamed part by part. Parts are append-only, but a later CRL may delete them."""
+    """A large CRL, streamed from its stored chunks ("parts"). Parts are append-only, but a rebuild may delete them."""
 
     def __init__(self, engine: PKIEngine, ca_id: str, head: CRLHead) -> None:
         self._bytes_left = _compute_crl_size(head)
@@ -80,8 +80,8 @@ def _load_complete_crl(engine: PKIEngine, request: Request) -> bytes:
     head = load_crl_head(engine, ca_id) if ca_id else None
     if head is None:
         return b""
-    if _compute_crl_size(head) > TEXT_BYTES_MAX:
-        raise BadRequest(f"the CRL has more than {TEXT_BYTES_MAX} bytes: fetch it in DER")
+    if _compute_crl_size(head) > PEM_OR_JSON_CRL_BYTES_MAX:
+        raise BadRequest(f"the CRL has more than {PEM_OR_JSON_CRL_BYTES_MAX} bytes: fetch it in DER")
     return b"".join(iter_crl_chunks(engine, ca_id, head))
 
 
@@ -195,7 +195,7 @@ async def rotate_delta(engine: PKIEngine, _request: Request) -> Response | None:
 
 
 async def _rebuild_crls(engine: PKIEngine, *, delta: bool) -> Response:
-    """Rebuild the CRLs of all CAs, and only then raise the error of an external key that could not sign."""
+    """Rebuild the CRLs of all CAs. If an external key cannot sign, rebuild the other CRLs before raising its error."""
     response = Response(data={"success": True})
     errors: list[RequestError] = []
     for ca_id, issuer in map_cas_to_issuers(engine).items():

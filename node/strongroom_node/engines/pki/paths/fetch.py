@@ -154,7 +154,10 @@ async def read_issuer_pem(engine: PKIEngine, request: Request) -> Response | Non
 
 
 def _list_watched_storage_keys(engine: PKIEngine, _captures: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the storage keys that a watch of a CA depends on. Any issuer can become the default or join a chain."""
+    """Return the storage keys whose changes notify a client that watches a CA endpoint.
+
+    The keys of all issuers are included, because any issuer can become the default or part of a chain.
+    """
     return (ISSUER_DIRECTORY, *(ISSUER_PREFIX + issuer_id for issuer_id in engine.get_issuer_directory().names))
 
 

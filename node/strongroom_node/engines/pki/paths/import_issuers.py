@@ -105,11 +105,11 @@ async def _import_pem(engine: PKIEngine, text: str, *, with_keys: bool) -> Respo
         key.public_key() for key in private_keys
     ]:
         engine.check_all_nodes_support_key_type(keypair.get_key_type(public_key))
-    added = {random_uuid(): certificate for certificate in certificates}
-    signature_checks = await precompute_chain_signatures(engine, added)
+    certificates_by_id = {random_uuid(): certificate for certificate in certificates}
+    signature_checks = await precompute_chain_signatures(engine, certificates_by_id)
     with engine.view.transaction() as tx:
         keys = add_keys(tx, private_keys)
-        issuers = add_issuers(tx, added, signature_checks)
+        issuers = add_issuers(tx, certificates_by_id, signature_checks)
         mapping = {record_id: load_issuer(tx, record_id).stored.key for record_id in issuers}
     await tx.commit()
     warnings = await publish_missing_crls(engine, *keys, *mapping.values())

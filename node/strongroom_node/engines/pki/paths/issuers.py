@@ -10,7 +10,7 @@ from strongroom_node.engines.pki.engine import (
     CRL_SIGNING,
     ISSUER_DIRECTORY,
     ISSUER_PREFIX,
-    ISSUING,
+    ISSUING_CERTIFICATES,
     KEY_DIRECTORY,
     KEY_PREFIX,
     LoadedIssuer,
@@ -87,23 +87,25 @@ async def write(engine: PKIEngine, request: Request) -> Response | None:
         issuer_id = find_issuer(directory, request.fields["issuer_ref"])
         issuer = load_issuer(tx, issuer_id)
         permitted_usages = list_permitted_usages(issuer.certificate)
-        after = _apply_request(issuer.stored if is_patch else _reset_settings(issuer.stored, permitted_usages), request)
+        updated = _apply_request(
+            issuer.stored if is_patch else _reset_settings(issuer.stored, permitted_usages), request
+        )
         if request.has("manual_chain"):
             chain = _resolve_manual_chain(request.fields["manual_chain"], directory, issuer_id)
-            after = msgspec.structs.replace(after, manual_chain=chain)
-        if after.revoked_at and ISSUING in after.usage:
+            updated = msgspec.structs.replace(updated, manual_chain=chain)
+        if updated.revoked_at and ISSUING_CERTIFICATES in updated.usage:
             raise BadRequest(
                 "This issuer was revoked; unable to modify its usage to include certificate signing again. "
                 "Remove issuing-certificates from `usage`."
             )
         if request.has("issuer_name") or not is_patch:
             rename_in_directory(tx, ISSUER_DIRECTORY, issuer_id, request.get("issuer_name", ""))
-        put_issuer(tx, issuer_id, after)
+        put_issuer(tx, issuer_id, updated)
     await tx.commit()
     response = Response(data=describe_issuer(engine, issuer_id))
-    if CRL_SIGNING in after.usage and not has_crl_sign(issuer.certificate):
+    if CRL_SIGNING in updated.usage and not has_crl_sign(issuer.certificate):
         response.warn(NO_CRL_SIGN_WARNING.format(issuer_id))
-    if after.revocation_signature_algorithm not in {"", *(algorithms := _list_algorithms(issuer))}:
+    if updated.revocation_signature_algorithm not in {"", *(algorithms := _list_algorithms(issuer))}:
         response.warn(f"revocation_signature_algorithm has no effect: this key signs with {' or '.join(algorithms)}")
     return response
 

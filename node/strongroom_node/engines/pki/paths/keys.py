@@ -1,4 +1,7 @@
-"""CA key management: generate, import, rename and delete."""
+"""CA key management: generate, import, rename and delete.
+
+The key directory is the stored index of a mount's keys. It maps key IDs to names, and records the default key.
+"""
 
 from typing import Any, Final
 

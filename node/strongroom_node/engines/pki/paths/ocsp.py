@@ -39,7 +39,7 @@ CACHE_ENTRIES_MAX: Final = 5_000
 
 EXTERNAL_WAITERS_MAX: Final = 256
 """Maximum number of a mount's requests that wait to sign with an external key. Further ones get `tryLater`."""
-EXTERNAL_WAIT_SECONDS: Final = 5.0
+SIGNING_QUEUE_TIMEOUT_SECONDS: Final = 5.0
 """Maximum time that a request waits for its turn to sign. OCSP clients give up after 10 to 15 s."""
 
 _SHA1: Final = hashes.SHA1()  # noqa: S303  -- RFC 6960 prescribes it for the responder ID
@@ -162,7 +162,7 @@ def _find_issuer(engine: PKIEngine, ocsp_request: ocsp.OCSPRequest) -> LoadedIss
 
 
 async def _sign_response(engine: PKIEngine, revocation_signer: RevocationSigner, body: bytes) -> bytes | None:
-    """Sign a response. Return None if an external key cannot sign now; anonymous clients get no reason."""
+    """Sign a response. Return None if an external key cannot sign now; the reason is hidden from anonymous clients."""
     signer, options = revocation_signer
     if not signer.is_external:
         # Go's OCSP clients cannot verify PSS. So only external keys, which may support nothing else, sign with PSS.
@@ -172,7 +172,7 @@ async def _sign_response(engine: PKIEngine, revocation_signer: RevocationSigner,
         return None
     engine.ocsp_waiters += 1
     try:
-        async with asyncio.timeout(EXTERNAL_WAIT_SECONDS):
+        async with asyncio.timeout(SIGNING_QUEUE_TIMEOUT_SECONDS):
             await engine.ocsp_slots.acquire()
     except TimeoutError:
         return None

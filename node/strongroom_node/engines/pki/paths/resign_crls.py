@@ -160,10 +160,10 @@ async def _handle_signing_request(
     output_format = str(request.get("format")).lower()
     if output_format not in {"pem", "der"}:
         raise BadRequest(f"unknown format value of {output_format[:64]}")
-    number, base = request.get("crl_number", 0), request.get("delta_crl_base_number")
+    number, base_crl_number = request.get("crl_number", 0), request.get("delta_crl_base_number")
     if number < 0:
         raise BadRequest("crl_number parameter must be 0 or greater")
-    if base < -1:
+    if base_crl_number < -1:
         raise BadRequest("delta_crl_base_number parameter must be -1 or greater")
     try:
         validity_seconds = int(parse_duration(str(request.get("next_update"))))
@@ -173,8 +173,8 @@ async def _handle_signing_request(
         raise BadRequest("next_update parameter must be greater than 0")
     revocation_signer = get_revocation_signer(engine, engine.find_issuer(request.fields["issuer_ref"]), CRL_SIGNING)
     generated_extensions: list[x509.ExtensionType] = [revocation_signer.signer.key_id, x509.CRLNumber(number)]
-    if base >= 0:
-        generated_extensions.append(x509.DeltaCRLIndicator(base))
+    if base_crl_number >= 0:
+        generated_extensions.append(x509.DeltaCRLIndicator(base_crl_number))
     now = engine.now()
     body, incremental_signer, warnings = await engine.system.run_long(
         _prepare_crl, revocation_signer, generated_extensions, (now, now + validity_seconds), parse_entries, inputs

@@ -12,7 +12,7 @@ from strongroom_node.engines.pki.crl_publisher import (
 from strongroom_node.engines.pki.engine import (
     CERTIFICATE_PREFIX,
     ISSUER_DIRECTORY,
-    ISSUING,
+    ISSUING_CERTIFICATES,
     LoadedIssuer,
     PKIEngine,
     find_issuer,
@@ -50,7 +50,7 @@ _KEY_MISMATCH: Final = "provided private key does not match certificate's public
 _ISSUER_DELETED: Final = (
     "The certificate's issuer was deleted, so no CRL can list it. It will be revoked when you import that issuer again."
 )
-DEFERRED_REVOCATIONS: Final = "deferred-revocation/"
+DEFERRED_REVOCATION_PREFIX: Final = "deferred-revocation/"
 
 _log = structlog.get_logger("pki")
 
@@ -94,7 +94,7 @@ async def _revoke_or_defer(engine: PKIEngine, certificate: ParsedCertificate, is
         return await revoke_certificate(engine, certificate, issuer_id)
     except IssuerMissing:
         with engine.view.transaction() as tx:
-            tx.put(DEFERRED_REVOCATIONS + format_serial_key(certificate.serial_number), b"")
+            tx.put(DEFERRED_REVOCATION_PREFIX + format_serial_key(certificate.serial_number), b"")
         await tx.commit()
         return Response(warnings=[_ISSUER_DELETED])
 
@@ -102,7 +102,7 @@ async def _revoke_or_defer(engine: PKIEngine, certificate: ParsedCertificate, is
 async def complete_deferred_revocations(engine: PKIEngine) -> list[str]:
     """Complete the deferred revocations of certificates whose issuer has been imported again. Return warnings."""
     warnings: list[str] = []
-    for serial in engine.view.list_page(DEFERRED_REVOCATIONS):
+    for serial in engine.view.list_page(DEFERRED_REVOCATION_PREFIX):
         try:
             if stored := find_stored_certificate(engine, int(serial, 16)):
                 await revoke_certificate(engine, *stored)
@@ -111,7 +111,7 @@ async def complete_deferred_revocations(engine: PKIEngine) -> list[str]:
         except BadRequest as error:
             warnings.append(f"the deferred revocation of {format_serial(int(serial, 16))} failed: {error}")
         with engine.view.transaction() as tx:
-            tx.delete(DEFERRED_REVOCATIONS + serial)
+            tx.delete(DEFERRED_REVOCATION_PREFIX + serial)
         await tx.commit()
     return warnings
 
@@ -150,7 +150,9 @@ async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
         issuer = load_issuer(tx, issuer_id)
         revoked_at = issuer.stored.revoked_at or engine.now()
         if not issuer.stored.revoked_at:
-            usage = tuple(allowed_usage for allowed_usage in issuer.stored.usage if allowed_usage != ISSUING)
+            usage = tuple(
+                allowed_usage for allowed_usage in issuer.stored.usage if allowed_usage != ISSUING_CERTIFICATES
+            )
             put_issuer(tx, issuer_id, msgspec.structs.replace(issuer.stored, revoked_at=revoked_at, usage=usage))
         parent_ca_id, warnings = _revoke_with_parent(tx, issuer, revoked_at)
     await tx.commit()

@@ -196,7 +196,8 @@ _FIELDS: Final[dict[str, Field]] = {
         "Limit on a request's `not_before`: permit, duration or forbid.", default="permit", ignores_null=True
     ),
     "allow_backdating": Bool(
-        "Whether a request's `not_before` may precede `not_before_duration`. Writing `not_before_bound=permit` sets it."
+        "Whether a request's `not_before` may be more than `not_before_duration` in the past. "
+        "Writing `not_before_bound=permit` enables this."
     ),
     "not_after": Text("Fixed expiry time for all certificates."),
     "not_after_bound": Text(

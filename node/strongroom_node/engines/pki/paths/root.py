@@ -83,7 +83,10 @@ def _list_key_warnings(request: Request) -> list[str]:
 
 
 def _resolve_root_urls(engine: PKIEngine) -> CertificateURLs:
-    """Return the mount's URLs for a new root, or none if a template cannot be expanded: a new root has no ID yet."""
+    """Return the mount's AIA and CRL URLs for a new root, or no URLs if a URL template cannot be expanded.
+
+    A template that uses the issuer ID cannot be expanded, because a new root has no ID yet.
+    """
     try:
         return expand_urls(engine.get_mount_urls(), "", engine.get_cluster_config())
     except BadRequest:

@@ -25,24 +25,24 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
-LIST_MAX: Final = 50_000
+LISTED_SERIALS_MAX: Final = 50_000
 """Maximum serial numbers per response: 3 MB."""
 DETAILS_MAX: Final = 1_000
 """Maximum certificates described per response, and maximum index entries scanned per search page."""
 SCAN_KEYS_MAX: Final = 128
 """Number of index entries per storage read. One read is enough for most search pages."""
 REPLACEMENT_CANDIDATES_MAX: Final = 100
-"""Maximum number of a name's most recent certificates that `unreplaced` examines as possible replacements."""
+"""How many of a host name's most recent certificates the `unreplaced` filter examines as possible replacements."""
 
 
 async def list_certificates(engine: PKIEngine, request: Request) -> Response | None:
     """List the serial numbers of all stored certificates."""
-    return await _list_serials(engine, request, CERTIFICATE_PREFIX, LIST_MAX)
+    return await _list_serials(engine, request, CERTIFICATE_PREFIX, LISTED_SERIALS_MAX)
 
 
 async def list_revoked(engine: PKIEngine, request: Request) -> Response | None:
     """List the serial numbers of revoked certificates."""
-    return await _list_serials(engine, request, REVOKED_PREFIX, LIST_MAX)
+    return await _list_serials(engine, request, REVOKED_PREFIX, LISTED_SERIALS_MAX)
 
 
 async def list_details(engine: PKIEngine, request: Request) -> Response | None:

@@ -31,8 +31,8 @@ from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
-PAGE_MAX: Final = 100
-"""Certificates per transaction: 10 ms of work before other requests can run."""
+CERTIFICATES_PER_TRANSACTION_MAX: Final = 100
+"""A page of this size takes 10 ms to tidy, during which other requests cannot run."""
 REQUEST_BUDGET_SECONDS: Final = 1.0
 """Time budget of a `tidy` request. The periodic task then continues once a minute, for `PERIODIC_BUDGET_SECONDS`."""
 PERIODIC_BUDGET_SECONDS: Final = 20.0
@@ -160,7 +160,11 @@ def _tidy_page(
     buffers = [options.safety_buffer] if options.tidy_cert_store else []
     buffers += [options.revoked_safety_buffer or options.safety_buffer] if options.tidy_revoked_certs else []
     cutoff_key = f"{now - min(buffers):010x}" if buffers else ""
-    keys = [key for key in tx.walk(EXPIRY_INDEX.rstrip("/"), status.last_key, PAGE_MAX) if key < cutoff_key]
+    keys = [
+        key
+        for key in tx.walk(EXPIRY_INDEX.rstrip("/"), status.last_key, CERTIFICATES_PER_TRANSACTION_MAX)
+        if key < cutoff_key
+    ]
     deleted_certificates = deleted_revocations = 0
     for key in keys:
         expiry_hex, _, serial = key.partition("/")
@@ -177,7 +181,7 @@ def _tidy_page(
         deleted_certificate_count=status.deleted_certificate_count + deleted_certificates,
         deleted_revocation_count=status.deleted_revocation_count + deleted_revocations,
     )
-    if len(keys) == PAGE_MAX:
+    if len(keys) == CERTIFICATES_PER_TRANSACTION_MAX:
         return status
     if options.tidy_acme:
         account_ids, removed = delete_expired_accounts(

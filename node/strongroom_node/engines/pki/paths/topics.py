@@ -1,4 +1,7 @@
-"""The sections of the web UI's forms for roles and certificates. A field is in the first section that matches."""
+"""The sections of the web UI's forms for roles and certificates. A field is in the first section that matches.
+
+`TOPICS` maps the title of each section to space-separated glob patterns of field names.
+"""
 
 from typing import Final
 

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.engine import CLUSTER, URLS, PKIEngine
+from strongroom_node.engines.pki.engine import CLUSTER_CONFIG, URLS, PKIEngine
 from strongroom_node.engines.pki.records import CertificateURLs, ClusterURLs
 from strongroom_node.engines.pki.url_templates import (
     URL_LIST_NAMES,
@@ -56,10 +56,10 @@ def update_urls(before: CertificateURLs, request: Request, templating_field: str
     for name in URL_LIST_NAMES:
         if len(getattr(after, name)) > URLS_MAX:
             raise BadRequest(f"{name} has more than {URLS_MAX} URLs")
-        for written, url in zip(getattr(after, name), getattr(expanded_urls, name), strict=True):
+        for unexpanded_url, url in zip(getattr(after, name), getattr(expanded_urls, name), strict=True):
             if not is_url(url):
                 raise BadRequest(
-                    f"invalid URL found in Authority Information Access (AIA) parameter {name}: {written[:200]}"
+                    f"invalid URL found in Authority Information Access (AIA) parameter {name}: {unexpanded_url[:200]}"
                 )
     return after
 
@@ -86,7 +86,7 @@ async def read_cluster(engine: PKIEngine, _request: Request) -> Response | None:
 
 async def write_cluster(engine: PKIEngine, request: Request) -> Response | None:
     """Update the external URLs that the request provides."""
-    return Response(data=_describe_cluster(await CLUSTER.change(engine, request, _update_cluster)))
+    return Response(data=_describe_cluster(await CLUSTER_CONFIG.change(engine, request, _update_cluster)))
 
 
 def _update_cluster(before: ClusterURLs | None, request: Request) -> ClusterURLs:

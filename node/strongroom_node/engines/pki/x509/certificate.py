@@ -1,7 +1,8 @@
-"""Parse certificates (RFC 5280, section 4.1) as tolerantly as Go does. Pure.
+"""Parse certificates (RFC 5280, section 4.1) as tolerantly as Go does. No I/O.
 
 `cryptography` rejects certificates that Go and OpenSSL accept, such as one with an explicit `critical FALSE`, and a
-company cannot simply replace its root. `ParsedCertificate` keeps the original bytes and decodes each part on first use.
+company cannot simply replace its root CA.
+`ParsedCertificate` keeps the original bytes and decodes each part on first use.
 """
 
 import re
@@ -57,6 +58,7 @@ class ParsedCertificate:
         self.issuer = DistinguishedName(fields[2].der)
         self.subject = DistinguishedName(fields[4].der)
         self.key_info = fields[5]
+        """The SubjectPublicKeyInfo."""
         self._algorithm = fields[1]
         self._validity = fields[3]
         self._optional_fields = fields[6:]

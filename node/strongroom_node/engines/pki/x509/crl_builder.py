@@ -1,6 +1,6 @@
 """CRL assembly from pre-encoded entries (RFC 5280, section 5). Pure.
 
-The library's builder would take 1.3 s for 100,000 entries, and needs the private key.
+The CRL builder of `cryptography` is not used, because it takes 1.3 s for 100,000 entries and needs the private key.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""Parse certificate signing requests (RFC 2986) as tolerantly as Go does. Pure."""
+"""Parse certificate signing requests (RFC 2986) as tolerantly as Go does. No I/O."""
 
 from typing import Final, cast
 
@@ -28,7 +28,7 @@ from strongroom_node.sdk.errors import BadRequest
 
 CSR_BYTES_MAX: Final = 64 << 10
 RSA_EXPONENT_BITS_MAX: Final = 32
-"""Maximum size of an RSA public exponent, as in Go. Verifying with one of 3,000 bits takes ten milliseconds."""
+"""Maximum size of an RSA public exponent, as in Go. With a 3,000-bit exponent, verification takes 10 ms."""
 _ATTRIBUTES_MAX: Final = 64
 
 ATTRIBUTES_TAG: Final = 0xA0
@@ -91,7 +91,9 @@ def _parse_requested_extensions(attributes: der.Element) -> ParsedExtensions:
         oid = der.decode_oid(identifier)
         if oid not in {EXTENSION_REQUEST, _MICROSOFT_EXTENSION_REQUEST} or not values or not values[0].content:
             continue
-        if values[0].tag != der.SET:  # Go skips such an attribute, so an approver in Go would not see its names
+        # Go's parser skips an attribute whose value is not a SET, so a Go program that approves CSRs
+        # would not see the SANs in it.
+        if values[0].tag != der.SET:
             raise der.DERInvalid("the extension request is malformed")
         previous = requests.get(oid, {})
         extensions = parse_extensions(

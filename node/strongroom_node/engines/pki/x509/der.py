@@ -109,7 +109,7 @@ def encode_oid(oid: x509.ObjectIdentifier) -> bytes:
 
 
 def get_member(data: bytes, index: int) -> bytes:
-    """Return the member of an element at a zero-based index. The library must have parsed or encoded `data`."""
+    """Return the member of an element at a zero-based index. `cryptography` must have parsed or encoded `data`."""
     start = end = find_content_offset(data)
     for _ in range(index + 1):
         start, length = end, data[end + 1]
@@ -122,7 +122,7 @@ def get_member(data: bytes, index: int) -> bytes:
 
 
 def replace_member(data: bytes, index: int, replacement: bytes) -> bytes:
-    """Replace the member of a SEQUENCE at a zero-based index. The library must have encoded `data`."""
+    """Replace the member of a SEQUENCE at a zero-based index. `cryptography` must have encoded `data`."""
     members = [member.der for member in split_elements(data[find_content_offset(data) :], "a structure")]
     members[index] = replacement
     return encode_element(SEQUENCE, b"".join(members))

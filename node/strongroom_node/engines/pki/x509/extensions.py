@@ -1,4 +1,4 @@
-"""Decode the X.509 extensions that the engine acts on (RFC 5280, section 4.2). Pure.
+"""Decode the X.509 extensions that the engine acts on (RFC 5280, section 4.2). No I/O.
 
 The decoders accept what Go's `crypto/x509` accepts, including default values that DER would omit. Other extensions
 stay opaque, so an unusual one cannot make a CSR or a certificate unusable. Every function raises DERInvalid.

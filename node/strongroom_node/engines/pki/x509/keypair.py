@@ -118,7 +118,7 @@ def generate_key(key_spec: KeySpec) -> PrivateKey:
 
 
 def get_key_type(key: object) -> str:
-    """Return `rsa`, `ec`, `ed25519` or `mldsa` for a key of the library, or "" for any other."""
+    """Return `rsa`, `ec`, `ed25519` or `mldsa` for a `cryptography` key of that type, or "" for any other object."""
     return _classify_key_class(type(key))  # type: ignore[arg-type]  # a class can be hashed
 
 
@@ -221,7 +221,10 @@ def parse_ca_key(block: Block) -> PrivateKey:
 
 
 def pin_external_key(reference: str, public: object) -> ExternalKey:
-    """Check that an external key has the type and size of a CA key, and return it. Raises BadRequest."""
+    """Pin an external key's reference to its public key, which later signatures must match.
+
+    Raises BadRequest if the key's type or size is not valid for a CA.
+    """
     if public is None:
         raise BadRequest(f"the external key {reference} is symmetric; a CA requires an asymmetric signing key")
     key_spec = get_key_spec(public)

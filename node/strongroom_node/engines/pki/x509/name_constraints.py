@@ -1,4 +1,4 @@
-"""Build, combine and evaluate name constraints (RFC 5280, section 4.2.1.10). Pure."""
+"""Build, combine and evaluate name constraints (RFC 5280, section 4.2.1.10). No I/O."""
 
 import re
 import sys
@@ -160,7 +160,7 @@ def _contains(outer: GeneralName, inner: GeneralName) -> bool:
 
 
 def encode_name_constraints(constraints: NameConstraints) -> bytes:
-    """Encode the critical extension for constraints that are not empty."""
+    """Encode the nameConstraints extension, marked critical. `constraints` must not be empty."""
     members = [
         der.encode_element(tag, b"".join(der.encode_element(der.SEQUENCE, der.encode_element(*name)) for name in names))
         for tag, names in ((PERMITTED_SUBTREES, constraints.permitted), (EXCLUDED_SUBTREES, constraints.excluded))

@@ -92,7 +92,7 @@ def _is_host(text: str) -> bool:
 
 
 def is_nonstandard_host(text: str, *, allow_underscore: bool) -> bool:
-    """Return whether a name is a host name apart from a partial wildcard (`web*.example.com`) or underscores."""
+    """Like `is_host`, but also accept a partial wildcard (`web*.example.com`) and, optionally, underscores."""
     normalized = text.replace("_", "x") if allow_underscore else text
     label, _, parent = normalized.partition(".")
     return is_host(normalized) or (is_wildcard_label(label) and "*" not in parent and is_host(parent))
@@ -104,7 +104,7 @@ def is_mailbox(text: str) -> bool:
 
 
 def is_uri(text: str) -> bool:
-    """Return whether a text is an absolute URI that Go can parse; Go rejects a certificate with any other."""
+    """Return whether a text is an absolute URI that Go can parse. Go rejects certificates with unparsable URIs."""
     match = _URI.fullmatch(text) if _VISIBLE_ASCII.fullmatch(text) else None
     if match is None:
         return False

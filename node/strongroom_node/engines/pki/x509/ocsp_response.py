@@ -1,4 +1,7 @@
-"""Encode OCSP responses (RFC 6960, section 4.2.1). Pure. The library's builder needs the private key."""
+"""Encode OCSP responses (RFC 6960, section 4.2.1). The functions do no I/O.
+
+The response builder of `cryptography` is not used, because it needs the private key.
+"""
 
 from time import gmtime, strftime
 from typing import Final
@@ -16,7 +19,10 @@ _BASIC_RESPONSE: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.48.1.1")
 _GOOD: Final = b"\x80\x00"
 _REVOKED_TAG: Final = 0xA1
 _CERTIFICATE_ID_DEPTH: Final = 4
-"""Nesting depth of the CertID in an OCSPRequest: TBSRequest, requestList, Request, CertID, each a first member."""
+"""Nesting depth of the CertID in an OCSPRequest.
+
+The path is TBSRequest, requestList, Request, CertID. Each of these is the first member of its parent.
+"""
 
 
 def encode_response_data(

@@ -36,10 +36,10 @@ class PolicyListField(Field):
                 value = [_encode_policy(item) if isinstance(item, dict) else item for item in value]
         except JSON_ERRORS as error:
             raise FieldInvalid(f"expected OIDs, or objects with oid, notice and cps: {error}") from None
-        return _LIST.coerce(value)
+        return _STRING_LIST_FIELD.coerce(value)
 
 
-_LIST: Final = StringList()
+_STRING_LIST_FIELD: Final = StringList()
 
 
 def _encode_policy(item: dict[str, Any]) -> str:

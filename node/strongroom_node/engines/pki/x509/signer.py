@@ -1,7 +1,7 @@
 """CA signatures, and certificate assembly from encoded parts. Pure, but RSA and ML-DSA take milliseconds.
 
-The library encodes names, extensions and keys. Its builders are not used: they need the private key, which may be
-external, and they parse each part again, which costs more than the signature.
+The `cryptography` library encodes names, extensions and keys. Its builders are not used, because they need the private
+key, which may be external. They also parse each part again, which costs more than the signature.
 """
 
 import hashlib
@@ -71,7 +71,7 @@ class CASigner:
     ) -> Steps[IssuedCertificate]:
         """Build and sign a certificate (RFC 5280, section 4.1) for a key given as a SubjectPublicKeyInfo."""
         algorithm = self.get_algorithm(options)
-        issuer, key_id = self.encoded_issuer
+        issuer, authority_key_id = self.encoded_issuer
         subject_key_id = b""
         if ExtensionOID.SUBJECT_KEY_IDENTIFIER not in template.extensions:
             key_bit_string = der.get_member(key, 1)
@@ -81,7 +81,7 @@ class CASigner:
                     key_bit_string[der.find_content_offset(key_bit_string) + 1 :], usedforsecurity=False
                 ).digest()
             )
-        extensions = b"".join((*template.extensions.values(), subject_key_id, key_id))
+        extensions = b"".join((*template.extensions.values(), subject_key_id, authority_key_id))
         fields = (
             _VERSION_3,
             der.encode_integer(serial),
@@ -132,7 +132,7 @@ class CASigner:
 
 
 def to_datetime(seconds: int) -> datetime:
-    """Convert Unix seconds to a UTC datetime for the library."""
+    """Convert Unix seconds to a UTC datetime for the `cryptography` library."""
     return datetime.fromtimestamp(seconds, UTC)
 
 

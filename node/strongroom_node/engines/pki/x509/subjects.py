@@ -1,4 +1,4 @@
-"""Parse and encode distinguished names (RFC 5280, section 4.1.2.4). Pure.
+"""Parse and encode distinguished names (RFC 5280, section 4.1.2.4). No I/O.
 
 Verifiers compare an issuer's name byte for byte, so a parsed name keeps its encoding. `x509.Name` does not: it rejects
 or rewrites unsorted RDNs and T61 strings, and limits a common name to 64 bytes instead of 64 characters.
@@ -22,7 +22,7 @@ _T61_STRING: Final = 0x14
 _CODECS: Final = {
     der.UTF8_STRING: "utf-8",
     0x12: "utf-8",  # NumericString
-    der.PRINTABLE_STRING: "utf-8",  # some CAs put `*`, `&` or `_` there
+    der.PRINTABLE_STRING: "utf-8",  # some CAs put `*`, `&` or `_` in a PrintableString
     _T61_STRING: "utf-8",
     0x16: "utf-8",  # IA5String
     0x1A: "utf-8",  # VisibleString

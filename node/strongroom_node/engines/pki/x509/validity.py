@@ -158,7 +158,10 @@ def _choose_not_after(
 
 @lru_cache(maxsize=_CACHED_WARNINGS_MAX)
 def _format_ttl_warning(ttl: int, max_ttl: int) -> tuple[str, ...]:
-    """Format the warning for a capped TTL. Cached: if a role sets only `max_ttl`, most requests get it."""
+    """Format the warning for a capped TTL.
+
+    The result is cached, because most requests get this warning if their role sets only `max_ttl`.
+    """
     message = f'TTL "{format_duration(ttl)}" is longer than permitted maxTTL "{format_duration(max_ttl)}"'
     return (f"{message}, so maxTTL is being used",)
 

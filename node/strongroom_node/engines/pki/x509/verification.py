@@ -1,4 +1,4 @@
-"""Load the public keys of CSRs and certificates, and verify signatures over their original bytes. Pure."""
+"""Load the public keys of CSRs and certificates, and verify signatures over their original bytes. No I/O."""
 
 from typing import Any, Final, NamedTuple, cast
 

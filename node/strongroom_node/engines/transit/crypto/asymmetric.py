@@ -33,8 +33,8 @@ PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519Public
 
 PADDING_SCHEMES: Final = ("oaep", "pkcs1v15")
 _OAEP: Final = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
-_NO_PRIVATE_TO_SIGN: Final = "requested version for signing does not contain a private part"
-_NO_PRIVATE_TO_DECRYPT: Final = "cannot decrypt ciphertext, key version does not have a private counterpart"
+_NO_SIGNING_KEY_MESSAGE: Final = "requested version for signing does not contain a private part"
+_NO_DECRYPTION_KEY_MESSAGE: Final = "cannot decrypt ciphertext, key version does not have a private counterpart"
 
 
 def load_private_key(der: bytes) -> PrivateKey:
@@ -98,7 +98,7 @@ class SigningVersion(KeyVersion, ABC):
             self._public = load_public_key(self.stored.public)
         return self._public
 
-    def require_private_key(self, error_message: str = _NO_PRIVATE_TO_SIGN) -> PrivateKey:
+    def require_private_key(self, error_message: str = _NO_SIGNING_KEY_MESSAGE) -> PrivateKey:
         """Return the private key. Raise BadRequest with `error_message` if the version has none."""
         if self._private is None:
             if not self.has_private:
@@ -154,7 +154,7 @@ class RSAVersion(SigningVersion):
     def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated_data: bytes) -> bytes:  # noqa: ARG002
         """Decrypt a ciphertext, in up to 3 ms. The error does not reveal why a ciphertext is invalid."""
         _reject_associated_data(key, associated_data)
-        private = cast("rsa.RSAPrivateKey", self.require_private_key(_NO_PRIVATE_TO_DECRYPT))
+        private = cast("rsa.RSAPrivateKey", self.require_private_key(_NO_DECRYPTION_KEY_MESSAGE))
         try:
             return private.decrypt(blob, self._encryption_padding)
         except ValueError:

@@ -1,7 +1,8 @@
 """Key versions whose key stays in an HSM or a KMS.
 
-A version pins its key, so that another key under the same reference is rejected: an asymmetric key by its public key,
-and a symmetric one by a ciphertext that only it decrypts. A version from OpenBao has no pin until the key is rotated.
+A version pins its key, so that another key under the same reference is rejected. The pin of an asymmetric key is its
+public key. The pin of a symmetric key is a ciphertext that only this key can decrypt. A version that OpenBao created
+has no pin. Rotating the key creates a pinned version.
 """
 
 from typing import Final

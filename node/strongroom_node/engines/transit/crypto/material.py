@@ -42,7 +42,7 @@ class VersionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     chain: tuple[bytes, ...] = ()
     external_key_ref: str = ""
     key_check: bytes = b""
-    """For a symmetric external key: a ciphertext that only this key decrypts."""
+    """For a symmetric external key: a known plaintext encrypted with it, used to detect that the key was replaced."""
 
     def __repr__(self) -> str:
         """Omit the key material."""

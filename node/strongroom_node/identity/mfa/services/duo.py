@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 from strongroom_node.identity.mfa.records import DuoSettings
 from strongroom_node.identity.mfa.services.service import (
-    CONFIRM_TIMEOUT_SECONDS,
+    PUSH_APPROVAL_TIMEOUT_SECONDS,
     FactorRejected,
     ServiceEnvironment,
     ServiceUser,
@@ -60,7 +60,7 @@ async def _call_api(
     url = f"https://{settings.api_hostname}{path}"
     return require_success(
         await environment.send_request(
-            "POST", url, headers=headers, body=body.encode(), timeout_seconds=CONFIRM_TIMEOUT_SECONDS
+            "POST", url, headers=headers, body=body.encode(), timeout_seconds=PUSH_APPROVAL_TIMEOUT_SECONDS
         )
     )
 

@@ -10,7 +10,7 @@ from urllib.parse import quote, urlencode
 
 from strongroom_node.identity.mfa.records import OktaSettings
 from strongroom_node.identity.mfa.services.service import (
-    CONFIRM_TIMEOUT_SECONDS,
+    PUSH_APPROVAL_TIMEOUT_SECONDS,
     FactorRejected,
     ServiceEnvironment,
     ServiceUser,
@@ -34,7 +34,7 @@ async def confirm(environment: ServiceEnvironment, settings: OktaSettings, calle
     response = await _call_api(environment, settings, "POST", f"{factor_path}/verify")
     # Use only the last segment of the poll URL, so that the response cannot direct our API token elsewhere.
     transaction = quote(str(get_nested(response, "_links", "poll", "href") or "").rpartition("/")[2], safe="")
-    deadline = environment.now() + CONFIRM_TIMEOUT_SECONDS
+    deadline = environment.now() + PUSH_APPROVAL_TIMEOUT_SECONDS
     while (
         (result := get_nested(response, "factorResult")) == "WAITING" and transaction and environment.now() < deadline
     ):

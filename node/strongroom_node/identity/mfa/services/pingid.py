@@ -14,7 +14,7 @@ from joserfc.jwk import OctKey
 
 from strongroom_node.identity.mfa.records import PingIDSettings
 from strongroom_node.identity.mfa.services.service import (
-    CONFIRM_TIMEOUT_SECONDS,
+    PUSH_APPROVAL_TIMEOUT_SECONDS,
     FactorRejected,
     ServiceEnvironment,
     ServiceUser,
@@ -37,7 +37,7 @@ async def confirm(environment: ServiceEnvironment, settings: PingIDSettings, cal
         body=sign_payload(
             settings, {"reqHeader": _build_request_header(environment, settings), "reqBody": request_body}
         ),
-        timeout_seconds=CONFIRM_TIMEOUT_SECONDS,
+        timeout_seconds=PUSH_APPROVAL_TIMEOUT_SECONDS,
     )
     if get_nested(verify_response(settings, response.body), "responseBody", "errorId") != _SUCCESS_ERROR_ID:
         raise FactorRejected("PingID did not approve the authentication request")

@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol
 
 from strongroom_node.sdk.web import WebRequestFailed, WebResponse, send_request
 
-CONFIRM_TIMEOUT_SECONDS: Final = 55.0
+PUSH_APPROVAL_TIMEOUT_SECONDS: Final = 55.0
 """Time allowed for a user to approve a push notification. CLI clients time out after a minute."""
 
 

@@ -41,7 +41,7 @@ _NO_FEDERATION: Final = (
 )
 ENTERPRISE_FIELDS: Final[Mapping[str, Field]] = {
     **SCHEDULED_ROTATION_FIELDS,
-    "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # if ignored, the wrong identity is used
+    "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # ignoring it would use the wrong identity
     "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
     "role_arn": Ignored(_NO_FEDERATION, default=""),
 }
@@ -218,7 +218,8 @@ async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *
     """Send a signed call and return the root of its response. Raises AWSErrorResponse or AWSUnavailable.
 
     A call is retried up to `max_retries` times if it is throttled or gets a 5xx. A call that creates a user or a key is
-    not retried after a 5xx: it may have taken effect, and no lease or role would track the second key.
+    not retried after a 5xx, because it may have taken effect. A retry would then create a duplicate, and no lease or
+    role would track the first one.
     """
     for retry in range(min(DEFAULT_RETRIES if max_retries < 0 else max_retries, RETRIES_MAX)):
         try:
@@ -247,7 +248,7 @@ def _build_error(action: str, status: int, code: str, reason: str) -> AWSUnavail
     if status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
         message = f"AWS responded to {action} with status {status}"
         return AWSUnavailable(message, is_throttled=is_throttled, status=status)
-    # The message of a signature error echoes the request and its session token.
+    # Drop the message of a signature error, because it echoes the request and its session token.
     return AWSErrorResponse(action, code, "" if "Signature" in code else reason[:REASON_CHARACTERS_MAX])
 
 

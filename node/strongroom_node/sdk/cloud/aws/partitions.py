@@ -9,7 +9,10 @@ from typing import Final, NamedTuple
 from strongroom_node.sdk.deprecation import keep_released_names
 
 REGION: Final = r"[a-z]{2,4}(-[a-z]{2,12}){1,3}-\d{1,2}"
-"""The regular expression of a region name. It is strict because `sts.s3.amazonaws.com` is a third party's S3 bucket."""
+"""The regular expression of a region name.
+
+It is strict so that `s3` is not accepted as a region. The host `sts.s3.amazonaws.com` is a third party's S3 bucket.
+"""
 
 
 class Partition(NamedTuple):

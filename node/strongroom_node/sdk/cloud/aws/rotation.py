@@ -55,7 +55,10 @@ class RootKeyEngine(Engine, ABC):
         """Call the configured endpoint of IAM or STS with a key. Raises AWSErrorResponse if AWS rejects the call."""
 
     async def wait_for_key(self, keys: AWSKeys, *calls: tuple[str, str]) -> bool:
-        """Poll until AWS accepts a new key for each service and action. Return False after `KEY_ATTEMPTS`."""
+        """Poll until AWS accepts a new key for each (service, action) pair in `calls`.
+
+        Return False if AWS still rejects the key after `KEY_ATTEMPTS` attempts.
+        """
         for _ in range(KEY_ATTEMPTS):
             try:
                 for service, action in calls:
@@ -91,7 +94,7 @@ class AccessKeyRotation(RootRotation[KeyRotation]):
         self._engine = engine
 
     def find_configured_key(self, change: KeyRotation) -> RootKey | None:
-        """Identify the configured key by its access key ID."""
+        """Return whether the configuration holds the rotation's old key or its new key, or None if it holds neither."""
         keys = {change.old_access_key: RootKey.OLD, change.access_key: RootKey.NEW}
         return keys.get(self._engine.root_key.access_key)
 

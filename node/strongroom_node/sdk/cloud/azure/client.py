@@ -66,7 +66,8 @@ _ALIASES: Final = {"azurecloud": "azurepubliccloud", "azureusgovernment": "azure
 def find_environment(name: str) -> AzureEnvironment:
     """Return the environment with a case-insensitive name. Raises BadRequest.
 
-    The default is the public cloud, whose authority `AZURE_AUTHORITY_HOST` overrides as it does for Azure's libraries.
+    An empty name selects the public cloud. In that case `AZURE_AUTHORITY_HOST` overrides the authority (the login
+    endpoint), as it does in Azure's libraries.
     """
     if not name:
         authority_host = os.environ.get("AZURE_AUTHORITY_HOST", "").removeprefix("https://").rstrip("/")

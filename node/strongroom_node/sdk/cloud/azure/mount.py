@@ -45,7 +45,7 @@ CONFIG_FIELDS: Final[Mapping[str, Field]] = {
     ),
     "environment": Text("AzurePublicCloud (default), AzureUSGovernmentCloud or AzureChinaCloud."),
     "root_password_ttl": Duration("Lifetime of a secret that rotate-root creates.", default=ROOT_PASSWORD_TTL_SECONDS),
-    "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # if ignored, the wrong identity is used
+    "identity_token_audience": Unsupported(_NO_FEDERATION, default=""),  # ignoring it would use a wrong identity
     "identity_token_ttl": Ignored(_NO_FEDERATION, default=0),
     **root_schedule.FIELDS,
 }
@@ -89,7 +89,7 @@ class AzureConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         return f"<AzureConfig {self.client_id} in {self.tenant_id}>"
 
     def describe(self) -> dict[str, Any]:
-        """Return the shared fields of a read response."""
+        """Return the fields of a config read response that the secrets engine and the auth method have in common."""
         data = {name: getattr(self, name) for name in ("tenant_id", "client_id", "environment", "root_password_ttl")}
         if self.rotated is not None:
             data["root_password_expiration_date"] = format_micros(micros(int(self.rotated.expires_at)))
@@ -152,7 +152,7 @@ class AzureEngine(Engine, Generic[Config]):
             self.config_records.put(tx, "", stored, after)
             schedule_root_rotation(self.system, tx, before.schedule, after.schedule)
         await tx.commit()
-        await self.system.retry_removals()
+        await self.system.retry_removals()  # failed lease revocations may succeed with the new configuration
         return after
 
     async def delete_config(self, _request: Request) -> Response | None:

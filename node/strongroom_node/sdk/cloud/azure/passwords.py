@@ -16,7 +16,8 @@ CONFLICT_TIMEOUT_SECONDS: Final = 20.0
 class NewPassword(NamedTuple):
     """A password's ID and its secret, which Azure returns only once.
 
-    With `has_duplicates`, failed calls may have added passwords of the same name, whose secrets are lost.
+    `has_duplicates` is true if earlier failed attempts may have added passwords with the same name. The secrets of
+    those passwords are lost.
     """
 
     key_id: str
@@ -47,15 +48,15 @@ async def retry_add_password(
     """Retry a call of `add_password` after server errors, and after errors for which `is_pending` is true."""
     deadline = client.rest.compute_deadline()
 
-    async def attempt(is_repeated: bool) -> NewPassword:
+    async def attempt(is_retry: bool) -> NewPassword:
         password = await client.rest.retry_until_consistent(add, is_pending=is_pending, deadline=deadline)
-        return password._replace(has_duplicates=is_repeated)
+        return password._replace(has_duplicates=is_retry)
 
     return await client.rest.retry_unknown_outcomes(attempt)
 
 
 async def remove_duplicates(client: AzureClient, object_id: str, name: str, key_id: str) -> None:
-    """Remove the passwords with a name, except the one with this key ID."""
+    """Remove all passwords whose display name is `name`, except the one with `key_id`."""
     for duplicate_id in await find_passwords(client, object_id, name):
         if duplicate_id != key_id:
             await remove_password(client, object_id, name, duplicate_id)
@@ -83,7 +84,7 @@ async def find_passwords(client: AzureClient, object_id: str, name: str) -> list
 async def remove_password(client: AzureClient, object_id: str, name: str, key_id: str) -> bool:
     """Remove a password, and return whether Azure had it.
 
-    Without `key_id`, the response to `add_password` was lost, and the password is found by its random name.
+    `key_id` is empty if the response to `add_password` was lost. The password is then found by its random name.
     """
     is_removed = False
     path = f"/applications/{quote_segment(object_id)}/removePassword"

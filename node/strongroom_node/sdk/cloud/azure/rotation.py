@@ -57,6 +57,7 @@ class SecretRotation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     key_id: str = ""
     secret: str = ""
     has_duplicates: bool = False
+    """Whether failed calls may have added further passwords with the same `name` to the application."""
 
     def __repr__(self) -> str:
         """Omit the secrets."""
@@ -64,7 +65,10 @@ class SecretRotation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
 
 def identify_secret(passwords: list[dict[str, Any]], secret: str) -> str:
-    """Return the key ID of the only password whose hint (its first three characters) matches, or else ""."""
+    """Return the key ID of the password whose `hint` is the first three characters of `secret`.
+
+    Return "" unless exactly one password matches.
+    """
     matches = [str(password["keyId"]) for password in passwords if password.get("hint") == secret[:3]]
     return matches[0] if len(matches) == 1 else ""
 

@@ -194,7 +194,10 @@ def build_api_url(base: str, *segments: str) -> str:
 
 
 def convert_response(document: object, kind: type[T]) -> T:
-    """Convert a response to a struct. If it is malformed, raise SystemUnreachable: the call may have taken effect."""
+    """Convert a response to a struct.
+
+    A malformed response raises SystemUnreachable, not SystemRejected, because the call may have taken effect.
+    """
     try:
         return msgspec.convert(document, kind, strict=False)  # 64-bit integers arrive as strings
     except msgspec.ValidationError as error:

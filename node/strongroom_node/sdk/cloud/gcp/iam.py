@@ -79,7 +79,8 @@ def locate_account(email: str, default_project: str = "", api_url: str = IAM) ->
     """
     domain = email.partition("@")[2]
     project = domain.removesuffix(ACCOUNT_DOMAIN)
-    has_project = project != domain and "." not in project  # projects of the form `example.com:name` are rewritten
+    # The email does not contain the exact ID of a domain-scoped project: `example.com:name` becomes `name.example.com`.
+    has_project = project != domain and "." not in project
     return AccountName(project if has_project else default_project or ANY_PROJECT, email, api_url)
 
 

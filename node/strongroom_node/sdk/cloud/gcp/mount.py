@@ -71,9 +71,15 @@ class GCPKeyChange(msgspec.Struct, frozen=True, kw_only=True):
     old_key_id: str
     key: ServiceAccountKey
     old_key_digest: str
-    """The SHA-256 of the old private key, to check that it is still configured. Any key file could claim its ID."""
+    """The SHA-256 of the old private key, to check that this key is still the configured one.
+
+    Comparing key IDs is not enough, because a key file can contain any ID.
+    """
     iam_url: str
-    """The IAM endpoint that created the key. The key's tokens must not go to an endpoint set for another account."""
+    """The IAM endpoint that created the new key.
+
+    It is stored so that the key's access tokens are never sent to an endpoint configured later for another account.
+    """
 
 
 def _compute_digest(key: ServiceAccountKey) -> str:
@@ -110,7 +116,7 @@ class GCPMount(Engine):
         return IAM
 
     def locate_account(self, email: str, default_project: str = "") -> gcp_iam.AccountName:
-        """Return an account's name at this mount's endpoint; see `gcp_iam.locate_account`."""
+        """Return a service account's resource name at this mount's IAM endpoint; see `gcp_iam.locate_account`."""
         return gcp_iam.locate_account(email, default_project, self.iam_url)
 
     async def write_config(

@@ -1,4 +1,4 @@
-"""The settings of the aws and gcp auth methods that select the metadata of tokens and aliases."""
+"""Read the settings that select which metadata the aws and gcp auth methods add to tokens and aliases."""
 
 from strongroom_node.takeover.fields import JSONFields
 

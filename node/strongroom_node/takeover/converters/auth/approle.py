@@ -1,7 +1,7 @@
 """The AppRole auth method.
 
-A secret ID is stored under `<HMAC of the role's name>/<HMAC of the secret ID>`, both with the role's `hmac_key`. The
-secret ID itself is not stored, so our role keeps that key and that hash function.
+Vault stores a secret ID under `<HMAC of the role's name>/<HMAC of the secret ID>`. Both HMACs use the role's
+`hmac_key`. Vault does not store the secret ID itself, so the converted role must keep that key and hash function.
 """
 
 import hashlib
@@ -26,7 +26,7 @@ _ACCESSOR_PREFIXES: Final = {_SHARED_PREFIX: "accessor/", _LOCAL_PREFIX: "access
 
 
 def convert(mount: SourceMount) -> None:
-    """Convert the roles, each followed by its secret IDs."""
+    """Convert each role, and then its secret IDs if the role was carried (converted and stored)."""
     mixed_case_names = _read_mixed_case_names(mount)
     salt = b"" if (salt_record := mount.get("salt")) is None else salt_record.peek()
     has_unreadable_roles = False
@@ -44,7 +44,7 @@ def convert(mount: SourceMount) -> None:
             role = _read_role(fields)
             with omit_on_error("its name is invalid, or another role has the same role_id"):
                 ROLES.put(item.tx, validate_name(record.name), None, role)
-        if item.is_carried:
+        if item.is_converted:
             _convert_secret_ids(mount, record.name, role, digest, salt)
         elif prefixes:
             mount.omit(item.path, "its role is omitted", *prefixes)
@@ -98,7 +98,7 @@ def _convert_secret_ids(mount: SourceMount, name: str, role: Role, name_digest: 
         with mount.item(f"role/{name}/secret-id", "secret_ids") as item:
             fields = item.read_json(record)
             accessor = fields.text("secret_id_accessor")
-            # Vault destroys the accessor's entry first, and rejects a secret ID without one.
+            # A secret ID without an accessor entry was partly destroyed, and Vault rejects it.
             if mount.get(_ACCESSOR_PREFIXES[prefix] + hashlib.sha256(salt + accessor.encode()).hexdigest()) is None:
                 raise Obsolete
             if 0 < fields.time("expiration_time") <= mount.conversion.now:

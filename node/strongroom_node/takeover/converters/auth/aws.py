@@ -24,7 +24,7 @@ from strongroom_node.sdk.parsing.durations import parse_duration
 from strongroom_node.sdk.parsing.encoding import decode_base64
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.alias_metadata import read_metadata_names
-from strongroom_node.takeover.converters.auth.enterprise import drop_root_schedule, reject_workload_identity
+from strongroom_node.takeover.converters.auth.enterprise import drop_root_rotation_schedule, reject_workload_identity
 from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.converters.structs import read_list_or_single
@@ -37,7 +37,7 @@ _CLIENT_FIELDS: Final = (
     *("access_key", "allowed_sts_header_values", "endpoint", "iam_endpoint", "iam_server_id_header_value"),
     *("max_retries", "secret_key", "sts_endpoint", "sts_region", "use_sts_region_from_client"),
 )
-_ROLE_VERSION: Final = 3
+_ROLE_VERSION_MAX: Final = 3
 _EXPLICIT_WILDCARDS_VERSION: Final = 2
 """In roles of earlier versions, the ARNs of instance profiles and their roles were always prefixes."""
 _ROLE_ARN: Final = "bound_iam_role_arn"
@@ -69,7 +69,7 @@ def convert(mount: SourceMount) -> None:
 
 def _read_client(item: Item, fields: JSONFields) -> ClientConfig:
     reject_workload_identity(fields)
-    drop_root_schedule(item, fields)
+    drop_root_rotation_schedule(item, fields)
     request = build_request_from_record(fields, config.PATHS, "config/client", *_CLIENT_FIELDS)
     with omit_on_error("one of its endpoints is not a URL"):
         return config.update_client_config(None, request)
@@ -118,11 +118,11 @@ def _read_role(item: Item, fields: JSONFields) -> Role:
         tag_key=fields.text("hmac_key").encode(),
         token=read_token_params(fields, *COMMON_LEGACY_FIELDS),
     )
-    if role.auth_type not in {IAM, EC2} or fields.integer("version") > _ROLE_VERSION:
+    if role.auth_type not in {IAM, EC2} or fields.integer("version") > _ROLE_VERSION_MAX:
         raise Omitted("its auth_type or its storage version is not supported")
     with omit_on_error(
-        "its bound constraints are invalid: a principal with * before the account ID, a session, an account's root, "
-        f"or more than {roles.PRINCIPALS_MAX} principals"
+        "its bound constraints are invalid: a principal ARN has * before the account ID or names an STS session or "
+        f"an account's root user, or there are more than {roles.PRINCIPALS_MAX} principals"
     ):
         roles.validate_role(role)
     if role.auth_type == EC2:

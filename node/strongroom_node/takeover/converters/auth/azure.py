@@ -61,7 +61,7 @@ def _read_role(_item: Item, fields: JSONFields) -> Role:
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
-    """Return the role's name."""
+    """Return the internal data that is needed to renew the token: the name of its role."""
     return {"role": login.internal.text("role")}
 
 

@@ -5,7 +5,7 @@ from typing import Any, Final
 from cryptography import x509
 
 from strongroom_node.auth.cert import config, roles
-from strongroom_node.auth.cert.login import KEY_IDS, PUBLIC_KEY, hash_public_key
+from strongroom_node.auth.cert.login import KEY_IDS_FIELD, PUBLIC_KEY_HASH_FIELD, hash_public_key
 from strongroom_node.auth.cert.records import CONFIG, CRLS, ROLES, Config, Role, StoredCRL, encode_serial
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
@@ -73,11 +73,11 @@ def _read_crl(_item: Item, fields: JSONFields) -> StoredCRL:
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
-    """Return what identifies the client: its public key if the source stored it (OpenBao), or else its key IDs."""
+    """Return what identifies the client: its public key if it is stored, as in OpenBao, or else its key IDs."""
     key_ids = [login.internal.data(name).hex(":") for name in ("subject_key_id", "authority_key_id")]
     if certificate := login.internal.data("certificate"):
-        return {PUBLIC_KEY: hash_public_key(x509.load_der_x509_certificate(certificate))}
-    return {KEY_IDS: key_ids}
+        return {PUBLIC_KEY_HASH_FIELD: hash_public_key(x509.load_der_x509_certificate(certificate))}
+    return {KEY_IDS_FIELD: key_ids}
 
 
 CONVERTER: Final = MountConverter(convert, convert_login=convert_login)

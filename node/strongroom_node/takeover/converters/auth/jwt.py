@@ -60,7 +60,7 @@ def _read_role(_item: Item, fields: JSONFields) -> Role:
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
-    """Return no data: a renewal finds the role through the token's metadata."""
+    """Return no data, because a renewal finds the role through the token's metadata."""
     if login.internal.text("role_type") not in {"", "native"}:
         raise Omitted("CEL roles are not supported")
     if login.internal.text("role") != login.metadata.get("role", ""):

@@ -35,10 +35,10 @@ def _read_config(_item: Item, fields: JSONFields) -> Config:
 
 
 def _read_role(_item: Item, fields: JSONFields) -> Role:
-    token = read_token_params(fields, *COMMON_LEGACY_FIELDS, "num_uses", stored_as={"bound_cidrs": "BoundCIDRs"})
+    token_params = read_token_params(fields, *COMMON_LEGACY_FIELDS, "num_uses", stored_as={"bound_cidrs": "BoundCIDRs"})
     request = build_request_from_record(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS)
     with omit_on_error("its bound names or its namespace selector are invalid"):
-        return roles.update_role(Role(token=token), request)
+        return roles.update_role(Role(token=token_params), request)
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from strongroom_node.sdk.ldap.settings import check_group_filter
 from strongroom_node.sdk.names.validation import encode_key_segment
 from strongroom_node.sdk.token_fields import sanitize_policies
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
-from strongroom_node.takeover.converters.auth.enterprise import drop_root_schedule
+from strongroom_node.takeover.converters.auth.enterprise import drop_root_rotation_schedule
 from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
 from strongroom_node.takeover.converters.structs import is_true_or_absent
@@ -31,7 +31,10 @@ _TRUE_IF_ABSENT: Final = {
     "case_sensitive_names": "CaseSensitiveNames",
     "use_pre111_group_cn_behavior": "use_pre111_group_cn_behavior",
 }
-"""Stored names of the settings that default to true, so that a configuration that predates them behaves as before."""
+"""The settings that default to true, each with its name in Vault's storage.
+
+They default to true so that a configuration that predates them behaves as before.
+"""
 
 
 def convert(mount: SourceMount) -> None:
@@ -51,7 +54,7 @@ def convert(mount: SourceMount) -> None:
 
 
 def _read_config(item: Item, fields: JSONFields) -> Config:
-    drop_root_schedule(item, fields)
+    drop_root_rotation_schedule(item, fields)
     token = read_token_params(fields)
     values: dict[str, Any] = {name: is_true_or_absent(fields, stored) for name, stored in _TRUE_IF_ABSENT.items()}
     values |= {name: fields.integer(name) or None for name in ("connection_timeout", "request_timeout")}  # in seconds
@@ -71,7 +74,7 @@ def _read_mapping(_item: Item, fields: JSONFields) -> PolicyMapping:
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:
-    """Return the password, with which a renewal binds again."""
+    """Return the user's password, because renewing the token repeats the LDAP bind."""
     return {"password": login.internal.text("password")}
 
 

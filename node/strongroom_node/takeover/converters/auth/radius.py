@@ -12,14 +12,14 @@ from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
-_FIELDS: Final = ("host", "nas_identifier", "nas_port", "port", "secret", "unregistered_user_policies")
+_CONFIG_FIELDS: Final = ("host", "nas_identifier", "nas_port", "port", "secret", "unregistered_user_policies")
 
 
 def convert(mount: SourceMount) -> None:
     """Convert the configuration and the policies of users."""
     convert_config(mount, "config", CONFIG, _read_config)
     for record in mount.scan("user/"):
-        if record.name != record.name.lower():  # carrying it would grant policies that the user did not have
+        if record.name != record.name.lower():  # converting it would grant policies that the user did not have
             mount.omit(
                 f"users/{record.name}", "it never took effect, because logins look up lowercase usernames", record
             )
@@ -32,7 +32,7 @@ def _read_config(item: Item, fields: JSONFields) -> Config:
     item.report_change("the RADIUS server must sign its responses with a Message-Authenticator")
     token = read_token_params(fields)
     timeouts: dict[str, Any] = {name: fields.integer(name) or None for name in ("dial_timeout", "read_timeout")}
-    request = build_request_from_record(fields, config.PATHS, "config", *_FIELDS, **timeouts)
+    request = build_request_from_record(fields, config.PATHS, "config", *_CONFIG_FIELDS, **timeouts)
     with omit_on_error("its port, nas_port or nas_identifier is out of range"):
         return config.update_config(Config(token=token), request)
 

@@ -21,7 +21,10 @@ Reader = Callable[[Item, JSONFields], T]
 
 
 def convert_config(mount: SourceMount, key: str, records: Records[T], read: Reader[T]) -> None:
-    """Convert a configuration, if the mount has one. It restricts every login, so omitting it omits the mount."""
+    """Convert the mount's configuration, if it has one.
+
+    If the configuration cannot be converted, the whole mount is omitted, because the configuration restricts logins.
+    """
     if (record := mount.get(key)) is not None:
         with mount.item(key, is_essential=True) as item:
             records.put(item.tx, "", None, read(item, item.read_json(record)))
@@ -38,7 +41,9 @@ def convert_records(
     build_key: Callable[[str], str] = validate_name,
     is_essential: bool = False,
 ) -> None:
-    """Convert the records below a storage prefix. `path` is their API prefix, and `kind` their plural in the report.
+    """Convert the records below a storage prefix.
+
+    `path` is their API path prefix. `kind` is the plural noun under which the report counts them, such as "roles".
 
     With `is_essential`, omitting one record omits the whole mount. Set it if a missing record could give a login more
     access. That includes policy mappings, because a policy can deny.

@@ -38,8 +38,8 @@ def read_token_params(fields: JSONFields, *legacy: str, stored_as: Mapping[str, 
     """Return the token parameters of a record, validated as the API does. Raises Omitted.
 
     Before Vault 1.2 the parameters had no `token_` prefix, and upgrades do not rewrite records. `legacy` lists the
-    unprefixed fields of this record type, and `stored_as` maps further ones to their stored names. A legacy field
-    applies only if its `token_` field is empty.
+    unprefixed fields of this record type. `stored_as` adds legacy fields that are stored under another name, such as
+    `MaxTTL` for `max_ttl`. A legacy field applies only if its `token_` field is empty.
     """
     legacy_names = {name: name for name in legacy} | dict(stored_as or {})
     values: dict[str, Any] = {

@@ -1,4 +1,4 @@
-"""Audit devices. They keep their salts, so that one hash finds a value in the old logs and in the new ones."""
+"""Convert audit devices. They keep their salts, so that a value has the same HMAC in the old and the new logs."""
 
 from msgspec.structs import replace
 
@@ -24,7 +24,7 @@ def convert_audit_devices(namespace: SourceNamespace) -> None:
             entries = [
                 JSONFields(entry) for entry in JSONFields.decode(decompress(item.read(record))).raw("entries") or ()
             ]
-        for fields in entries if item.is_carried else ():
+        for fields in entries if item.is_converted else ():
             _convert_device(namespace, fields)
     namespace.discard("audit/")  # the salts of disabled devices
 
@@ -48,12 +48,15 @@ def _convert_device(namespace: SourceNamespace, fields: JSONFields) -> None:
         is_declared = any(stanza.path == device.path for stanza in namespace.conversion.config.audit_devices)
         if fields.text("table") == "audit-config" and not is_declared:
             item.report_change("the new configuration has no audit stanza for it: add one, or use the API")
-    if item.is_carried:
+    if item.is_converted:
         namespace.conversion.run(table.add(device))
 
 
 def _check_device(namespace: SourceNamespace, device: AuditDevice) -> None:
-    """Raise Omitted unless the new configuration allows a device. Reasons quote no option, which may be a password."""
+    """Raise Omitted unless the new configuration allows a device.
+
+    The error message never includes an option's value, because the value may be a password.
+    """
     rules = build_audit_restrictions(namespace.conversion.config, ServerOptions())
     device, directories = rules.resolve_device(device)
     if not 0 < len(device.salt) <= SALT_BYTES_MAX:

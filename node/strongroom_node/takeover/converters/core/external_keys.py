@@ -16,7 +16,10 @@ _SOURCE_PREFIX: Final = "sys/external-keys/"
 
 
 def convert_external_keys(namespace: SourceNamespace) -> None:
-    """Convert each configuration with its keys. Call this once the omitted mounts are removed."""
+    """Convert each configuration, and then its keys if the configuration was carried (converted and stored).
+
+    Call this after the omitted mounts have been removed from the mount table, so that their grants are dropped.
+    """
     view = namespace.components.external_keys.view
     for count, record in enumerate(namespace.scan(f"{_SOURCE_PREFIX}configs/")):
         name = record.name
@@ -28,7 +31,7 @@ def convert_external_keys(namespace: SourceNamespace) -> None:
             config = ProviderConfig(plugin=fields.text("plugin"), values=_read_values(fields))
             provider = _check_config(namespace, item, config)
             CONFIGS.put(item.tx.at(view), name, None, config)
-        if item.is_carried:
+        if item.is_converted:
             _convert_keys(namespace, name, provider)
         else:
             namespace.omit(f"{path}/keys/", "their config is omitted", f"{_SOURCE_PREFIX}keys/{name}/")

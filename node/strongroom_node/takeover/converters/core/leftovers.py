@@ -1,4 +1,8 @@
-"""The records that no converter claims: the state of the old nodes is obsolete, and everything else is omitted."""
+"""Handle the source records that no other converter handles.
+
+The state of the old nodes is marked as obsolete (no longer needed). Every other record is marked as omitted (not
+converted, and listed in the takeover report).
+"""
 
 from typing import Final
 
@@ -61,14 +65,14 @@ def discard_node_state(namespace: SourceNamespace) -> None:
 
 
 def omit_unsupported_tables(namespace: SourceNamespace) -> None:
-    """Omit each record of a feature that this server lacks, by its API path."""
+    """Omit each record of a feature that this server lacks, and report it under its API path."""
     for prefix, path, reason in _UNSUPPORTED_TABLES:
         for record in namespace.scan(prefix):
             namespace.omit(path + record.name, reason, record)
 
 
 def omit_unknown_records(conversion: Conversion) -> None:
-    """Omit each record that is still pending, by its key below the path of its mount or namespace."""
+    """Omit each record that is still unhandled, and report it as its mount or namespace path followed by its key."""
     namespaces = list(conversion.namespaces.values())
     sections: list[Section] = [mount for namespace in namespaces for mount in namespace.mounts.values()]
     for section in (*sections, *reversed(namespaces)):  # the root namespace is last, and its prefix is empty

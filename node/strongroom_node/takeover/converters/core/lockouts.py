@@ -10,7 +10,7 @@ from strongroom_node.takeover.formats.compression import decompress
 
 
 def convert_lockouts(namespace: SourceNamespace) -> None:
-    """Carry the lockouts that have not expired. A record holds the time of the last failed login."""
+    """Migrate the lockouts that have not expired. Each source record holds the time of the last failed login."""
     conversion = namespace.conversion
     lockouts = CarriedLockouts(conversion.target.barrier)
     for record in namespace.scan("core/login/lockedUsers/"):

@@ -1,4 +1,7 @@
-"""The mount tables, and the conversion of each mount by the converter of its type."""
+"""Convert the mount tables, and run the converter for each mount's type.
+
+A mount is *carried* (migrated), *obsolete* (not needed here) or *omitted* (not migrated, and listed in the report).
+"""
 
 from collections.abc import Iterator
 from typing import Final
@@ -97,11 +100,11 @@ def _convert_entry(namespace: SourceNamespace, fields: JSONFields, *, is_auth: b
 
 
 def _select_plugin(namespace: SourceNamespace, entry: Mount, fields: JSONFields) -> Mount:
-    """Return the entry as an external mount if a binary serves its type, and unchanged otherwise."""
+    """Return the entry as an external mount if a plugin binary implements its type, and unchanged otherwise."""
     name = entry.legacy_type or entry.type
     if name in RESERVED_NAMES:
         return entry
-    version = plugins.adopt_plugin(
+    version = plugins.prepare_external_plugin(
         namespace,
         entry.plugin_kind,
         name,

@@ -1,7 +1,7 @@
 """OpenBao's namespaces. Each is listed in its parent, and has a full storage layout below `namespaces/<uuid>/`."""
 
 from strongroom_node.namespaces.descendants import hash_unlock_key
-from strongroom_node.namespaces.names import DEPTH_MAX, is_valid_name, parse_suffix
+from strongroom_node.namespaces.names import DEPTH_MAX, is_valid_name, parse_namespace_suffix
 from strongroom_node.namespaces.store import NamespaceLock, NamespaceRecord
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.takeover.context import Conversion, SourceNamespace
@@ -28,7 +28,7 @@ def _convert_subtree(parent: SourceNamespace, ancestors: tuple[str, ...]) -> Non
             item.path = fields.text("path").removeprefix(parent.path) or item.path
             child = _convert_record(parent, fields, record.name, ancestors)
             conversion.target.namespaces.store.put(item.tx, child)
-        if item.is_carried:
+        if item.is_converted:  # the namespace was converted, not omitted
             namespace = SourceNamespace(conversion, Namespace(child.id, child.path), f"namespaces/{child.uuid}/")
             _convert_subtree(namespace, (*ancestors, child.id))
         else:
@@ -48,7 +48,7 @@ def _convert_record(
         raise Omitted("it was being deleted")
     if path != f"{parent.path}{name}/" or not is_valid_name(name) or len(ancestors) >= DEPTH_MAX:
         raise Omitted(f"its name is invalid, or it is nested more than {DEPTH_MAX} levels deep")
-    if not namespace_id or parse_suffix("." + namespace_id) != namespace_id or fields.text("uuid") != uuid:
+    if not namespace_id or parse_namespace_suffix("." + namespace_id) != namespace_id or fields.text("uuid") != uuid:
         raise Omitted("its ID has an unsupported form")
     if store.get(namespace_id) is not None or store.get_child(parent.namespace.id, name) is not None:
         raise Omitted("another namespace has the same ID or name")

@@ -1,4 +1,4 @@
-"""The plugin catalog, pinned versions, and the mounts of external plugins, whose records are carried unchanged."""
+"""Convert the plugin catalog and pinned versions, and copy the records of external plugins' mounts unchanged."""
 
 import hashlib
 import stat
@@ -36,7 +36,10 @@ from strongroom_node.takeover.items import Item
 _CATALOG_PREFIX: Final = "core/plugin-catalog/"
 _PINS_PREFIX: Final = "pinned/"
 _REPLACEMENT_FILE_NAMES: Final = {"auth": "vault-plugin-auth-{}", "secret": "vault-plugin-secrets-{}", "database": "{}"}
-"""By plugin kind, the name of the binary that can replace a plugin that only the source has built in."""
+"""File name templates by plugin kind.
+
+A binary with such a name can replace a plugin that is built into Vault or OpenBao, but not into Strongroom.
+"""
 
 
 def convert_catalog(namespace: SourceNamespace) -> None:
@@ -103,7 +106,7 @@ def _hash_file(conversion: Conversion, name: str) -> str:
         return ""
     path = Path(conversion.config.plugin_directory, name)
     try:
-        if not stat.S_ISREG(path.lstat().st_mode):  # unlike Vault, the host follows no symbolic link
+        if not stat.S_ISREG(path.lstat().st_mode):  # unlike Vault, the plugin host does not follow symbolic links
             return ""
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
@@ -111,13 +114,14 @@ def _hash_file(conversion: Conversion, name: str) -> str:
         return ""
 
 
-def adopt_plugin(
+def prepare_external_plugin(
     namespace: SourceNamespace, kind: str, name: str, version: str, *, has_builtin: bool, was_external: bool = False
 ) -> str | None:
     """Return the version of the external plugin that a mount or connection runs after the takeover, or None.
 
-    This registers the replacement of a missing built-in plugin, and allows the plugin in the namespace that already
-    uses it. Call this function outside of an item.
+    If Strongroom lacks a built-in plugin of the source, this registers a binary from the plugin directory instead.
+    It also adds the namespace to the plugin's `allowed_namespaces`. Do not call this function inside the `with`
+    block of an `Item`, because it commits its own transactions.
     """
     conversion = namespace.conversion
     catalog = _get_catalog(conversion)
@@ -131,7 +135,7 @@ def adopt_plugin(
 
     root = next(iter(conversion.namespaces.values()))
     if root.get(f"{_CATALOG_PREFIX}{_PINS_PREFIX}{kind}/{name}") is not None and not registration.pinned_version:
-        return None  # it ran the pinned version, which is omitted
+        return None  # the source ran a pinned version that could not be converted
     if (registration.pinned_version or version) not in registration.versions:
         command = _REPLACEMENT_FILE_NAMES[kind].format(name)
         is_missing_builtin = not (has_builtin or was_external or version) and is_valid_name(name)

@@ -9,7 +9,7 @@ from strongroom_node.takeover.items import Item
 
 
 def convert_policies(namespace: SourceNamespace) -> None:
-    """Convert the policies. An omitted policy may have had a `deny`, so a deny-all policy replaces it."""
+    """Convert the policies. One that cannot be converted becomes deny-all, because it may have had a `deny` rule."""
     policies = namespace.components.policies
     namespace.discard(*(f"sys/policy/{name}" for name in IMMUTABLE))
     with namespace.item("sys/policies/acl/default") as item:
@@ -20,7 +20,7 @@ def convert_policies(namespace: SourceNamespace) -> None:
             policies.put_in_transaction(
                 item.tx, record.name, _read_policy_text(item, record.name, item.read_json(record))
             )
-        if not item.is_carried:
+        if not item.is_converted:
             with namespace.item(path, is_essential=True) as item:  # a failure stops the takeover
                 policies.put_in_transaction(item.tx, record.name, DENY_ALL_TEXT)
                 item.report_change("the policy is omitted, so tokens that have it are denied all access")

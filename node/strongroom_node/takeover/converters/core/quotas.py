@@ -9,14 +9,17 @@ from strongroom_node.takeover.fields import JSONFields
 
 
 def convert_quotas(namespace: SourceNamespace) -> None:
-    """Convert all quotas, which are stored in the root namespace. Call this once the omitted mounts are removed."""
+    """Convert all quotas, which are stored in the root namespace.
+
+    Call this after the mounts that the takeover omits have been removed. An item `is_converted` if it was converted.
+    """
     if not namespace.namespace.is_root:
         return
     quotas = namespace.components.quotas
     if record := namespace.get("sys/quotas/config"):
         with namespace.item("sys/quotas/config") as item:
             config = _read_config(item.read_json(record))
-        if item.is_carried:
+        if item.is_converted:
             namespace.conversion.run(quotas.configure(config))
     namespace.discard("sys/quotas/default_rate_limit_exempt_paths_toggle")
     for record in namespace.scan("sys/quotas/rate-limit/"):
@@ -24,7 +27,7 @@ def convert_quotas(namespace: SourceNamespace) -> None:
             rule = _read_rule(namespace, record.name, item.read_json(record))
             if namespace.report.items["quotas"] >= QUOTAS_MAX:
                 raise Omitted(f"there are more than {QUOTAS_MAX} quotas")
-        if item.is_carried:
+        if item.is_converted:
             namespace.conversion.run(quotas.put(rule))
 
 

@@ -77,7 +77,7 @@ def _convert_rotation(namespace: SourceNamespace) -> None:
                 interval_seconds=int(fields.seconds("Interval")),
                 is_enabled=not fields.boolean("Disabled"),
             ).validate()
-    if item.is_carried:
+    if item.is_converted:  # converted successfully
         namespace.conversion.run(namespace.components.barrier.keyring.set_rotation(config))
 
 
@@ -90,7 +90,7 @@ def _convert_autopilot(namespace: SourceNamespace) -> None:
         fields = item.read_json(record)
         fields.ignore("disable_upgrade_migration", "redundancy_zone_tag", "upgrade_version_tag")  # Enterprise only
         defaults = AutopilotConfig()
-        is_cleanup_set = fields.integer("cleanup_dead_servers_value") == 1  # 0 is unset, and 2 false
+        is_cleanup_set = fields.integer("cleanup_dead_servers_value") == 1  # 0: unset, 1: true, 2: false
         config = AutopilotConfig(  # Vault stores only what the operator has set
             cleanup_dead_servers=fields.boolean("cleanup_dead_servers") or is_cleanup_set,
             last_contact_seconds_max=fields.seconds("last_contact_threshold") or defaults.last_contact_seconds_max,

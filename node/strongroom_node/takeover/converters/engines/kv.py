@@ -28,7 +28,8 @@ _INLINE_BYTES_MAX: Final = 4 << 20
 """Maximum total size of the versions in a secret's transaction. Each further version gets its own transaction."""
 
 _METADATA_VERSION_FIELD: Final = 401
-"""The protobuf field of OpenBao's metadata version. It matters only with field 400, which is not supported."""
+"""The protobuf field number of OpenBao's metadata version. It is ignored, because it matters only together with field
+400, which is not supported."""
 
 
 def convert(mount: SourceMount) -> None:
@@ -63,11 +64,11 @@ def _convert_versioned(mount: SourceMount) -> None:
     salt = b""
     for metadata in mount.scan(prefix + "metadata/"):
         salt = salt or _read_salt(mount, prefix)
-        with mount.item(f"{prefix}metadata/{metadata.name}", "secrets") as item:  # a provisional path
+        with mount.item(f"{prefix}metadata/{metadata.name}", "secrets") as item:  # path until the name is read
             _convert_secret(mount, item, item.read_protobuf(metadata), salt)
     if salt:
         mount.report_change("", "the names of secrets are no longer encrypted in storage")
-    # The remaining versions belong to no secret. The policy and its archive hold the key that encrypted the names.
+    # The remaining versions belong to no secret. The key policy and its archive were used to encrypt the names.
     mount.discard(*(prefix + key for key in ("versions/", "salt", "upgrading", "policy/metadata", "archive/metadata")))
 
 
@@ -97,7 +98,8 @@ def _convert_secret(mount: SourceMount, item: Item, fields: ProtobufFields, salt
     name = item.path = fields.text(1)
     versions = {entry.integer(1): entry.message(2) for entry in fields.messages(2)}
     keys = {}
-    for number, version in versions.items():  # claim all data first: it is carried or omitted with the secret
+    # Attach every version's data record to the item first, so that it is converted or omitted with the secret.
+    for number, version in versions.items():
         if not version.boolean(3):
             digest = hashlib.sha256(salt + f"{name}|{number}".encode()).hexdigest()
             keys[number] = f"{mount.backend_aware_uuid}/versions/{digest[:3]}/{digest[3:]}"

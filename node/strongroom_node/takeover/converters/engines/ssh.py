@@ -1,4 +1,4 @@
-"""The SSH engine: its issuers, its roles, and OTPs, which are carried with their leases."""
+"""The SSH engine: its issuers, its roles, and OTPs, which are converted together with their leases."""
 
 import hashlib
 from typing import Final
@@ -46,7 +46,7 @@ def convert(mount: SourceMount) -> None:
             names = item.read_json(zero_address).texts("roles")
             otp_roles = tuple(name for name in names if isinstance(ROLES.get(item.tx, name), OTPRole))
             ZERO_ADDRESS.put(item.tx, "", None, otp_roles or None)
-    # An OTP is obsolete unless `convert_lease` converts its lease: only the lease holds the plaintext OTP.
+    # An OTP is discarded unless `convert_lease` converts its lease, because only the lease holds the plaintext OTP.
     mount.discard("otp/", "salt", "config/migrationLog", *_CA_KEY_PATHS, *_CA_KEY_PATHS.values())
 
 

@@ -1,4 +1,4 @@
-"""The TOTP engine."""
+"""Converts the keys of a TOTP engine from a Vault or OpenBao backup. An item is *carried* if it was converted."""
 
 from typing import Final
 
@@ -18,7 +18,7 @@ def convert(mount: SourceMount) -> None:
     for record in mount.scan("key/"):
         with mount.item(f"keys/{record.name}", "keys") as item:
             KEYS.put(item.tx, record.name, None, _read_key(item.read_json(record)))
-        has_keys |= item.is_carried
+        has_keys |= item.is_converted
     if has_keys:
         mount.report_change(
             "code", "used codes are not carried over, so one that has not expired is accepted once more"

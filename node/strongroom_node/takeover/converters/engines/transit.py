@@ -25,7 +25,7 @@ from strongroom_storage.transaction import Transaction
 
 _WRAPPING_KEY_NAME: Final = "import/wrapping-key"
 _VERSIONS_PER_TRANSACTION: Final = 50
-"""A version with the longest certificate chain has about 70 KiB, and a transaction at most 8 MiB."""
+"""A transaction is limited to 8 MiB, and a key version with the longest certificate chain takes about 70 KiB."""
 
 
 def convert(mount: SourceMount) -> None:

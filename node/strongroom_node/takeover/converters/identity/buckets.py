@@ -36,7 +36,7 @@ def require_readable(record: Record) -> Iterator[None]:
 
 
 def unpack_bucket(mount: SourceMount, record: Record) -> dict[str, ProtobufFields]:
-    """Return a bucket's messages by ID, and mark the bucket as carried. Raises FormatInvalid."""
+    """Return a bucket's protobuf messages by ID, and mark the bucket as carried (converted). Raises FormatInvalid."""
     bucket = ProtobufFields(decompress(record.peek()))
     bucket.ignore(1)
     messages = {}
@@ -51,7 +51,10 @@ def unpack_bucket(mount: SourceMount, record: Record) -> dict[str, ProtobufField
 
 
 def find_record_namespace(namespace: SourceNamespace, namespace_id: str) -> SourceNamespace | None:
-    """Return the namespace with a record's namespace ID, or None if not carried. The record may be stored elsewhere."""
+    """Return the namespace that owns a record, or None if that namespace is not converted.
+
+    The owner may differ from `namespace`, in which the record is stored. An empty `namespace_id` means `namespace`.
+    """
     return namespace.conversion.namespaces.get(namespace_id) if namespace_id else namespace
 
 

@@ -1,4 +1,8 @@
-"""Entities with their aliases. An omitted entity is stored as disabled: otherwise a login would create a new one."""
+"""Convert entities with their aliases.
+
+An entity is *carried* if it is converted, and *omitted* if it cannot be. An omitted entity is stored as disabled,
+because a login would otherwise create a new entity.
+"""
 
 from typing import Final
 
@@ -49,7 +53,7 @@ def _convert_entity(namespace: SourceNamespace, fields: ProtobufFields, local_al
         item.report_write_time(entity.updated / 1e6)
         if len({alias.mount_accessor for alias in entity.aliases}) < len(entity.aliases):
             item.report_change("it has several aliases on one auth method: delete all but one, or its logins may fail")
-    if not item.is_carried:
+    if not item.is_converted:
         _put_disabled_entity(namespace, entity)
 
 
@@ -78,7 +82,10 @@ def _put_entity(tx: Transaction, entity: Entity) -> None:
 
 
 def _put_disabled_entity(namespace: SourceNamespace, entity: Entity) -> None:
-    """Store an omitted entity as disabled. Also disable any entity with the same alias: logins would map to it."""
+    """Store an omitted entity as disabled.
+
+    Also disable any other entity with the same alias, because the omitted entity's logins would map to that entity.
+    """
     conflicting_ids = set()
     aliases = {}
     with namespace.components.identity.view.transaction() as tx:
@@ -94,7 +101,10 @@ def _put_disabled_entity(namespace: SourceNamespace, entity: Entity) -> None:
 
 
 def disable_entity(namespace: SourceNamespace, entity_id: str, reason: str) -> None:
-    """Disable a stored entity that has lost a restriction, and report it as an omission that needs consent."""
+    """Disable a stored entity, because an access restriction that applied to its logins could not be converted.
+
+    The entity is reported as an omission, which needs the operator's consent.
+    """
     with namespace.components.identity.view.transaction() as tx:
         if entity := entities.get(tx, entity_id):
             entities.put(tx, entity, replace(entity, disabled=True))

@@ -1,4 +1,8 @@
-"""Groups and their members. An omitted group keeps its members, and gets a policy that denies them everything."""
+"""Convert groups and their members.
+
+A group that cannot be converted is reported as omitted. It is stored under a placeholder name with its members, and
+gets a policy that denies them everything.
+"""
 
 from collections.abc import Callable, Iterator
 from typing import Final
@@ -41,7 +45,7 @@ def convert_memberships(namespace: SourceNamespace) -> None:
 
 
 def _iter_groups(namespace: SourceNamespace) -> Iterator[tuple[Record, ProtobufFields]]:
-    """Yield the groups, except those that name another namespace: OpenBao deletes them when it unseals."""
+    """Yield the groups, except those with another namespace's ID, because OpenBao deletes those when it unseals."""
     mount = namespace.mounts["identity/"]
     for record in mount.scan("packer/group/buckets/", include_processed=True):
         with buckets.require_readable(record):
@@ -68,14 +72,14 @@ def _convert_group(namespace: SourceNamespace, fields: ProtobufFields) -> None:
             raise Omitted(_ALIAS_CONFLICT_REASON)
         groups.put(item.tx.at(store.view), None, group)
         item.report_write_time(group.updated / 1e6)
-    if item.is_carried:
+    if item.is_converted:
         return
     with store.view.transaction() as tx:
         groups.put(
             tx, None, replace(group, name=f"omitted-{group.id}", alias=None if conflicting_group else group.alias)
         )
     _deny_members(namespace, group.id, "it cannot be converted")
-    if conflicting_group:  # a login that reports the alias joins only that group
+    if conflicting_group:  # logins with the shared alias now join only the conflicting group
         _deny_members(namespace, conflicting_group.id, _ALIAS_CONFLICT_REASON)
 
 
@@ -98,7 +102,10 @@ def _read_group(namespace: SourceNamespace, fields: ProtobufFields) -> Group:
 
 
 def _deny_members(namespace: SourceNamespace, group_id: str, reason: str) -> None:
-    """Deny everything to the members of a stored group that has lost a restriction, and report an omission."""
+    """Attach the deny-all policy to a stored group, and report an omission.
+
+    Call this if the conversion drops something that may have restricted the members, so that they gain no access.
+    """
     components = namespace.components
     with components.identity.view.transaction() as tx:
         if group := groups.get(tx, group_id):

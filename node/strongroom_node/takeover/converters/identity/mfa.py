@@ -1,4 +1,8 @@
-"""Login MFA: methods, enforcements and TOTP seeds. An enforcement is stored even if all its methods are omitted."""
+"""Convert login MFA: methods, enforcements and TOTP seeds.
+
+A record is *omitted* if it cannot be converted, and *carried* if it is converted. An enforcement is stored even if all
+its methods are omitted, so that the logins that it applies to fail instead of skipping MFA.
+"""
 
 from base64 import b32decode
 from collections.abc import Callable
@@ -131,7 +135,7 @@ def _convert_enforcement(namespace: SourceNamespace, record: Record) -> None:
     with owner.item(f"identity/mfa/login-enforcement/{enforcement.name}", "mfa_enforcements") as item:
         item.claim(record)
         item.track(fields)
-    if not item.is_carried:
+    if not item.is_converted:
         enforcement = replace(enforcement, mfa_method_ids=())
     methods = list(filter(None, (_find_method(owner, method_id) for method_id in enforcement.mfa_method_ids)))
     _put_enforcement(owner, enforcement, methods, "")
@@ -196,7 +200,8 @@ def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFi
             inline_key = fields.text(9)
             key = inline_key if record is None else item.read_json(record).text("key")
             if not key:
-                raise Obsolete  # a merge in Vault moves the settings but not the key, so no code was accepted
+                # Merging entities in Vault moves a seed's settings but not its key, so the seed was already unusable.
+                raise Obsolete
             seed = TOTP(secret=b32decode(key + "=" * (-len(key) % 8)), **_read_totp_parameters(fields)).validate()
             tx = item.tx.at(namespace.components.identity.mfa.view)
             tx.put(f"{records.SECRET}{method_id}/{entity_id}", records.encode(seed))

@@ -7,8 +7,8 @@ from strongroom_node.engines.identity.oidc import jws, store
 from strongroom_node.engines.identity.oidc.clients import CLIENT_TYPES
 from strongroom_node.engines.identity.oidc.keys import ROTATION_SECONDS_MIN
 from strongroom_node.engines.identity.oidc.records import (
-    ANY,
     DAY_SECONDS,
+    WILDCARD,
     Assignment,
     Config,
     NamedKey,
@@ -50,7 +50,9 @@ def convert(mount: SourceMount) -> None:
     _convert_table(mount, "oidc_provider/provider/", store.PROVIDERS, _read_provider)
     mount.discard(_PUBLIC_KEYS_PREFIX)
     record = mount.get(f"oidc_provider/provider/{store.DEFAULT}")
-    if record is not None and record.outcome == Outcome.OMITTED:  # the built-in provider would allow every client
+    # If the default provider could not be converted, store one that allows no client. Otherwise the built-in default
+    # provider would apply, and it allows every client.
+    if record is not None and record.outcome == Outcome.OMITTED:
         with mount.item(f"oidc/provider/{store.DEFAULT}") as item:
             tx = item.tx.at(mount.namespace.components.identity.oidc)
             store.PROVIDERS.put(tx, store.DEFAULT, None, OIDCProvider())
@@ -78,7 +80,7 @@ def _read_key(mount: SourceMount, item: Item, fields: JSONFields) -> NamedKey:
         raise Omitted("its algorithm or its rotation period is not supported")
     is_default = item.path == f"oidc/key/{store.DEFAULT}" and tuple(settings.values()) == (
         "RS256",
-        (ANY,),
+        (WILDCARD,),
         DAY_SECONDS,
         DAY_SECONDS,
     )
@@ -154,8 +156,8 @@ def _read_assignment(_mount: SourceMount, _item: Item, fields: JSONFields) -> As
 
 
 def _drop_wildcard(ids: Iterable[str]) -> tuple[str, ...]:
-    """Remove `*`, which matches no entity in Vault's assignments, and every entity here."""
-    return tuple(identity_id for identity_id in ids if identity_id != ANY)
+    """Remove `*` from an assignment's IDs. In Vault it matches no entity, but in this server it would match all."""
+    return tuple(identity_id for identity_id in ids if identity_id != WILDCARD)
 
 
 def _read_client(mount: SourceMount, item: Item, fields: JSONFields) -> OIDCClient:

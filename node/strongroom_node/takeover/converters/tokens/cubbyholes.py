@@ -34,7 +34,11 @@ class CubbyholeConverter:
                 self._mounts.append((mount, _read_salt(namespace)))
 
     def add_owner(self, token: str, cubbyhole_id: str, salted_id: str) -> None:
-        """Record a token's directories: its `cubbyhole_id`, or for a custom token ID, a hash in each mount."""
+        """Record a token as the owner of its cubbyhole directories.
+
+        A directory is named after the token's `cubbyhole_id`. For a custom token ID, the name may instead be a hash,
+        which differs for each mount.
+        """
         directories = [cubbyhole_id]
         if not token.startswith(("hvs.", "s.")):
             directories += [_hash_directory(mount, salt, token, salted_id) for mount, salt in self._mounts]
@@ -43,7 +47,10 @@ class CubbyholeConverter:
                 self._tokens_by_directory.put(directory, token.encode())
 
     def convert(self, namespace: SourceNamespace) -> None:
-        """Convert a namespace's cubbyholes. Their paths are private, so all omissions share one report entry."""
+        """Convert a namespace's cubbyholes.
+
+        The takeover report lists all omitted secrets in one entry, because cubbyhole paths are private.
+        """
         mount = namespace.mounts[_MOUNT]
         for record in mount.scan():
             with mount.item("", "cubbyhole_secrets") as item:

@@ -47,8 +47,8 @@ def read_live_token(
 ) -> tuple[TokenEntry, JSONFields]:
     """Return a token's entry without its key and parent, and its lease's `auth`.
 
-    `salted_id` is the token's salted ID in the source. The lease is claimed for the item. Raises Obsolete for an
-    expired or revoked token.
+    `salted_id` is the token's salted ID in the source. The lease record becomes part of `item`, so it is converted or
+    omitted together with the token. Raises Obsolete for an expired or revoked token.
     """
     entry = _read_record(fields)
     lease_id = posixpath.normpath(f"{entry.path}/{salted_id}").lstrip("/") + namespace.namespace.suffix
@@ -82,7 +82,10 @@ def read_live_token(
 
 
 def _read_record(fields: JSONFields) -> TokenEntry:
-    """Read the fields that never cause an omission. Early versions of Vault stored them under Go's names."""
+    """Read the token's fields that need no check for unsupported values.
+
+    Early versions of Vault stored these fields under their Go struct field names, such as `NumUses`.
+    """
     fields.ignore("external_id")
     uses = [count for count in (fields.integer("num_uses"), fields.integer("NumUses")) if count]
     return TokenEntry(
@@ -109,7 +112,7 @@ def find_auth_mount(namespace: SourceNamespace, entry: TokenEntry) -> SourceMoun
 
 
 def require_supported(namespace: SourceNamespace, entry: TokenEntry, fields: JSONFields, auth: JSONFields) -> None:
-    """Raise Omitted for a token that would have more access here than it had."""
+    """Raise Omitted for a token that would have more access after the takeover than it had in the source."""
     if fields.choice("type", TOKEN_TYPES) not in {"default", "service"}:
         raise Omitted("it is not a service token")
     if (fields.text("namespace_id") or ROOT_ID) != namespace.namespace.id:
@@ -127,7 +130,7 @@ def require_supported(namespace: SourceNamespace, entry: TokenEntry, fields: JSO
 def complete_entry(
     mount: SourceMount, item: Item, entry: TokenEntry, fields: JSONFields, auth: JSONFields, token: str
 ) -> TokenEntry:
-    """Add the fields that depend on the target, and what the auth method needs to renew the token."""
+    """Add the fields that depend on the target cluster, and the data that the auth method needs to renew the token."""
     namespace = mount.namespace.namespace
     components = mount.namespace.components
     with omit_on_error("it is bound to something other than IP addresses"):

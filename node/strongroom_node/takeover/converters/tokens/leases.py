@@ -35,7 +35,7 @@ def convert_leases(namespace: SourceNamespace, owners: OwnerIndex, omissions: Om
             if error := fields.text("revokeErr"):
                 lease = _mark_irrevocable(lease, error, now)
             index.put(item.tx, lease, None)
-        if mount is not None and item.is_carried and 0 < lease.expire_time <= now:
+        if mount is not None and item.is_converted and 0 < lease.expire_time <= now:
             mount.report_expired_lease()
         omissions.count(item, LEASES)
 
@@ -90,7 +90,8 @@ def _assign_owner(namespace: SourceNamespace, item: Item, lease: Lease, token: s
     if owner is None:
         return lease
     if owner.outcome is not Outcome.CARRIED:
-        # Without a record, the owner is only assumed to be omitted, which does not justify revoking a live credential.
+        # If the token's source record was not found, the token is only assumed to be omitted. The lease then keeps its
+        # expiry, because an assumption does not justify revoking a live credential.
         return lease if owner.record is None else _cap_expiry(lease, namespace.conversion.now)
     namespace.components.tokens.link_owner(item.tx, owner.key)
     return replace(lease, token=owner.key)

@@ -14,7 +14,10 @@ _REASONS_MAX: Final = 8
 
 
 def build_omission_path(mount: SourceMount | None) -> str:
-    """Return the report path for omitted tokens and leases: the mount's path if omitted, else its lease lookup path."""
+    """Return the path under which the report lists a mount's omitted tokens and leases.
+
+    This is the mount's own path if the whole mount is omitted, and its path below `sys/leases/lookup/` otherwise.
+    """
     if mount is None:
         return "sys/leases/lookup/"
     return mount.entry.path if mount.omission else "sys/leases/lookup/" + mount.entry.path
@@ -35,7 +38,7 @@ class OmissionCounter:
             counts[item.omission if is_listed else "other reasons", kind] += 1
 
     def report(self) -> None:
-        """Add the counts to the reasons in the report."""
+        """Write one report entry per path, which lists each reason for omission with its counts."""
         for path, counts in self._counts.items():
             totals = defaultdict(list)
             for (reason, kind), count in sorted(counts.items()):

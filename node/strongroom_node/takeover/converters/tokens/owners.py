@@ -1,8 +1,11 @@
-"""The outcome of each token, which determines the outcome of its children, leases and cubbyholes."""
+"""The conversion outcome of each token, which determines the outcome of its children, leases and cubbyholes.
+
+A token is *carried* (converted), *obsolete* (dropped because no client can use it) or *omitted* (not convertible).
+"""
 
 from typing import NamedTuple
 
-from strongroom_node.namespaces.names import parse_suffix
+from strongroom_node.namespaces.names import parse_namespace_suffix
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.takeover.context import Conversion, SourceNamespace
 from strongroom_node.takeover.errors import Omitted
@@ -10,7 +13,10 @@ from strongroom_node.takeover.records import Outcome, Record
 
 
 class OwnerToken(NamedTuple):
-    """A source token's outcome, with its new salted ID (`key`) if carried, or else its source `record` if known."""
+    """The conversion outcome of a token of the source cluster.
+
+    For a carried token, `key` is its new salted ID. For any other token, `record` is its source record, if known.
+    """
 
     outcome: Outcome
     key: str = ""
@@ -18,7 +24,7 @@ class OwnerToken(NamedTuple):
 
 
 class OwnerIndex:
-    """Finds tokens by their plaintext: the carried ones in the target, and the others in an index on disk."""
+    """Finds tokens by their plaintext: carried tokens in the new store, and the others in an index on disk."""
 
     def __init__(self, conversion: Conversion) -> None:
         self._conversion = conversion
@@ -38,7 +44,7 @@ class OwnerIndex:
         Raises Omitted if neither that namespace nor an ancestor issued the token.
         """
         namespaces = self._conversion.namespaces
-        home = namespaces.get(parse_suffix(token), namespaces[ROOT_ID])
+        home = namespaces.get(parse_namespace_suffix(token), namespaces[ROOT_ID])
         if not namespace.path.startswith(home.path):
             raise Omitted("it belongs to a token of an unrelated namespace")
         tokens = home.components.tokens

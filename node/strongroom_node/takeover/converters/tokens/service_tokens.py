@@ -1,4 +1,8 @@
-"""Convert a namespace's service tokens, parents first. The child of an obsolete or omitted token is dropped."""
+"""Convert a namespace's service tokens, parents first.
+
+A token is *carried* (converted), *obsolete* (dropped because no client can use it) or *omitted* (dropped because it
+cannot be converted). If a token is dropped, its children are dropped too.
+"""
 
 from typing import Final
 
@@ -18,7 +22,7 @@ _PREFIX: Final = "sys/token/id/"
 
 
 class TokenConverter:
-    """Converts the tokens of one namespace. Those of its ancestors must be converted already."""
+    """Converts the tokens of one namespace. The tokens of its ancestor namespaces must be converted first."""
 
     def __init__(
         self, namespace: SourceNamespace, owners: OwnerIndex, cubbyholes: CubbyholeConverter, omissions: OmissionCounter
@@ -29,7 +33,7 @@ class TokenConverter:
         self._omissions = omissions
 
     def convert_all(self) -> None:
-        """Convert the tokens in key order, and then those whose parent came later."""
+        """Convert the tokens in key order. A token whose parent is not converted yet waits for a second pass."""
         for record in self._namespace.scan(_PREFIX):
             token, parent_token = _peek_ids(record)
             parent = self._find_parent(parent_token)
@@ -65,7 +69,7 @@ class TokenConverter:
             token = fields.text("id", "ID")
             self._cubbyholes.add_owner(token, fields.text("cubbyhole_id"), salted_id)
             self._put_token(item, fields, token, salted_id)
-        if not item.is_carried:
+        if not item.is_converted:
             self._owners.add_uncarried(token, record)
             self._omissions.count(item, TOKENS)
 
@@ -74,7 +78,7 @@ class TokenConverter:
         entry, auth = entries.read_live_token(namespace, item, fields, salted_id)
         mount = entries.find_auth_mount(namespace, entry)
         item.path = build_omission_path(mount)
-        # Old versions of Vault left the parent in the record of an orphan, so a missing parent revokes nothing.
+        # A token whose parent is missing stays valid, because old Vault versions left the parent ID in orphan tokens.
         parent = self._find_parent(fields.text("parent", "Parent"))
         if parent is not None and parent.outcome is Outcome.OBSOLETE:
             raise Obsolete

@@ -4,7 +4,7 @@ from typing import Final
 
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.converters.tokens.cubbyholes import CubbyholeConverter
-from strongroom_node.takeover.converters.tokens.keys import convert_keys
+from strongroom_node.takeover.converters.tokens.keys import convert_token_keys
 from strongroom_node.takeover.converters.tokens.leases import convert_leases
 from strongroom_node.takeover.converters.tokens.omissions import OmissionCounter
 from strongroom_node.takeover.converters.tokens.owners import OwnerIndex
@@ -15,13 +15,13 @@ _INDEXES: Final = ("sys/token/accessor/", "sys/token/parent/", "sys/token/salt",
 
 
 def convert_tokens(root: SourceNamespace) -> None:
-    """Convert the tokens of all namespaces in the call for the root namespace, and do nothing in the other calls.
+    """Convert the tokens of all namespaces when called for the root namespace. Do nothing for any other namespace.
 
     A token can own leases and cubbyholes in descendant namespaces, so all namespaces share one index of owners.
     """
     if not root.namespace.is_root:
         return
-    convert_keys(root)
+    convert_token_keys(root)
     owners = OwnerIndex(root.conversion)
     cubbyholes = CubbyholeConverter(root.conversion, owners)
     for namespace in root.conversion.namespaces.values():

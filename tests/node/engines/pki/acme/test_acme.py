@@ -388,7 +388,9 @@ async def test_tidy_does_not_move_an_account_without_a_certificate_to_the_renewa
 
 
 async def test_first_certificate_releases_the_account_quota_after_a_tidy(acme, monkeypatch):
-    monkeypatch.setitem(quotas.QUOTAS, quotas.NEW_ACCOUNTS, quotas.QUOTAS[quotas.NEW_ACCOUNTS]._replace(limit=1))
+    monkeypatch.setitem(
+        quotas.QUOTAS, quotas.NEW_ACCOUNTS_QUOTA, quotas.QUOTAS[quotas.NEW_ACCOUNTS_QUOTA]._replace(limit=1)
+    )
     first = Client(acme, BASE)
     await first.register()
     await acme.request("update", "tidy", {"tidy_acme": True})

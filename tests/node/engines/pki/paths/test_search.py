@@ -120,7 +120,7 @@ async def test_unreplaced_filter_finds_successors_despite_many_subdomains(ca_mou
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
 async def test_tidy_deletes_only_expired_certificates(ca_mount, issue, monkeypatch):
-    monkeypatch.setattr(tidy, "PAGE_MAX", 2)
+    monkeypatch.setattr(tidy, "CERTIFICATES_PER_TRANSACTION_MAX", 2)
     expired = [await issue(f"{number}.example.com", 1) for number in range(5)]
     valid, revoked = await issue("x.example.com", 9), await issue("y.example.com", 1)
     await ca_mount.request("update", "revoke", {"serial_number": revoked})

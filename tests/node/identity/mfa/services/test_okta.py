@@ -4,7 +4,7 @@ from support.fakes.mfa_services import FakeOkta
 
 from strongroom_node.identity.mfa.records import OktaSettings
 from strongroom_node.identity.mfa.services.okta import confirm
-from strongroom_node.identity.mfa.services.service import CONFIRM_TIMEOUT_SECONDS, FactorRejected
+from strongroom_node.identity.mfa.services.service import PUSH_APPROVAL_TIMEOUT_SECONDS, FactorRejected
 from strongroom_node.sdk.web import WebRequestFailed
 
 SETTINGS = OktaSettings(org_name="acme", api_token=FakeOkta.token, base_url="okta.example")
@@ -38,7 +38,7 @@ async def test_unanswered_push_times_out(environment, caller, okta, clock):
     before = clock()
     with pytest.raises(FactorRejected, match="push was not approved"):
         await confirm(environment(okta), SETTINGS, caller("slow"))
-    assert clock() - before == pytest.approx(CONFIRM_TIMEOUT_SECONDS, abs=2)
+    assert clock() - before == pytest.approx(PUSH_APPROVAL_TIMEOUT_SECONDS, abs=2)
 
 
 async def test_primary_email_mode_rejects_other_identifiers(environment, caller, okta):

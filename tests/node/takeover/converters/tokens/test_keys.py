@@ -10,7 +10,7 @@ from support.takeover.tokens import SECOND, build_batch_token, put_token
 
 from strongroom_node.core.ceremonies.endpoints import handle_ceremony_request
 from strongroom_node.sdk.errors import PermissionDenied
-from strongroom_node.tokens.vault_tokens import KEYS_PATH
+from strongroom_node.tokens.vault_tokens import VAULT_BATCH_KEYS_PATH
 
 pytestmark = pytest.mark.integration
 
@@ -66,7 +66,7 @@ async def test_source_batch_token_keys_are_deleted_after_the_largest_max_ttl(tmp
             node.time = START + seconds
             assert bool(components.tokens.lookup(token)) is is_valid
             await node.core.periodic.run_hooks()
-            assert bool(components.tokens.view.get(KEYS_PATH)) is is_valid
+            assert bool(components.tokens.view.get(VAULT_BATCH_KEYS_PATH)) is is_valid
 
 
 async def test_rekey_deletes_the_source_batch_token_keys(tmp_path):
@@ -79,7 +79,7 @@ async def test_rekey_deletes_the_source_batch_token_keys(tmp_path):
         for share in storage.shares[:2]:
             await send("sys/rekey/update", {"key": share, "nonce": nonce})
         assert node.core.components.tokens.lookup(token) is None
-        assert node.core.components.tokens.view.get(KEYS_PATH) is None
+        assert node.core.components.tokens.view.get(VAULT_BATCH_KEYS_PATH) is None
 
 
 async def test_oidc_access_token_works_only_at_the_userinfo_of_its_provider(tmp_path):

@@ -29,7 +29,8 @@ _ROLE_STRING_FIELDS: Final = (
 def convert(mount: SourceMount) -> None:
     """Convert the configuration, the roles and the static roles."""
     if record := mount.get("config/root"):
-        with mount.item("config/root", is_essential=True) as item:  # without it, the node's credentials are used
+        # This item is essential because, without it, the mount would fall back to the node's own AWS credentials.
+        with mount.item("config/root", is_essential=True) as item:
             ROOT.put(item.tx, "", None, _read_root(item.read_json(record)))
     if record := mount.get("config/lease"):
         with mount.item("config/lease", is_essential=True) as item:
@@ -89,7 +90,7 @@ def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSON
     if any(other.username == role.username for other in static_roles.STATIC_ROLES.all(mount.view).values()):
         raise Omitted("another static role has the same user, and they would delete each other's keys")
     now = mount.conversion.now
-    # Vault before 1.19 restarted the period at each unseal.
+    # Vault before 1.19 stored no expiration, because it restarted the rotation period at each unseal.
     due_at = key.time("expiration") or now + role.rotation_period
     role = replace(
         role,

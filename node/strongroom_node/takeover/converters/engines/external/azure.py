@@ -105,7 +105,10 @@ def _read_application(fields: JSONFields, object_id: str, tenant_id: str, change
 
 
 def _match_assignments(application: Application, role: Role) -> Application:
-    """Match Vault's assignments to the role's grants. Otherwise the role's next write would delete them as surplus."""
+    """Match the Azure role assignments that Vault created to the role's `azure_roles`.
+
+    Otherwise the next update of the role would delete the assignments as unused.
+    """
     if len(application.assignment_ids) != len(role.azure_roles):
         raise Omitted("its role assignments do not match its azure_roles")
     derived_ids = (applications.build_assignment_id(application, grant).lower() for grant in role.azure_roles)

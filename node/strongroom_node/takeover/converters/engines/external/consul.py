@@ -4,7 +4,7 @@ from typing import Any, Final
 from uuid import UUID
 
 from strongroom_node.engines.consul import config, credentials, roles
-from strongroom_node.engines.consul.engine import ACCESS
+from strongroom_node.engines.consul.engine import ACCESS_CONFIG
 from strongroom_node.engines.consul.roles import ROLES, Role
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
 from strongroom_node.takeover.converters.requests import build_request
@@ -20,7 +20,7 @@ def convert(mount: SourceMount) -> None:
             fields = item.read_json(record)
             request = build_request(config.PATHS, "config/access", {name: fields.text(name) for name in config.FIELDS})
             with omit_on_error("its address, scheme or token is invalid"):
-                ACCESS.put(item.tx, "", None, config.parse_config(request))
+                ACCESS_CONFIG.put(item.tx, "", None, config.parse_config(request))
     for record in mount.scan("policy/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
             data = _read_role_fields(item.read_json(record))
@@ -43,7 +43,7 @@ def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
 
 
 def convert_lease(mount: SourceMount, _item: Item, lease: SourceLease) -> ConvertedLease:
-    """Convert the lease of a token. Vault stores its accessor under the name `token`."""
+    """Convert the lease of a Consul token. Vault stores the token's accessor in the lease's `token` field."""
     if lease.internal.text("version") != "token":
         raise Omitted("it is a token of the legacy ACL system, removed in Consul 1.11")
     role_name = lease.internal.text("role")

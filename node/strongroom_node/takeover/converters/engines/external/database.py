@@ -23,7 +23,7 @@ from strongroom_node.engines.database.records import (
 from strongroom_node.engines.database.statements import parse_statements
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
-from strongroom_node.takeover.converters.core.plugins import adopt_plugin
+from strongroom_node.takeover.converters.core.plugins import prepare_external_plugin
 from strongroom_node.takeover.converters.engines.external.wal import (
     STATIC_ROTATION_WAL_KIND,
     InterruptedRotations,
@@ -49,7 +49,7 @@ _CONNECTION_DETAIL_FIELDS: Final = (
 
 
 def convert(mount: SourceMount) -> None:
-    """Convert the connections, and then the roles of the carried connections."""
+    """Convert the connections, and then the roles whose connections were not omitted."""
     root_wal = InterruptedRotations(mount, "rotateRootWALKey", "ConnectionName")
     for record in mount.scan("config/"):
         version = _select_external_version(mount, record)
@@ -75,8 +75,11 @@ def _select_external_version(mount: SourceMount, record: Record) -> str | None:
     except FormatInvalid:
         return None  # the error is reported when the connection is converted
     has_builtin = name in registry.list_names()
-    was_external = not name.endswith("-database-plugin")  # otherwise a deregistered plugin would run again
-    return adopt_plugin(mount.namespace, "database", name, version, has_builtin=has_builtin, was_external=was_external)
+    # Only a missing built-in plugin may be replaced by a plugin file, so that a deregistered plugin does not run again.
+    was_external = not name.endswith("-database-plugin")
+    return prepare_external_plugin(
+        mount.namespace, "database", name, version, has_builtin=has_builtin, was_external=was_external
+    )
 
 
 def _convert_connection(
@@ -159,7 +162,7 @@ def _validate_statements(config: Config | None, *statement_lists: tuple[str, ...
 def _read_role(mount: SourceMount, item: Item, fields: JSONFields) -> Role:
     config = _find_connection(mount, item, fields.text("db_name"))
     fields.ignore("name")
-    statements = fields.object("statements")  # before Vault 0.10, each kind had one string
+    statements = fields.object("statements")  # before Vault 0.10, each field was a string, not a list
     role = Role(
         db_name=fields.text("db_name"),
         creation_statements=read_list_or_single(statements, "creation", "creation_statements", "creation_statments"),
@@ -245,7 +248,10 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
 
 @lru_cache(maxsize=CONNECTIONS_MAX)
 def _list_hosts(plugin_name: str, url: str, host: str, port: int) -> tuple[str, ...]:
-    """Return a connection's servers. Without the cache, parsing the URL takes half the time to convert a lease."""
+    """Return a connection's servers.
+
+    The result is cached, because parsing the URL for every lease would double the time needed to convert a lease.
+    """
     address = parse_address(Config(plugin_name=plugin_name, connection_url=url, host=host, port=port)).address
     return tuple(f"{name}:{number}" for name, number in address.hosts)
 

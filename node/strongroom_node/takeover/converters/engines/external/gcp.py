@@ -86,7 +86,10 @@ def _read_impersonated_account(fields: JSONFields) -> ImpersonatedAccount:
 
 
 def _convert_managed_account(item: Item, records: Records[ManagedAccount], name: str, fields: JSONFields) -> None:
-    """Store a roleset or static account. Its ledger records the IAM bindings and keys that must be deleted with it."""
+    """Store a roleset or static account, and update the ledger of its service account.
+
+    The ledger is the record of the IAM bindings and keys that must be deleted with the roleset or static account.
+    """
     fields.ignore("Name", "RawBindings")
     is_roleset = records is ROLESETS
     account = _read_managed_account(fields, _read_account_name(fields.object("AccountId") if is_roleset else fields))
@@ -146,7 +149,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
         requested_at=lease.issue_time,
         key_id=key["id"],
     )
-    return ConvertedLease(keys.KEY.name, msgspec.to_builtins(converted))
+    return ConvertedLease(keys.KEY_SECRET_TYPE.name, msgspec.to_builtins(converted))
 
 
 def _compute_source_digest(mount: SourceMount, key: str) -> str:

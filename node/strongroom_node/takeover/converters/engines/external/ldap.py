@@ -21,7 +21,7 @@ from strongroom_node.engines.ldap.records import (
     validate_nested_name,
 )
 from strongroom_node.engines.ldap.templates import build_template_values, generate_username, plan_account, render_ldif
-from strongroom_node.namespaces.names import parse_suffix
+from strongroom_node.namespaces.names import parse_namespace_suffix
 from strongroom_node.sdk.ldap.entries import normalize_dn
 from strongroom_node.sdk.ldap.ldif import DeleteRecord
 from strongroom_node.sdk.namespace import ROOT_ID
@@ -166,7 +166,8 @@ def _convert_static_role(
 def _convert_library_set(mount: SourceMount, item: Item, name: str, fields: JSONFields) -> None:
     usernames = tuple(dict.fromkeys(fields.texts("service_account_names")))
     for key in (f"{prefix}/{username}" for username in usernames for prefix in ("checkout", "password")):
-        if record := mount.get(key):  # claim first, so that they are carried or omitted with the set
+        # Claim the check-out and password records first, so that they are converted or omitted together with the set.
+        if record := mount.get(key):
             item.claim(record)
     data = {
         "service_account_names": usernames,
@@ -217,9 +218,9 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
 def _convert_check_out(mount: SourceMount, item: Item, lease: SourceLease) -> dict[str, Any]:
     """Link a lease to its check-out, and identify the borrower's token as our engine does.
 
-    A lease remains after a check-in, and its expiry must not end a later check-out. Only the password in the stored
-    response identifies its check-out, and a renewal drops the response. Without the response the lease counts as
-    current, so that its expiry rotates the password.
+    In Vault, a lease still exists after a check-in, and its expiry must not end a later check-out. The only link from a
+    lease to its check-out is the password in the lease's stored response, which a renewal removes. A lease without that
+    response is assumed to belong to the current check-out, so that its expiry rotates the password.
     """
     username = lease.internal.text("service_account_name")
     internal = {"set_name": lease.internal.text("set_name"), "service_account_name": username, "check_out": lease.id}
@@ -240,7 +241,7 @@ def _convert_check_out(mount: SourceMount, item: Item, lease: SourceLease) -> di
 def _hash_token(mount: SourceMount, token: str) -> str:
     """Return the hash of a token's storage key, by which our engine identifies the token."""
     namespaces = mount.conversion.namespaces
-    token_namespace = namespaces.get(parse_suffix(token), namespaces[ROOT_ID])
+    token_namespace = namespaces.get(parse_namespace_suffix(token), namespaces[ROOT_ID])
     return hash_name(token_namespace.components.tokens.compute_key(token))
 
 

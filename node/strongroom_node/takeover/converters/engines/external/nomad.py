@@ -23,7 +23,7 @@ def convert(mount: SourceMount) -> None:
             access = {name: fields.text(name) for name in _ACCESS_STRING_FIELDS}
             length = fields.integer("max_token_name_length")
             request = build_request(config.PATHS, "config/access", {**access, "max_token_name_length": length})
-            with omit_on_error("its address or token is invalid: NOMAD_ADDR and Unix sockets are not used"):
+            with omit_on_error("its address or token is invalid; NOMAD_ADDR and Unix sockets are not supported"):
                 ACCESS.put(item.tx, "", None, config.update_config(None, request))
     if record := mount.get("config/lease"):
         with mount.item("config/lease", is_essential=True) as item:  # without it, tokens would live longer

@@ -24,7 +24,10 @@ class WALEntry(NamedTuple):
 
 
 def scan_wal(mount: SourceMount) -> Iterator[WALEntry]:
-    """Yield the entries that are still pending. An unreadable one is skipped, and later omitted as unknown."""
+    """Yield the WAL entries that the takeover has not yet processed.
+
+    An unreadable entry is skipped here. The takeover later reports it as an unknown record that was omitted.
+    """
     for record in mount.scan("wal/"):
         try:
             fields = JSONFields.decode(record.peek())
@@ -35,7 +38,10 @@ def scan_wal(mount: SourceMount) -> Iterator[WALEntry]:
 
 
 def omit_wal_entries(mount: SourceMount, *name_fields: str) -> None:
-    """Omit the entries of interrupted creations and deletions. One of `name_fields` names the object."""
+    """Report the WAL entries of interrupted creations and deletions as omitted from the takeover.
+
+    `name_fields` are the fields of an entry that may hold the name of the external object.
+    """
     for entry in scan_wal(mount):
         name = entry.data.raw(*name_fields)
         subject = f"{entry.kind} {name}" if isinstance(name, str) else entry.kind
@@ -54,7 +60,10 @@ class InterruptedRotations:
                 self._entries[str(entry.data.raw(name_field))].append(entry)
 
     def claim_latest(self, item: Item, name: str, is_current: Callable[[JSONFields], bool]) -> JSONFields:
-        """Claim the newest entry for `name` that satisfies `is_current`, and return its data, or an empty object."""
+        """Return the data of the latest entry for `name` that satisfies `is_current`, or an empty object.
+
+        `item` claims the entry, which means that the entry is converted or omitted together with the item.
+        """
         entries = [entry for entry in self._entries.get(name, ()) if is_current(entry.data)]
         if not entries:
             return JSONFields(None)

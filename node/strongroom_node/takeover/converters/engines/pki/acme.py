@@ -35,7 +35,7 @@ _UNKNOWN_BINDING_ID: Final = "unknown"
 
 
 def convert_acme(mount: SourceMount) -> None:
-    """Convert everything but orders and authorizations. If the settings are omitted, ACME is disabled."""
+    """Convert all ACME data except orders and authorizations. If the settings cannot be converted, ACME is disabled."""
     if config := mount.get("config/acme"):
         with mount.item("config/acme") as item:
             CONFIG.put(item.tx, "", None, _read_config(mount, item.read_json(config)))
@@ -44,7 +44,7 @@ def convert_acme(mount: SourceMount) -> None:
         with mount.item(f"eab/{record.name}", "acme_bindings") as item:
             BINDINGS.put(item.tx, record.name, None, _read_binding(record.name, item.read_json(record)))
     has_orders = False
-    for record in mount.scan("acme/accounts/"):  # an account precedes its own records
+    for record in mount.scan("acme/accounts/"):  # an account sorts before its orders and certificates
         account_id, _, key = record.name.partition("/")
         kind, _, name = key.partition("/")
         if kind in {"orders", "authorizations"}:
@@ -76,7 +76,7 @@ def _read_config(mount: SourceMount, fields: JSONFields) -> Config:
         return validate_config(cast("PKIEngine", mount.engine), config)
 
 
-def _read_directory(fields: JSONFields) -> str:
+def _read_acme_directory(fields: JSONFields) -> str:
     return fields.text("acme-directory").strip("/")
 
 
@@ -87,7 +87,7 @@ def _read_binding(binding_id: str, fields: JSONFields) -> ExternalAccountBinding
     if not secret or not is_id(binding_id):
         raise Omitted("it has no key, or its ID is invalid")
     return ExternalAccountBinding(
-        secret=secret, directory=_read_directory(fields), created=int(fields.time("created-on"))
+        secret=secret, directory=_read_acme_directory(fields), created=int(fields.time("created-on"))
     )
 
 
@@ -101,7 +101,7 @@ def _convert_account(item: Item, account_id: str, fields: JSONFields) -> None:
     account = ACMEAccount(
         key=encode_jwk(key),
         thumbprint=key.thumbprint(),
-        directory=_read_directory(fields),
+        directory=_read_acme_directory(fields),
         created=int(fields.time("account-created-date")),
         status=fields.choice("status", _STATUSES),
         contact=fields.texts("contact"),

@@ -10,7 +10,7 @@ from strongroom_node.engines.pki.engine import (
     load_issuer,
 )
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
-from strongroom_node.engines.pki.paths.revoke import DEFERRED_REVOCATIONS
+from strongroom_node.engines.pki.paths.revoke import DEFERRED_REVOCATION_PREFIX
 from strongroom_node.engines.pki.records import RevocationRecord
 from strongroom_node.engines.pki.revocation import record_revocation
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
@@ -29,7 +29,7 @@ from strongroom_storage.transaction import Transaction
 
 
 class _IssuerIndex:
-    """The carried issuers of a mount, by ID and by subject."""
+    """The issuers of a mount that were converted successfully, by ID and by subject."""
 
     def __init__(self, mount: SourceMount) -> None:
         directory = load_directory(mount.view, ISSUER_DIRECTORY)
@@ -44,8 +44,8 @@ class _IssuerIndex:
     def find_signer(self, certificate: ParsedCertificate) -> str:
         """Return the ID of the issuer of a stored certificate, or "".
 
-        The signature is checked only if the key ID matches no single CA, because the mount has already signed or
-        verified each stored certificate.
+        The signature is checked only if the authority key ID does not identify exactly one CA. Otherwise the key ID is
+        enough, because the mount has already signed or verified each stored certificate.
         """
         candidates = self._by_subject.get(certificate.issuer, [])
         authority_key_id = decode_authority_key_id(certificate.extensions)
@@ -85,7 +85,10 @@ def convert_certificates(mount: SourceMount) -> None:
 
 
 def _put_issuer_revocation(tx: Transaction, fields: JSONFields, issuers: _IssuerIndex) -> None:
-    """Add a revoked issuer, even an omitted one, to its parent's CRL. Vault may have no revocation record for it."""
+    """Add a revoked issuer to its parent's CRL, even if the issuer itself was not converted.
+
+    Vault may have no revocation record for a revoked issuer.
+    """
     if revoked_at := read_revocation_time(fields):
         certificate = ParsedCertificate(parse_pem_blocks(fields.text("certificate"))[0].der)
         for parent_id, parent in issuers.by_id.items():
@@ -119,7 +122,8 @@ def _put_revocation(
 ) -> None:
     """Store a revocation unless it exists. As in Vault, the default issuer's CRL lists it if its issuer is unknown.
 
-    A serial number has one record. If another CA has revoked the same number, this revocation gets only a CRL entry.
+    Only one revocation record can be stored per serial number. If another CA has revoked the same number, this
+    revocation gets only a CRL entry.
     """
     serial = format_serial_key(certificate.serial_number)
     issuer = issuers.by_id.get(issuer_id)
@@ -136,7 +140,7 @@ def _put_revocation(
         return
     tx.put(REVOKED_PREFIX + serial, records.encode(revocation))
     if issuer is None:
-        tx.put(DEFERRED_REVOCATIONS + serial, b"")
+        tx.put(DEFERRED_REVOCATION_PREFIX + serial, b"")
         if issuers.default is not None:
             put_pending_entry(
                 tx, issuers.default.ca_id, not_after, serial, encode_entry(certificate.serial_number, revoked_at)

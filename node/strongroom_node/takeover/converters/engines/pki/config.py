@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.pki.engine import CLUSTER, CRL_CONFIG, DEFAULT_CRL_CONFIG, URLS
+from strongroom_node.engines.pki.engine import CLUSTER_CONFIG, CRL_CONFIG, DEFAULT_CRL_CONFIG, URLS
 from strongroom_node.engines.pki.paths.crl import validate_crl_config
 from strongroom_node.engines.pki.paths.tidy import AUTO_TIDY, AutoTidyConfig, TidyOptions
 from strongroom_node.engines.pki.records import CertificateURLs, ClusterURLs, CRLConfig
@@ -19,13 +19,16 @@ _CRL_DURATIONS: Final = ("expiry", "ocsp_expiry", "auto_rebuild_grace_period", "
 
 
 def convert_config(mount: SourceMount) -> None:
-    """Convert the settings. Without its URLs, a mount would issue certificates whose revocation no client checks."""
+    """Convert the settings.
+
+    The URLs are essential, because clients cannot check the revocation of certificates that are issued without them.
+    """
     if record := mount.get("urls"):
         with mount.item("config/urls", is_essential=True) as item:
             URLS.put(item.tx, "", None, read_urls(item.read_json(record)))
     if record := mount.get("config/cluster"):
         with mount.item("config/cluster") as item:
-            CLUSTER.put(item.tx, "", None, _read_cluster(item.read_json(record)))
+            CLUSTER_CONFIG.put(item.tx, "", None, _read_cluster(item.read_json(record)))
     if record := mount.get("config/crl"):
         with mount.item("config/crl") as item:
             CRL_CONFIG.put(item.tx, "", None, _read_crl_config(item.read_json(record)))

@@ -27,7 +27,7 @@ from strongroom_node.takeover.errors import FormatInvalid
 from strongroom_node.takeover.records import Outcome, Record
 
 DER_BYTES_MAX: Final = 512 << 10
-"""Maximum size of a carried CRL, which must fit one record of 1 MiB. The takeover rebuilds a larger CRL."""
+"""Maximum size of an old CRL that is copied unchanged, which must fit one 1 MiB record. A larger CRL is rebuilt."""
 
 _OBSOLETE_KEYS: Final = ("crl", "crls/", "delta-crl", "delta-wal/", "unified-crls/", "unified-delta-wal/")
 
@@ -91,7 +91,7 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
     old_crls = [crl for crl in (complete_crl, delta_crl) if crl]
     highest_number = max((crl.number for crl in old_crls), default=0)
     listed_keys = _iter_pending_keys(mount, ca_id, complete_crl.parsed) if complete_crl else ()
-    # The next CRL number is derived from the stored CRLs, so carry them only if one has the last number used.
+    # The next CRL number is derived from the stored CRLs, so copy them only if one has the last number used.
     if complete_crl and highest_number >= last_number and all(len(crl.der) <= DER_BYTES_MAX for crl in old_crls):
         head = CRLHead(
             number=complete_crl.number,
@@ -131,7 +131,10 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
 
 
 def _iter_pending_keys(mount: SourceMount, ca_id: str, crl: x509.CertificateRevocationList) -> Iterator[str]:
-    """Yield the storage keys of the pending entries that a CRL lists. Other entries stay pending for the next CRL."""
+    """Yield the storage keys of the pending revocations that `crl` already lists.
+
+    A revocation is pending until a complete CRL includes it. Those that `crl` lacks stay pending for the next CRL.
+    """
     for entry in crl:
         serial = format_serial_key(entry.serial_number)
         if packed := mount.view.get(REVOKED_PREFIX + serial):

@@ -11,7 +11,7 @@ from strongroom_node.engines.pki.engine import (
     CRL_SIGNING,
     ISSUER_DIRECTORY,
     ISSUERS_MAX,
-    ISSUING,
+    ISSUING_CERTIFICATES,
     KEY_DIRECTORY,
     KEY_PREFIX,
     LoadedIssuer,
@@ -48,7 +48,7 @@ MIGRATION_LOG: Final = "config/legacyMigrationBundleLog"
 """Vault 1.11 and later write this record when they have imported the legacy bundle, or found none."""
 
 _OCSP_SIGNING: Final = "ocsp-signing"
-_USAGE_BITS: Final = {CRL_SIGNING: 4, ISSUING: 2, _OCSP_SIGNING: 8}
+_USAGE_BITS: Final = {CRL_SIGNING: 4, ISSUING_CERTIFICATES: 2, _OCSP_SIGNING: 8}
 _LEAF_BEHAVIORS: Final = ("err", "truncate", "permit", "always_enforce_err")
 _ALGORITHMS: Final = {
     0: "",
@@ -71,20 +71,20 @@ _ALGORITHMS: Final = {
 
 def convert_issuers(mount: SourceMount) -> None:
     """Convert the keys and the issuers, or else the single CA of a mount from before Vault 1.11."""
-    old_chains: dict[str, set[bytes]] = {}
+    source_chains: dict[str, set[bytes]] = {}
     _convert_keys_or_issuers(mount, KEY_DIRECTORY, "key", _convert_key)
-    _convert_keys_or_issuers(mount, ISSUER_DIRECTORY, "issuer", partial(_convert_issuer, old_chains))
+    _convert_keys_or_issuers(mount, ISSUER_DIRECTORY, "issuer", partial(_convert_issuer, source_chains))
     if (bundle := mount.get("config/ca_bundle")) and not mount.get(MIGRATION_LOG):
         with mount.item("config/ca", "issuers", is_essential=True) as item:
             _convert_bundle(item, item.read_json(bundle))
-    _complete_chains(mount, old_chains)
+    _complete_chains(mount, source_chains)
     mount.discard(MIGRATION_LOG, "config/ca_bundle", "config/ca_bundle.bak", "ca")
 
 
 def _convert_keys_or_issuers(
     mount: SourceMount, path: str, kind: str, convert_entry: Callable[[Item, str, JSONFields], None]
 ) -> None:
-    """Convert all keys or all issuers. If the default is omitted, the mount has no default."""
+    """Convert all keys or all issuers. If the default one cannot be converted, the mount has no default."""
     default = ""
     follows_latest = False
     names = dict[str, str]()
@@ -102,7 +102,7 @@ def _convert_keys_or_issuers(
             with omit_on_error("its name is invalid"):
                 name = check_name(NameDirectory(names=names), path, fields.text("name"))
             convert_entry(item, record.name, fields)
-        if item.is_carried:
+        if item.is_converted:
             names[record.name] = name
     directory = NameDirectory(names=names, default=default if default in names else "", follows_latest=follows_latest)
     with mount.view.transaction() as tx:
@@ -135,7 +135,7 @@ def _parse_external_key(fields: JSONFields) -> ExternalKey:
         return pin_external_key(fields.text("external_key_ref").strip(), load_public_key(fields.text("public_key")))
 
 
-def _convert_issuer(old_chains: dict[str, set[bytes]], item: Item, issuer_id: str, fields: JSONFields) -> None:
+def _convert_issuer(source_chains: dict[str, set[bytes]], item: Item, issuer_id: str, fields: JSONFields) -> None:
     fields.ignore("serial_number", "revocation_time_utc")
     certificate = _parse_certificate(fields.text("certificate"))
     key_id = fields.text("key_id")
@@ -148,7 +148,9 @@ def _convert_issuer(old_chains: dict[str, set[bytes]], item: Item, issuer_id: st
         certificate=certificate.der,
         key=key_id,
         manual_chain=fields.texts("manual_chain"),
-        usage=tuple(usage for usage in _read_usage(fields, certificate) if not (revoked_at and usage == ISSUING)),
+        usage=tuple(
+            usage for usage in _read_usage(fields, certificate) if not (revoked_at and usage == ISSUING_CERTIFICATES)
+        ),
         leaf_not_after_behavior=fields.choice("not_after_behavior", _LEAF_BEHAVIORS),
         revocation_signature_algorithm=_ALGORITHMS[fields.integer("revocation_signature_algorithm")],
         urls=read_urls(fields.object("aia_uris")) if fields.has("aia_uris") else None,
@@ -156,7 +158,7 @@ def _convert_issuer(old_chains: dict[str, set[bytes]], item: Item, issuer_id: st
     )
     put_issuer(item.tx, issuer_id, issuer)
     item.report_write_time(fields.time("last_modified"))
-    old_chains[issuer_id] = {block.der for block in parse_pem_blocks("\n".join(fields.texts("ca_chain")))}
+    source_chains[issuer_id] = {block.der for block in parse_pem_blocks("\n".join(fields.texts("ca_chain")))}
 
 
 def read_revocation_time(fields: JSONFields) -> int:
@@ -176,7 +178,7 @@ def _read_usage(fields: JSONFields, certificate: ParsedCertificate) -> list[str]
 
 
 def _convert_bundle(item: Item, fields: JSONFields) -> None:
-    """Import a legacy bundle. It has only a key while the CSR of an intermediate CA is being signed."""
+    """Import a legacy bundle. The bundle of an intermediate CA whose CSR is not signed yet contains only a key."""
     fields.ignore("private_key_type", "serial_number")
     if private_text := fields.text("private_key"):
         add_key(item.tx, _parse_key(private_text))
@@ -184,7 +186,7 @@ def _convert_bundle(item: Item, fields: JSONFields) -> None:
         add_issuer(item.tx, _parse_certificate(text))
 
 
-def _complete_chains(mount: SourceMount, old_chains: dict[str, set[bytes]]) -> None:
+def _complete_chains(mount: SourceMount, source_chains: dict[str, set[bytes]]) -> None:
     """Compute the chains, remove omitted issuers from each `manual_chain`, and report shortened chains."""
     with mount.view.transaction() as tx:
         update_chains(tx, {})
@@ -197,7 +199,7 @@ def _complete_chains(mount: SourceMount, old_chains: dict[str, set[bytes]]) -> N
         stored = msgspec.structs.replace(issuer.stored, manual_chain=manual_chain)
         with mount.view.transaction() as tx:
             put_issuer(tx, issuer_id, stored)
-        if old_chains.get(issuer_id, set()) - {
+        if source_chains.get(issuer_id, set()) - {
             issuers[chain_issuer_id].stored.certificate for chain_issuer_id in stored.effective_chain
         }:
             reason = "its ca_chain is shorter, because it follows one path to a root; set manual_chain to add others"

@@ -26,7 +26,7 @@ def convert_roles(mount: SourceMount) -> None:
 
 
 def _read_role(fields: JSONFields) -> Role:
-    fields.ignore("no_store_metadata")  # no metadata is stored here
+    fields.ignore("no_store_metadata")  # Strongroom stores no certificate metadata
     domains = _read_list(fields, "allowed_domains")
     if (base_domain := fields.text("allowed_base_domain")) and base_domain not in domains:
         domains += (base_domain,)
@@ -64,7 +64,10 @@ def _read_list(fields: JSONFields, name: str) -> tuple[str, ...]:
 
 
 def _read_network(fields: JSONFields) -> str:
-    """Read a `net.IPNet`. Go prints an IPv4-mapped address as IPv4, and then only the mask's last bits count."""
+    """Convert a Go `net.IPNet` to CIDR notation.
+
+    Go writes an IPv4-mapped address as IPv4 but keeps its 128-bit mask, so only the mask's last 32 bits apply to it.
+    """
     address = ip_address(fields.text("IP"))
     mask = int.from_bytes(fields.data("Mask"))
     length = (mask % (1 << address.max_prefixlen)).bit_count()
