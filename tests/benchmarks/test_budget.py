@@ -52,7 +52,7 @@ def test_instruction_count_beyond_the_tolerance_fails_and_reports_the_case(node:
         instructions.main([])
 
 
-def test_budget_of_another_platform_is_reported_as_not_checked(
+def test_instruction_budget_of_another_platform_is_reported_as_not_checked(
     node: FakeNode, capsys: pytest.CaptureFixture[str]
 ) -> None:
     budget.save_budget(Budget("another platform", {"kv-read": node.count // 2}))

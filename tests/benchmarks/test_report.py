@@ -43,7 +43,7 @@ def test_report_does_not_mention_vault_if_vault_was_not_benchmarked():
     assert "Vault" not in str(build_summary(build_comparison(has_vault=False)))
 
 
-def test_performance_page_shows_one_run_against_both_peers():
+def test_performance_page_compares_one_run_with_both_vault_and_openbao():
     comparison = build_comparison()
     sign = next(row for row in comparison["rows"] if Case(**row["case"]) == Case("sign"))
     sign["vault"] |= {"cpu_us": 90, "cpu_ratio": 0.9}

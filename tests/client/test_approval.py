@@ -84,7 +84,7 @@ def while_waiting(monkeypatch):
     )
 
 
-def test_pending_command_fails_and_can_be_completed_with_unwrap(team):
+def test_command_that_needs_approval_fails_and_is_completed_with_unwrap_once_approved(team):
     outcome = team.run("ann", "kv", "put", "-format=json", "-reason=löschen", "kv/db", "\x1b[2J=new")
     info = json.loads(outcome.out)["wrap_info"]
     assert outcome.code == 2
@@ -166,7 +166,7 @@ async def test_async_client_raises_unless_configured_to_wait_for_approval(team):
             await client.with_approval().read("kv/db")
 
 
-async def test_cancelled_task_withdraws_its_request(team):
+async def test_cancelling_the_waiting_task_withdraws_its_approval_request(team):
     accessors = asyncio.Queue()
     async with team.open_client() as client:
         task = asyncio.create_task(client.with_approval(on_pending=accessors.put_nowait).read("kv/db"))
@@ -177,7 +177,7 @@ async def test_cancelled_task_withdraws_its_request(team):
     assert team.list_pending() == []
 
 
-async def test_both_clients_send_mfa_credentials(team):
+async def test_cli_and_async_client_send_mfa_credentials(team):
     team.root.call("PUT", "kv/data/mfa", {"data": {"k": "v"}})
     settings = {"issuer": "x", "method_name": "phone", "period": 3600}
     fields = team.root.call("PUT", "identity/mfa/method/totp", settings).data()

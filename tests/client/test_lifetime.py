@@ -8,7 +8,7 @@ from strongroom_client.lifetime import Lifetime
 
 
 @pytest.mark.parametrize(("ttl_seconds", "expires_at"), [(0, math.inf), (1, 11)])
-def test_only_a_ttl_of_zero_never_expires(ttl_seconds, expires_at):
+def test_lifetime_is_unlimited_only_if_the_ttl_is_zero(ttl_seconds, expires_at):
     assert Lifetime(10, ttl_seconds, is_renewable=True).expires_at == expires_at
 
 

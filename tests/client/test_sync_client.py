@@ -240,7 +240,7 @@ def test_dry_run_sends_no_request_unless_ignore_dry_run_is_set(vault: FakeVault)
     )
 
 
-def test_shell_characters_in_headers_are_escaped(vault: FakeVault) -> None:
+def test_shell_characters_in_headers_are_escaped_in_the_curl_command(vault: FakeVault) -> None:
     client = SyncClient(Settings(address=vault.address, headers=(("Foo", '"$(id)`'),)), "", is_dry_run=True)
     with pytest.raises(DryRun) as shown:
         client.call("GET", "a")

@@ -94,7 +94,9 @@ async def test_many_requests_with_a_revoked_token_share_one_login(scripted, sess
     assert (len(scripted.sent_to(LOOKUP)), len(scripted.sent_to(LOGIN))) == (1, 2)
 
 
-async def test_immediately_invalid_tokens_cause_no_busy_loop(scripted, renewer, clock, start):
+async def test_token_that_is_rejected_right_after_login_does_not_cause_a_login_busy_loop(
+    scripted, renewer, clock, start
+):
     scripted.script(LOOKUP, fail(403, "permission denied"))
     start(renewer.run())
     assert not await renewer.check_token(await renewer.get_token())
@@ -114,7 +116,9 @@ async def test_wrapped_login_is_repeated_only_when_request_login_is_called(scrip
     assert [request.get_header("X-Vault-Wrap-TTL") for request in scripted.requests] == ["5m", "5m"]
 
 
-async def test_a_cancelled_lookup_does_not_confirm_the_token_for_other_callers(scripted, renewer, start):
+async def test_concurrent_token_checks_repeat_a_cancelled_lookup_instead_of_assuming_a_valid_token(
+    scripted, renewer, start
+):
     scripted.script(LOOKUP, hang, hang, fail(403, "permission denied"))
     await renewer.log_in()
     first, second, third = (start(renewer.check_token("first")) for _ in range(3))

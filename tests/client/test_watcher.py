@@ -141,7 +141,7 @@ async def test_a_disabled_watcher_only_polls(scripted, session, clock, start):
 
 
 @pytest.mark.parametrize(("path", "index"), [("folder/", 5), ("missing", 0)])
-async def test_watch_reports_a_change_after_an_outage_if_its_index_is_not_monotonic(
+async def test_watch_on_a_path_with_a_non_monotonic_index_reports_a_change_after_an_outage(
     scripted, watcher, clock, path, index
 ):
     """A poll during the outage may have seen a name that has disappeared again."""

@@ -25,7 +25,7 @@ def test_certificate_that_does_not_name_exactly_one_node_is_rejected(names):
 
 
 @pytest.mark.parametrize("protocol", [None, "raft/3"])
-def test_peer_is_identified_only_with_a_known_protocol(protocol):
+def test_peer_with_an_unsupported_alpn_protocol_is_rejected(protocol):
     certificate = {"subjectAltName": (("DNS", "n1"),)}
     assert certificates.identify_peer(build_tls(certificate), PROTOCOLS) == ("n1", 2)
     with pytest.raises(CertificateInvalid, match="unsupported protocol"):

@@ -30,7 +30,7 @@ class NewMessage(formats.WireMessage, frozen=True, tag=77):
     [(messages._FIRST_RELEASE_FIELD_COUNTS, FIRST_MESSAGES), (frames._FIRST_RELEASE_FIELD_COUNTS, FIRST_FRAMES)],
     ids=["raft", "forward"],
 )
-def test_field_counts_of_the_first_release_are_pinned(declared: dict, pinned: dict) -> None:
+def test_field_counts_of_the_first_release_never_change(declared: dict, pinned: dict) -> None:
     assert {kind.__struct_config__.tag: count for kind, count in declared.items()} == pinned
 
 

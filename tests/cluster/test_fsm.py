@@ -98,7 +98,7 @@ def test_noop_entry_must_follow_the_last_entry(index) -> None:
         *((key, b"keys") for key in (b"core/keyring", b"core/seal-config", b"core/recovery-key", b"core/hsm/a")),
     ],
 )
-def test_deletion_increments_the_generation_of_its_key_class(key, name) -> None:
+def test_deleting_a_key_increments_the_generation_counter_for_its_prefix(key, name) -> None:
     machine = StateMachine(InmemBackend())
     machine.apply(1, 1, encode_write([(b"logical/x", b"x"), (key, None)]))
     assert machine.backend.get(b"\x00generation/" + name) == bytes(7) + b"\x01"

@@ -44,7 +44,7 @@ async def run_pending_callbacks() -> None:
         await asyncio.sleep(0)
 
 
-async def test_forwarded_write_is_tagged_and_rejected_after_the_term_ends() -> None:
+async def test_forwarded_write_is_tagged_with_its_request_id_and_writes_are_rejected_once_leadership_is_lost() -> None:
     """The forwarding node looks for the tag in the log, and may have resent the request to the new leader."""
     log, has_ended = SlowLog(), False
     commit = GroupCommit(log, FakeClock(1.0))
@@ -255,7 +255,7 @@ async def test_unknown_commit_outcome_is_reported_and_later_writes_raise_log_fai
     assert not commit.is_active
 
 
-async def test_admission_rejects_a_standby_and_a_full_queue(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_write_is_not_admitted_on_a_standby_or_when_the_queue_is_full(monkeypatch: pytest.MonkeyPatch) -> None:
     log = SlowLog()
     commit = GroupCommit(log, FakeClock(1.0))
     commit.admit()

@@ -190,7 +190,7 @@ def test_corrupt_or_missing_middle_segment_is_detected(tmp_path: Path) -> None:
         FileJournal(tmp_path, segment_bytes=SEGMENT_BYTES)
 
 
-def test_corruption_below_the_trusted_index_is_detected_on_replay(tmp_path: Path) -> None:
+def test_corruption_in_already_applied_entries_is_detected_when_they_are_replayed(tmp_path: Path) -> None:
     data = [os.urandom(1500) for _ in range(6)]
     write(tmp_path, data).close()
     first = list_segments(tmp_path)[0]
@@ -270,7 +270,7 @@ def test_record_search_terminates_on_arbitrary_bytes(junk: bytes, index: int) ->
     record.find_durability_proof(junk + record.encode(index + 2, 1, 0, b"d"), 0, index)
 
 
-def test_scan_finds_a_later_record_whose_durable_index_covers_the_corrupt_entry() -> None:
+def test_scan_finds_a_later_record_that_proves_the_corrupt_entry_was_durable() -> None:
     junk = b"\x00\x00\x00\x00\x00\x07" * 9
     valid_record = record.encode(300, 2, 299, b"data")
     header = record.RecordHeader(4, 300, 2, 299, crc32(b"data"))
@@ -386,7 +386,7 @@ def test_truncation_succeeds_on_a_full_disk(tmp_path: Path, disk: FullDisk) -> N
     assert read(tmp_path) == [*DATA[:2], b"new"]
 
 
-def test_enospc_from_fsync_is_not_treated_as_a_full_disk(tmp_path: Path) -> None:
+def test_enospc_from_fsync_is_raised_instead_of_handled_as_a_recoverable_full_disk(tmp_path: Path) -> None:
     """The state of pages that the kernel failed to write is unknown, so no later sync proves durability."""
 
     def raise_enospc(_file: int) -> None:

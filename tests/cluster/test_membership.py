@@ -68,7 +68,7 @@ def test_membership_change_may_add_or_remove_at_most_one_voter() -> None:
 
 
 @pytest.mark.parametrize("field", ["generation", "format"])
-def test_change_cannot_lower_the_generation_or_the_format(field) -> None:
+def test_change_cannot_lower_the_quorum_recovery_generation_or_the_format_version(field) -> None:
     newer = replace(THREE, **{field: getattr(THREE, field) + 1})
     require_single_change(THREE, newer)
     with pytest.raises(MembershipChangeRejected):

@@ -19,11 +19,11 @@ def test_disk_is_slow_when_the_mean_sync_time_exceeds_the_limit() -> None:
     assert not record_syncs(*[MEAN_SECONDS_MAX * 0.9] * SYNC_WINDOW_SIZE).is_slow
 
 
-def test_occasional_slow_sync_does_not_make_a_disk_slow() -> None:
+def test_occasional_slow_fsync_does_not_classify_the_disk_as_slow() -> None:
     assert not record_syncs(*[0.0003, 0.0003, 0.0003, 0.005] * SYNC_WINDOW_SIZE).is_slow
 
 
-def test_stalled_disk_is_slow_until_it_recovers() -> None:
+def test_disk_is_reported_as_slow_after_stalled_fsyncs_until_it_recovers() -> None:
     speed = record_syncs(*[0.0003] * SYNC_WINDOW_SIZE, 0.3, 0.3)
     assert speed.is_slow
     for _ in range(SYNC_WINDOW_SIZE):

@@ -183,7 +183,7 @@ def test_path_help_lists_the_routes_of_a_mount(bao: TransitServer, kv: str) -> N
     assert "undelete/" in bao("path-help", kv).stdout
 
 
-def test_rotate_raises_the_term_in_key_status(bao: TransitServer) -> None:
+def test_operator_rotate_increments_the_key_term_in_key_status(bao: TransitServer) -> None:
     assert "Key Term" in bao("operator", "key-status").stdout
     bao("operator", "rotate")
     assert int(as_json(bao("read", "-format=json", "sys/key-status"))["data"]["term"]) >= 2

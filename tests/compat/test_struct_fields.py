@@ -73,12 +73,12 @@ def pinned():
 
 
 @pytest.mark.integration
-def test_pinned_fields_keep_their_names_and_order(shapes, pinned):
+def test_fields_listed_in_the_struct_fields_file_keep_their_names_and_order(shapes, pinned):
     changed = {name: shapes.get(name) for name, shape in pinned.items() if shapes.get(name, [])[: len(shape)] != shape}
     assert not changed, 'rename a field with msgspec.field(name="old"), and add new fields last'
 
 
 @pytest.mark.integration
-def test_every_struct_and_field_is_pinned(shapes, pinned):
+def test_every_struct_and_field_is_listed_in_the_struct_fields_file(shapes, pinned):
     lines = [" ".join([name, *shape]) for name, shape in shapes.items() if len(pinned.get(name, [])) < len(shape)]
     assert not lines, f"add to {PINNED.name}:\n" + "\n".join(lines)

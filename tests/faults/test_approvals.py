@@ -86,7 +86,7 @@ def test_concurrent_unwraps_and_a_killed_leader_run_each_write_at_most_once(tmp_
         assert any(future.result() == 503 for attempts in futures for future in attempts)
 
 
-def test_waiting_command_continues_through_a_failover(tmp_path):
+def test_command_that_waits_for_approval_completes_after_a_failover(tmp_path):
     with running_cluster(tmp_path, environment=PATIENT) as cluster:
         wait_for_format(cluster)
         requester, approver = set_up(cluster)

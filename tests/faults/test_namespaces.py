@@ -45,7 +45,7 @@ def test_namespaces_work_on_every_node_and_survive_a_leader_failure(tmp_path: Pa
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_namespaces_survive_a_restore_and_a_failover_through_workers(tmp_path: Path) -> None:
+def test_namespaces_survive_a_restore_and_a_failover_when_workers_serve_the_requests(tmp_path: Path) -> None:
     with running_cluster(tmp_path, binary=write_workers_only_command(tmp_path)) as cluster:
         cluster.wait(lambda: all(len(workers(node)) == 2 for node in cluster), "the workers serve")
         check_namespaces(cluster)

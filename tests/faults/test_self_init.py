@@ -178,7 +178,7 @@ def test_wiped_node_rejoins_without_the_initial_admin_password(cluster, storage)
 
 
 @pytest.mark.slow
-def test_restored_snapshot_replaces_the_initial_state_and_the_stanzas_do_not_run_again(tmp_path):
+def test_restored_snapshot_replaces_the_initial_state_and_self_init_does_not_run_again(tmp_path):
     options = {"extra": ADMINISTRATOR + "workers = 0\n", "environment": ENVIRONMENT}
     with closing(Cluster(tmp_path, 1, **options)) as cluster:
         (node,) = cluster

@@ -223,7 +223,7 @@ def test_force_restored_snapshot_is_auto_unsealed(tmp_path: Path) -> None:
         assert {node.get("moved")["value"] for node in second} == {"after"}
 
 
-def test_snapshot_of_another_seal_is_rejected_even_with_force(cluster: KVCluster, tmp_path: Path) -> None:
+def test_snapshot_taken_with_another_seal_is_rejected_even_with_force(cluster: KVCluster, tmp_path: Path) -> None:
     with running_kv_cluster(tmp_path / "c", 1, create_static_seal(tmp_path)) as other:
         archive = save(other.leader())
         response = cluster.leader().request("PUT", f"{SNAPSHOT}-force", archive)
@@ -467,7 +467,7 @@ def test_restore_is_atomic_when_the_leader_is_killed(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_restore_is_atomic_when_the_leader_is_killed_after_each_of_many_delays(tmp_path: Path) -> None:
+def test_restore_is_atomic_when_the_leader_is_killed_at_many_points_during_it(tmp_path: Path) -> None:
     kill_during_restore(
         tmp_path / "kill", [0.0, 0.02, 0.04, 0.06, 0.08, 0.1, 0.12, 0.14, 0.16, 0.2, 0.25, 0.3, 0.5, 0.8]
     )

@@ -162,7 +162,7 @@ async def test_revocation_removes_a_moved_member_from_a_moved_group(node, unit):
     assert (await unit.read("team")).texts("member") == [unit.dn("app")]
 
 
-async def test_rejected_rotations_cause_no_failed_login(node, unit):
+async def test_rejected_rotations_do_not_increase_the_bad_password_count(node, unit):
     await write_static_role(node, unit)
     await node.request("update", "ldap/config", password_policy="weak")
     for _ in range(8):

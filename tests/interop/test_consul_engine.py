@@ -148,7 +148,7 @@ def test_consul_and_redis_credentials_expire_after_the_active_node_is_killed(con
         wait_until(lambda: accessor not in list_accessors(consul) and not asyncio.run(redis.list_added_users()))
 
 
-def test_the_manual_example_runs_as_printed(consul, access, tmp_path):
+def test_documented_example_runs_as_printed(consul, access, tmp_path):
     (tmp_path / "consul-ca.pem").write_text(consul.ca_pem)
     (tmp_path / "consul-token").write_text(access["token"] + "\r\n")
     steps = read_steps(PROJECT / "docs/reference/engines/consul.md")

@@ -132,7 +132,9 @@ async def test_interrupted_creation_does_not_drop_another_user_of_that_name(node
     assert mongodb.can_read("taken", PASSWORD, "shop")
 
 
-async def test_unleased_user_is_dropped_from_its_own_database(node, mongodb, monkeypatch):
+async def test_deleting_an_unleased_user_keeps_a_user_with_the_same_name_in_another_database(
+    node, mongodb, monkeypatch
+):
     async def skip(*_arguments):
         pass
 

@@ -184,6 +184,6 @@ def test_hung_pkcs11_library_blocks_neither_other_requests_nor_shutdown(hanging_
 
 
 @pytest.mark.slow
-def test_node_stops_although_its_idle_pkcs11_library_would_hang(hanging_cluster, tmp_path):
+def test_node_shuts_down_even_if_calls_to_its_idle_pkcs11_library_would_hang(hanging_cluster, tmp_path):
     (tmp_path / "hang").touch()
     assert hanging_cluster.stop(hanging_cluster.leader()) == 0

@@ -17,7 +17,7 @@ from cluster.mysql.test_connection import *
 from cluster.mysql.test_session import *
 from node.server.test_migration import test_data_is_unchanged_by_migration_through_every_storage
 from node.storages.test_database import (
-    test_a_raft_snapshot_is_restored_on_a_database,
+    test_a_raft_snapshot_can_be_restored_on_a_cluster_with_database_storage,
     test_three_nodes_on_one_database_replicate_back_up_and_fail_over,
 )
 from node.storages.test_mysql import (

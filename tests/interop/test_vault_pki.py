@@ -55,7 +55,7 @@ def servers():
 
 
 @pytest.mark.parametrize("mount", ["root", "pki"])
-def test_the_health_check_of_vault_reports_the_same_for_both_servers(servers, tmp_path, mount):
+def test_vault_pki_health_check_reports_the_same_statuses_for_vault_and_strongroom(servers, tmp_path, mount):
     reports = []
     for server, _ in servers:
         done = subprocess.run(

@@ -103,7 +103,7 @@ def test_ldap_context_uses_the_configured_tls_versions():
 
 
 @pytest.mark.integration
-def test_client_contexts_are_created_in_one_module_apart_from_acme_validation():
+def test_only_common_tls_and_acme_validation_create_tls_client_contexts():
     creators = {
         path.relative_to(root).as_posix()
         for root in (Path(strongroom_client.__file__).parent, Path(strongroom_node.__file__).parent)

@@ -132,7 +132,7 @@ def test_no_module_imports_pickle() -> None:
     assert not violations
 
 
-def test_handlers_of_malformed_json_use_json_errors() -> None:
+def test_except_clauses_around_json_decoding_catch_more_than_msgspec_errors() -> None:
     """msgspec raises no DecodeError for invalid UTF-8 or deep nesting. Only direct calls in a `try` are checked."""
     violations = {
         shown(path)

@@ -82,7 +82,7 @@ def test_wheel_holds_the_deployment_files(wheel: zipfile.ZipFile) -> None:
     assert {Path(name.removeprefix(DEPLOY)) for name in wheel.namelist() if name.startswith(DEPLOY)} == in_tree
 
 
-def test_wheel_holds_the_pages_of_the_manual_and_its_site_if_that_was_built(wheel: zipfile.ZipFile) -> None:
+def test_wheel_contains_the_manual_pages_and_includes_the_html_site_if_it_was_built(wheel: zipfile.ZipFile) -> None:
     site = PROJECT / "build" / "site"
     expected = {f"{DOCS}{path.relative_to(PROJECT / 'docs')}" for path in list_manual_files(PROJECT / "docs")}
     expected |= {f"{SITE}{path.relative_to(site)}" for path in site.rglob("*") if path.is_file()}
@@ -99,7 +99,7 @@ def test_the_web_ui_loads_from_the_wheel(wheel: zipfile.ZipFile, tmp_path: Path)
     assert {"/ui/", "/ui/app.js", "/ui/pages/kv/index.js"} <= set(paths)
 
 
-def test_wheel_declares_its_command(wheel: zipfile.ZipFile) -> None:
+def test_wheel_declares_the_strongroom_entry_point(wheel: zipfile.ZipFile) -> None:
     (entry_points,) = (name for name in wheel.namelist() if name.endswith("entry_points.txt"))
     assert "strongroom = strongroom_node.cli.main:main" in wheel.read(entry_points).decode()
 

@@ -88,7 +88,7 @@ def test_same_seed_reproduces_the_same_run() -> None:
 
 
 @fix_set_order
-def test_simulator_detects_truncation_without_a_conflict() -> None:
+def test_simulator_detects_a_raft_bug_that_truncates_non_conflicting_entries() -> None:
     syncobj_fixes = SyncObjFixes(truncates_conflicts_only=False)
     detected = 0
     for seed in range(40):

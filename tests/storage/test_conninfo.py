@@ -101,7 +101,7 @@ def test_system_cas_imply_host_name_verification():
      "postgres://u:secret%00@h", "postgres://u:secret%ff@h", "postgres://[secret", "sslmode=secret", "port=secret",
      pytest.param("password=" + "secret" * 3000, id="long")],
 )  # fmt: skip
-def test_malformed_string_is_rejected_without_quoting_it(text):
+def test_malformed_connection_string_is_rejected_without_echoing_it(text):
     with pytest.raises(ConninfoInvalid) as raised:
         resolve(text)
     assert "secret" not in str(raised.value)

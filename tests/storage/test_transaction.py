@@ -89,7 +89,7 @@ def test_transactions_match_a_model(create_vault: Any, steps: list[Any]) -> None
 
 @pytest.mark.integration
 @given(st.lists(st.tuples(st.binary(min_size=1, max_size=2), st.booleans(), st.integers(0, 2)), max_size=30))
-def test_overlay_removes_only_the_entries_of_the_given_writer(steps: list[tuple[bytes, bool, int]]) -> None:
+def test_overlay_removes_only_the_writes_of_the_given_transaction(steps: list[tuple[bytes, bool, int]]) -> None:
     overlay, model = Overlay(), {}
     for number, (key, is_deletion, action) in enumerate(steps):
         value = None if is_deletion else bytes([number])
@@ -169,7 +169,7 @@ async def test_transaction_cannot_be_used_outside_its_block(vault: Any) -> None:
     assert await tx.commit() == vault.log.machine.applied_index
 
 
-async def test_delete_tree_is_bounded(vault: Any) -> None:
+async def test_delete_tree_deletes_at_most_limit_keys(vault: Any) -> None:
     view = vault.barrier.view("m/")
     with view.transaction() as tx:
         for number in range(10):

@@ -196,7 +196,7 @@ async def test_table_decodes_only_changed_records(vault: Any) -> None:
     assert len(view.table("t/", decode, after)) == len(decoded) - 1 == 299
 
 
-async def test_unapplied_lists_the_keys_of_writes_in_flight(vault: Any) -> None:
+async def test_transaction_lists_the_keys_of_writes_that_are_not_applied_yet(vault: Any) -> None:
     view = vault.barrier.view("m/")
     await put(view, "t/a", b"v")
     vault.log.is_held = True
@@ -245,7 +245,7 @@ async def test_size_count_and_change_queries_raise_while_the_barrier_is_sealed(
         getattr(vault.barrier.root_view, method)("a", *arguments)
 
 
-async def test_table_and_list_changes_detect_a_changed_record_with_the_same_index_after_a_restore(vault: Any) -> None:
+async def test_view_detects_a_record_that_a_restore_changed_even_if_its_index_is_the_same(vault: Any) -> None:
     view = vault.barrier.root_view
     await vault.put("t/k", b"restored")
     restored = vault.records()

@@ -22,7 +22,7 @@ async def test_resolve_runs_callbacks_in_order_and_wakes_waiters() -> None:
     assert calls == [1, 2, 3]
 
 
-async def test_failure_raises_in_every_waiter_and_never_warns() -> None:
+async def test_failure_raises_in_every_waiter_and_causes_no_warning_if_never_awaited() -> None:
     future = WriteFuture()
     waiters = [asyncio.ensure_future(_wait(future)) for _ in range(2)]
     await asyncio.sleep(0)

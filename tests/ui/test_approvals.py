@@ -28,7 +28,7 @@ def request_approval(tab):
     expect(tab.page.get_by_role("dialog", name="Waiting for approval")).to_contain_text("0 of 1")
 
 
-def test_write_that_is_declined_withdrawn_or_denied_does_not_run_and_keeps_the_edit(tab, api, group):
+def test_unconfirmed_withdrawn_or_denied_write_does_not_run_and_the_edit_is_kept(tab, api, group):
     approver, review = API(api.address, group.approver), tab.page.get_by_role("dialog", name="Review changes")
     save_edit(tab, group)
     assert approver.read(PENDING) == {"requests": []}  # the user has not confirmed it

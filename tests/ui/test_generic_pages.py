@@ -39,7 +39,7 @@ def fill_form(tab, values):
             control.blur()
 
 
-def test_every_builtin_type_has_a_test_item():
+def test_generic_page_tests_cover_every_builtin_mount_type_except_kv_cubbyhole_azure_and_gcp():
     builtin = {*engine_registry.BUILTIN, *(f"auth/{name}" for name in auth_registry.BUILTIN)}
     assert builtin - {"kv", "cubbyhole", "azure", "gcp"} <= ITEMS.keys()  # their items need the cloud
 

@@ -27,7 +27,7 @@ def test_suggested_policy_rule_allows_the_denied_request_but_not_a_sibling_path(
     expect(tab.page.locator("main").get_by_text("Caller").or_(tab.page.get_by_text("Preview"))).to_have_count(0)
 
 
-def test_a_policy_author_previews_saves_and_undoes_the_rule_for_another_token(tab, api):
+def test_policy_author_previews_saves_and_undoes_the_rule_suggested_for_another_token(tab, api):
     user = API(api.address, api.create_token('path "secret/data/team/*" { capabilities = ["list"] }'))
     tab.go("sys/explain?path=secret/data/team/db")
     tab.page.get_by_label("Caller").select_option("token")

@@ -102,7 +102,7 @@ def test_agent_configured_by_the_application_wizard_reads_only_its_own_secret(ta
     tab.expect_title(f"{name} (approle)")
 
 
-def test_application_logs_in_without_the_agent_with_the_commands_on_the_page(tab, api, tmp_path):
+def test_commands_on_the_approle_page_log_an_application_in_without_the_agent(tab, api, tmp_path):
     name = unique("app")
     api.write(f"auth/approle/role/{name}", token_policies=[name])
     tab.go(f"auth/approle/role/{name}")

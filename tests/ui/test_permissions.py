@@ -58,7 +58,7 @@ def create_data(api, prefix):
 
 
 @pytest.mark.parametrize("seed", limit_cases(range(10), 2))
-def test_an_action_is_offered_exactly_if_it_is_allowed(tab, api, seed):
+def test_ui_shows_an_action_if_and_only_if_the_policy_allows_it(tab, api, seed):
     prefix, generator = unique("acl"), random.Random(seed)
     create_data(api, prefix)
     rules = {

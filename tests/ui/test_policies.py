@@ -29,7 +29,7 @@ def test_editor_shows_errors_at_their_line_and_warns_before_saving_a_wrong_kv_pa
     assert api.read(f"sys/policies/acl/{name}") is None
 
 
-def test_completion_offers_no_name_that_a_rule_would_read_as_a_wildcard(tab, api):
+def test_autocomplete_omits_secret_names_that_would_be_wildcards_in_a_policy_path(tab, api):
     mount = api.mount("kv-v2")
     api.write_many([f"{mount}/data/{name}" for name in ("*", "%2B/db", "a%22b", "shop/db")], data={"a": "1"})
     tab.go("sys/policies/acl/?view=edit")

@@ -41,5 +41,5 @@ def test_loopback_hosts_bypass_the_proxy(host):
         ("10.0.0.0/8", "a.example", False),
     ],
 )
-def test_hosts_that_match_no_proxy_bypass_the_proxy(entry, host, is_meant):
+def test_hosts_listed_in_the_no_proxy_variable_bypass_the_proxy(entry, host, is_meant):
     assert (select_proxy(f"https://{host}/", {**SET, "no": entry}) is None) is is_meant

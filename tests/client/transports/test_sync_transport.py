@@ -85,7 +85,7 @@ def test_certificate_for_another_hostname_is_rejected(vault: FakeVault, ca_file:
     assert vault.requests == []
 
 
-def test_verification_can_be_skipped(vault: FakeVault) -> None:
+def test_tls_verification_can_be_skipped(vault: FakeVault) -> None:
     assert ask(vault, skip_verify=True) == {"a": "b"}
 
 

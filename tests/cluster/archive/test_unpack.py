@@ -258,7 +258,7 @@ async def test_raft_records_of_the_current_cluster_override_those_of_the_archive
     assert view.index_of("nodes/new") == 1000
 
 
-async def test_current_raft_records_do_not_override_an_archive_with_another_root_key(stage):
+async def test_current_cluster_ca_is_not_carried_into_an_archive_with_another_root_key(stage):
     store = await create_store(root=OTHER_ROOT)
     await put(store, "core/raft/nodes/old", b"gone")
     await put(store, "core/raft/authorities", b"archive's")

@@ -57,7 +57,9 @@ async def acquire_lease(database):
 
 
 @pytest.mark.parametrize(("entry_term", "expected"), [(TERM, TERM), (TERM - 1, 0), (TERM + 1, 0), (None, 0)])
-async def test_interrupted_append_is_committed_only_if_the_entry_has_its_term(entry_term, expected):
+async def test_interrupted_append_counts_as_committed_only_if_the_stored_entry_has_the_leaders_term(
+    entry_term, expected
+):
     lease = await acquire_lease(FakeDatabase(EntryStatus(entry_term, False)))
     assert await lease.append(1, [b"x"]) == expected
     assert (lease.term, lease.first_term) == (TERM + 1, TERM)  # the old session is fenced

@@ -101,7 +101,7 @@ async def test_node_campaigns_only_if_campaigning_is_enabled_and_every_campaign_
     [([[1, 2], [3]], True, [1, 2, 3]), ([[1, 3], [3]], True, [1, "snapshot"]), ([[1, 2, 3]], False, ["snapshot"])],
     ids=["consecutive", "gap", "unverified copy"],
 )
-async def test_follower_applies_all_consecutive_entries_and_otherwise_loads_a_snapshot(
+async def test_follower_applies_new_entries_or_loads_a_snapshot_if_they_do_not_continue_its_log(
     pages, is_position_verified, applied
 ):
     database, copy = FakeDatabase(last_index=3, pages=pages), FakeCopy()

@@ -66,7 +66,7 @@ async def test_log_is_compacted_and_a_new_node_loads_a_snapshot(harness: Databas
     assert not harness.failures
 
 
-async def test_local_copy_whose_last_entry_cannot_be_verified_is_replaced(harness: DatabaseHarness):
+async def test_local_store_is_replaced_by_a_snapshot_if_its_last_entry_cannot_be_verified(harness: DatabaseHarness):
     await harness.start("a")
     leader = await harness.leader()
     other = await harness.start("b", campaigns=False)

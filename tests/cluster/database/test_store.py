@@ -153,7 +153,7 @@ async def test_sealed_node_follows_but_never_leads(harness: DatabaseHarness):
     assert await sealed.log.wait_until_applied(index, 10)
 
 
-async def test_deleted_local_copy_is_rebuilt(harness: DatabaseHarness, tmp_path):
+async def test_node_rebuilds_its_deleted_data_directory_from_the_database(harness: DatabaseHarness, tmp_path):
     store = await harness.start("a")
     await (await harness.leader()).log.propose(write("k", b"v"))
     await harness.stop("a")

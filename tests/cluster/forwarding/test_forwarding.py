@@ -235,7 +235,9 @@ async def test_shutdown_rejects_new_requests_and_finishes_running_ones(
     assert len(active.requests) == 1
 
 
-async def test_expired_shutdown_grace_period_is_an_unknown_outcome(active: ActiveNode, standby: ForwardSender) -> None:
+async def test_request_that_outlasts_the_shutdown_grace_period_has_an_unknown_outcome(
+    active: ActiveNode, standby: ForwardSender
+) -> None:
     in_flight = await start_request(active, standby, do="wait")
     await active.close(0.01)
     with pytest.raises(ForwardOutcomeUnknown):

@@ -52,7 +52,9 @@ def test_holder_of_the_join_key_receives_a_grant(challenger: JoinChallenger) -> 
     assert "PRIVATE" not in repr(grant)
 
 
-def test_other_key_cannot_solve_a_challenge_or_decrypt_a_grant(challenger: JoinChallenger) -> None:
+def test_node_with_a_different_seal_cannot_solve_a_join_challenge_or_decrypt_a_grant(
+    challenger: JoinChallenger,
+) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
     with pytest.raises(JoinFailed, match="different seal"):
         solve_challenge(OTHER_KEY, challenge, CANDIDATE)
@@ -98,7 +100,9 @@ def test_challenge_expires(challenger: JoinChallenger) -> None:
         JoinCandidate("n4", CANDIDATE.address, True),
     ],
 )
-def test_proof_is_bound_to_the_candidate(challenger: JoinChallenger, other: JoinCandidate) -> None:
+def test_challenge_response_is_valid_only_for_the_joining_node_that_computed_it(
+    challenger: JoinChallenger, other: JoinCandidate
+) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
     proof = solve_challenge(KEY, challenge, CANDIDATE)
     with pytest.raises(JoinRejected, match="is invalid"):
@@ -115,7 +119,9 @@ def test_challenge_is_bound_to_the_node_id(challenger: JoinChallenger) -> None:
         challenger.verify_proof(challenge, joining._compute_proof(nonce, CANDIDATE), CANDIDATE, 101.0)
 
 
-def test_challenge_is_rejected_by_another_or_a_restarted_node(challenger: JoinChallenger) -> None:
+def test_join_challenge_is_rejected_by_a_node_that_did_not_issue_it_or_has_restarted(
+    challenger: JoinChallenger,
+) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
     proof = solve_challenge(KEY, challenge, CANDIDATE)
     restarted = JoinChallenger(KEY)
@@ -153,7 +159,7 @@ def test_arbitrary_bytes_are_rejected_as_challenge_proof_or_grant(challenge: byt
         decrypt_grant(KEY, challenge, proof, CANDIDATE)
 
 
-def test_grant_is_bound_to_its_challenge_and_candidate(challenger: JoinChallenger) -> None:
+def test_join_grant_does_not_decrypt_with_another_challenge_or_candidate(challenger: JoinChallenger) -> None:
     challenge, later_challenge = challenger.issue_challenge("n4", 100.0), challenger.issue_challenge("n4", 100.0)
     sealed = challenger.encrypt_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
     for other_challenge, candidate in (
@@ -254,7 +260,7 @@ def test_invalid_address_is_rejected(address: str) -> None:
         validate_address(address)
 
 
-def test_admission_rejects_voters_duplicate_addresses_older_versions_and_a_full_cluster() -> None:
+def test_join_is_rejected_for_an_existing_voter_a_duplicate_address_an_older_version_or_a_full_cluster() -> None:
     require_admissible(MEMBERS, CANDIDATE)
     require_admissible(MEMBERS, JoinCandidate("n2", "10.0.0.2:8201"))  # a join that was interrupted
     require_admissible(MEMBERS, JoinCandidate("n2", "10.0.0.9:8201"))

@@ -71,7 +71,7 @@ def test_unsupported_or_invalid_security_parameter_is_rejected(query, message):
      "postgres://u:secret@host:70000/db", "password='secret", "postgres://u:secret@host/db?sslmode",
      f"postgres://u:secret@host:{'9' * 5000}/db"],
 )  # fmt: skip
-def test_invalid_url_is_rejected_without_quoting_it(text):
+def test_invalid_url_is_rejected_without_echoing_it_in_the_error(text):
     with pytest.raises(ConnectionURLInvalid) as raised:
         parse_connection_url(text)
     assert "secret" not in str(raised.value)
@@ -100,5 +100,5 @@ def test_repr_hides_the_password():
         (r"password='a\'\\' dbname = app", "password=a%27%5C&dbname=app"),
     ],
 )
-def test_keyword_strings_of_earlier_releases_keep_their_database_and_password(text, query):
+def test_keyword_value_dsn_of_an_earlier_release_keeps_its_database_and_password(text, query):
     assert parse_connection_url(text, {}).url == f"postgresql://?{query}"

@@ -115,7 +115,7 @@ async def test_node_retries_the_connection_as_often_as_configured(tmp_path):
         await harness.close()
 
 
-async def test_durability_check_on_reads_needs_its_privilege_only_with_synchronous_standbys(tmp_path):
+async def test_reads_need_execute_on_pg_logical_emit_message_only_with_synchronous_standbys(tmp_path):
     with running_postgres() as server, running_standby(server), capture_logs() as logs:
         ((function,),) = await DatabaseHarness(tmp_path, server.url).sql(
             "SELECT oid::regprocedure::text FROM pg_proc"

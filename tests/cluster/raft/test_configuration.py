@@ -50,7 +50,7 @@ def test_node_considers_itself_removed_once_a_majority_of_other_voters_reports_i
     assert not node.configuration.is_excluded
 
 
-def test_message_from_a_voter_retracts_only_its_own_non_membership_report() -> None:
+def test_message_from_a_voter_cancels_only_the_not_member_response_of_that_voter() -> None:
     world, _, others = start_simulation(5)
     node = others[0]
     world._cut = {(a, b) for a in world.nodes for b in world.nodes}
@@ -100,7 +100,7 @@ async def test_node_removed_while_down_detects_its_removal(cluster):
     assert [type(failure) for failure in cluster.failures] == [ConnectionAbortedError]  # the one that was killed
 
 
-def test_non_membership_report_of_a_learner_does_not_count():
+def test_not_member_message_from_a_learner_is_ignored():
     paused = PausedCluster(2, learners=1)
     node = paused.followers[0]
     node.receive(paused.learners[0].name, wire.NotMember())

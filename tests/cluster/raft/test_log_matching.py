@@ -60,7 +60,7 @@ def test_entries_covered_by_a_snapshot_count_as_matching() -> None:
     st.integers(0, 6),
     st.integers(0, 6),
 )
-def test_follower_log_matches_the_leader_up_to_the_verified_index(follower_terms, leader_terms, start, count) -> None:
+def test_follower_log_matches_the_leader_up_to_the_match_index(follower_terms, leader_terms, start, count) -> None:
     follower_terms, leader_terms = sorted(follower_terms), sorted(leader_terms)
     start = min(start, len(leader_terms))
     log = build_journal(follower_terms)

@@ -58,7 +58,7 @@ async def test_proposal_times_out_sooner_on_a_full_disk() -> None:
     assert abandoned == [1]
 
 
-async def test_log_failure_fails_all_proposals_without_abandoning_them() -> None:
+async def test_log_failure_fails_all_proposals_without_calling_abandon_proposal() -> None:
     proposals, (rejected, waiting), abandoned, _ = create_proposals(2)
     resolve_proposal(rejected, None)
     proposals.fail_all(ProposalOutcomeUnknown, "the log failed")
@@ -69,7 +69,7 @@ async def test_log_failure_fails_all_proposals_without_abandoning_them() -> None
     assert not abandoned
 
 
-async def test_in_flight_limit_is_released_when_the_oldest_proposal_resolves() -> None:
+async def test_in_flight_slot_is_freed_when_the_oldest_proposal_resolves() -> None:
     proposals, futures, _, _ = create_proposals(IN_FLIGHT_MAX)
     assert proposals.is_full
     resolve_proposal(futures[0], 1)

@@ -45,7 +45,7 @@ def test_sole_voter_is_woken_by_its_journal_sync_to_commit_the_entry(learners):
 
 
 @pytest.mark.parametrize("is_committed", [False, True])
-def test_follower_is_woken_by_its_sync_only_to_apply_a_committed_entry(is_committed):
+def test_journal_sync_wakes_a_follower_only_if_it_has_a_committed_entry_to_apply(is_committed):
     cluster = PausedCluster()
     follower, term, index = cluster.followers[0], cluster.term, cluster.index
     commit = index + 1 if is_committed else index

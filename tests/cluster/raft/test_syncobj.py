@@ -34,18 +34,18 @@ def create_class_without(missing: str) -> type:
 
 
 @pytest.mark.parametrize("missing", REQUIRED_METHODS)
-def test_missing_library_method_prevents_startup(missing: str) -> None:
+def test_missing_pysyncobj_method_prevents_startup(missing: str) -> None:
     with pytest.raises(LibraryIncompatible, match=missing):
         require_private_names(create_class_without(missing))
 
 
 @pytest.mark.parametrize("missing", REQUIRED_FIELDS)
-def test_missing_library_field_prevents_startup(missing: str) -> None:
+def test_missing_private_attribute_of_pysyncobj_prevents_startup(missing: str) -> None:
     with pytest.raises(LibraryIncompatible, match=missing):
         require_private_names(create_class_without(""), ObjectWithoutName(missing))
 
 
-def test_missing_library_global_or_another_version_prevents_startup() -> None:
+def test_missing_pysyncobj_global_or_unsupported_pysyncobj_version_prevents_startup() -> None:
     with pytest.raises(LibraryIncompatible, match="monotonicTime"):
         require_private_names(module=ObjectWithoutName("monotonicTime"))
     with pytest.raises(LibraryIncompatible, match=r"0\.3\.18"):

@@ -305,7 +305,7 @@ async def test_http_request_is_rejected(server) -> None:
     await assert_rejected(server, create_client_context(), b"GET / HTTP/1.1\r\n\r\n", "too large")
 
 
-async def test_greeting_of_another_protocol_is_rejected(server) -> None:
+async def test_handshake_with_another_protocol_version_is_rejected(server) -> None:
     await assert_rejected(server, create_client_context(), build_frame(b"strongroom-raft/2"), "unsupported protocol")
 
 
@@ -441,7 +441,7 @@ async def test_node_with_stale_membership_accepts_unknown_peers(server) -> None:
 
 
 @pytest.mark.integration
-async def test_greeting_timeout_and_connections_per_peer_are_enforced(server, monkeypatch) -> None:
+async def test_handshake_timeout_and_connection_limit_per_peer_are_enforced(server, monkeypatch) -> None:
     monkeypatch.setattr(transport, "GREETING_TIMEOUT_SECONDS", 0.2)
     server_transport, _ = server
     assert await send_raw(server_transport, create_client_context(), b"") == build_frame(GREETING)

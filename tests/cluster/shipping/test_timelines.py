@@ -50,7 +50,7 @@ def test_only_a_lossless_promotion_from_the_latest_timeline_is_a_switchover():
     assert not is_switchover([FIRST, Timeline(2, Position("a", 41), Position("a", 41))], [FIRST, PLANNED])
 
 
-def test_surviving_position_of_a_site_precedes_its_first_entry_lost_in_a_promotion():
+def test_last_surviving_log_position_of_a_site_precedes_its_first_entry_lost_in_a_promotion():
     assert find_surviving_position("a", [FIRST], [FIRST, FORCED]) == Position("a", 40)
     rival = Timeline(2, Position("a", 45), Position("a", 45), is_exact=False)
     assert find_surviving_position("a", [FIRST, rival], [FIRST, FORCED]) == Position("a", 40)
@@ -58,7 +58,7 @@ def test_surviving_position_of_a_site_precedes_its_first_entry_lost_in_a_promoti
     assert find_surviving_position("c", [FIRST], [FIRST, FORCED]) is None
 
 
-def test_write_of_a_site_is_present_unless_it_was_lost_in_a_promotion_or_is_not_applied_yet():
+def test_has_write_is_true_only_for_applied_writes_that_were_not_lost_in_a_promotion():
     history, applied = [FIRST, FORCED, Timeline(3, Position("a", 90), Position("b", 80))], Position("a", 95)
     assert [index for index in (1, 40, 41, 90, 91, 95, 96) if has_write(history, applied, "a", index)] == [
         1,
@@ -75,6 +75,6 @@ def test_timelines_are_ranked_by_number_and_then_by_lower_cluster_id():
     assert Timeline(2, Position("a")).supersedes(Timeline(2, Position("b")))
 
 
-def test_write_is_not_present_if_the_applied_position_is_in_the_log_of_another_site():
+def test_has_write_is_false_if_the_applied_position_and_the_timeline_belong_to_different_sites():
     assert not has_write([FIRST], Position("b", 99), "a", 7)
     assert not has_write([FIRST], Position("b", 99), "b", 7)

@@ -249,7 +249,7 @@ async def receive(node: Node, data: bytes, step: int = 10_000) -> BaseException 
     return error
 
 
-async def test_received_state_is_staged_and_installs(tmp_path: Path) -> None:
+async def test_received_snapshot_is_staged_and_can_be_installed(tmp_path: Path) -> None:
     node = Node(tmp_path)
     assert await receive(node, b"".join(stream_snapshot(iter(RECORDS), 0, 0))) is None
     assert node.stages.has(STAGE)

@@ -292,7 +292,7 @@ async def test_installation_on_a_full_disk_changes_nothing(tmp_path: Path, monke
     assert await reopen_store(tmp_path) == (10, 10)
 
 
-def test_installation_intent_without_its_checkpoint_prevents_startup(tmp_path: Path) -> None:
+def test_startup_fails_if_the_snapshot_installation_marker_is_corrupt_or_has_no_checkpoint(tmp_path: Path) -> None:
     directory = StoreDirectory(tmp_path)
     for content in (b'{"index": 5}', b"x", b"[]"):
         (tmp_path / "installing").write_bytes(content)
@@ -325,7 +325,7 @@ async def test_corrupt_snapshot_is_not_installed(tmp_path: Path) -> None:
     directory.unlock()
 
 
-async def test_snapshot_that_does_not_fit_is_aborted_and_leaves_no_files(
+async def test_snapshot_is_aborted_on_a_full_disk_and_leaves_no_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     memory = InmemBackend()

@@ -16,7 +16,7 @@ async def test_timeout_fires_unless_it_is_cancelled():
     assert not cancelled.is_set()
 
 
-async def test_event_loop_stall_counts_as_only_one_step_of_a_stepped_timeout():
+async def test_event_loop_stall_longer_than_the_timeout_does_not_fire_a_stepped_timer():
     fired = asyncio.Event()
     timer = SteppedTimer(0.02, fired.set, step_seconds=0.001)
     time.sleep(0.03)

@@ -98,7 +98,7 @@ def test_plugin_versions_can_be_registered_pinned_and_deleted(server, tmp_path):
     assert server.get(pin) is server.get(f"{entry}?version=v1.9.0") is None
 
 
-def test_pin_can_be_deleted_although_a_connection_uses_a_deregistered_version(server, tmp_path):
+def test_version_pin_can_be_deleted_although_a_connection_uses_a_deregistered_version(server, tmp_path):
     register(server, "unpinned", version="1")
     database = FileDatabase(server, tmp_path, "unpinned")
     server.post(f"{database.mount}/roles/web", db_name="one")

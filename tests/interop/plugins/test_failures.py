@@ -192,7 +192,7 @@ def test_database_plugin_keeps_its_leases_when_it_or_the_leader_is_killed(cluste
     cluster.wait(lambda: not any(set(pids) & set(cluster.list_processes(node)) for node in cluster), "it has ended")
 
 
-def test_restore_replaces_the_plugin_and_its_state(cluster):
+def test_snapshot_restore_restarts_the_plugin_process_and_restores_its_data_and_leases(cluster):
     lease_id = cluster.call("GET", "engine/creds/restored").body["lease_id"]
     snapshot = cluster.root(cluster.leader(), "GET", "sys/storage/raft/snapshot").raw
     cluster.call("POST", "sys/leases/revoke", lease_id=lease_id, sync=True)

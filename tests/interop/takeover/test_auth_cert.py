@@ -52,7 +52,7 @@ def test_certificate_logs_in_unless_it_is_revoked_or_not_allowed(server, certifi
         assert try_login(server.with_certificate(clients[name]), "auth/machines/login", name="web") != 200
 
 
-def test_token_renews_only_with_the_key_of_its_login(server, certificates):
+def test_token_renewal_requires_the_client_certificate_key_that_was_used_to_log_in(server, certificates):
     _, ca, clients, auth = certificates
     client = server.with_certificate(clients["ann"])
     assert client.status("POST", "auth/token/renew", token=auth["client_token"]) == 200

@@ -98,7 +98,7 @@ def test_entities_groups_and_aliases_are_unchanged_by_the_takeover(server, peopl
     assert server.list_omitted("identity/") == {}
 
 
-def test_login_gets_the_same_entity_and_policies_unless_it_is_disabled(server, people):
+def test_login_keeps_its_entity_and_policies_after_the_takeover_and_a_disabled_entity_is_denied(server, people):
     ids = people[0]
     ann = log_in(server, "people", "ann")
     assert (ann["entity_id"], sorted(ann["identity_policies"])) == (ids["ann"], ["child", "own", "parent"])
@@ -132,7 +132,7 @@ def holders(source):
     return {user: login["client_token"] for user, login in logins.items()}, read_all(source, "group/name/holders-allow")
 
 
-def test_old_tokens_have_the_access_of_their_entity_and_external_groups(server, holders):
+def test_tokens_issued_by_vault_keep_the_permissions_of_their_entity_and_external_groups(server, holders):
     tokens, reads = holders
     assert_unchanged(server, reads)
     statuses = {user: server.with_token(token).status("GET", "sys/mounts") for user, token in tokens.items()}

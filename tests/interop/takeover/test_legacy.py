@@ -89,7 +89,7 @@ def test_old_tokens_keep_their_ttl_limits_num_uses_bound_cidrs_and_cubbyholes(se
         assert server.with_token(old_tokens[kind]).get("cubbyhole/note") == {"kind": kind}
 
 
-def test_old_child_token_is_revoked_with_its_parent_and_old_response_unwraps_once(server, old_tokens):
+def test_legacy_child_token_is_revoked_with_its_parent_and_a_legacy_wrapping_token_unwraps_once(server, old_tokens):
     assert is_authorized(server, old_tokens["child"])
     server.post("auth/token/revoke", token=old_tokens["parent"])
     assert not is_authorized(server, old_tokens["child"])
@@ -133,7 +133,7 @@ def assert_same_auth(after, before):
         assert after[name] == before[name], name
 
 
-def test_legacy_password_yields_the_same_token_settings_and_bound_cidrs_apply(server, old_logins):
+def test_userpass_user_in_the_legacy_format_keeps_its_token_settings_and_bound_cidrs(server, old_logins):
     assert_same_auth(log_in(server, "auth/legacy-users/login/ann", password="x"), old_logins.user)
     assert renew_for_hours(server, old_logins.user["client_token"]) == 2
     assert try_login(server, "auth/legacy-users/login/remote", password="x") == 403
@@ -266,7 +266,7 @@ def old_database(source):
     return postgres, source.call("GET", "legacy-db/creds/app")
 
 
-def test_old_database_role_creates_users_and_an_old_lease_renews_and_revokes(server, old_database):
+def test_legacy_database_role_creates_users_and_a_legacy_lease_can_be_renewed_and_revoked(server, old_database):
     postgres, lease = old_database
     assert can_log_in(postgres, **server.get("legacy-db/creds/app"))
     renewal = server.post("sys/leases/renew", lease_id=lease["lease_id"], increment="9h")

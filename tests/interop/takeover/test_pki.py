@@ -290,7 +290,7 @@ def acme(source):
     return SimpleNamespace(names=names, clients=clients, bindings=bindings, certificate=certificate, reads=reads)
 
 
-def test_old_acme_accounts_can_place_orders(server, acme):
+def test_acme_accounts_created_before_the_takeover_can_place_orders(server, acme):
     assert_identical_reads(server, acme.reads)
     for name in ("owner", "idle"):
         assert (
@@ -300,7 +300,7 @@ def test_old_acme_accounts_can_place_orders(server, acme):
     assert server.list_omitted("pki-acme/") == {}
 
 
-def test_old_acme_account_is_found_by_its_key(server, acme):
+def test_acme_account_from_before_the_takeover_is_found_by_its_key(server, acme):
     old = acme.clients["owner"]
     client = Client(old.mounted, old.base, old.directory)
     client.key = old.key

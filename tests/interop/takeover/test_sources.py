@@ -97,7 +97,7 @@ def test_takeover_accepts_the_key_shares_of_a_source_after_a_rekey_and_a_seal_mi
     assert_carried(source.take_over(seal=""), "shamir", "raft")
 
 
-def test_consul_listing_is_split_without_losing_a_key(consul, monkeypatch):
+def test_large_consul_listing_is_read_in_several_requests_without_losing_a_key(consul, monkeypatch):
     names = ["a", "a/", "a/b", "ab", "a.b", ".a", "ü", "%2F?", "core/keyring", "corex", *(f"d/{n}" for n in range(120))]
     names += [f"e/{number}/x" for number in range(5)]
     operations = [

@@ -75,6 +75,6 @@ def test_every_resource_and_data_source_of_the_provider_is_tested_or_excluded(in
     assert list_tested() == offered.difference(*matches.values())
 
 
-def test_no_built_in_engine_or_auth_method_is_excluded():
+def test_no_built_in_engine_or_auth_method_is_listed_as_missing():
     assert not MISSING_ENGINES.keys() & engine_registry.BUILTIN.keys()
     assert not MISSING_AUTH_METHODS.keys() & auth_registry.BUILTIN.keys()

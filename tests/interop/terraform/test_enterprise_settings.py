@@ -92,7 +92,7 @@ def test_settings_that_the_provider_skipped_for_an_earlier_release_are_applied_a
 
 
 @pytest.mark.slow
-def test_schedule_of_an_ldap_static_role_works_with_the_documented_override(terraform, strongroom_target):
+def test_ldap_static_role_schedule_works_with_the_documented_vault_version_override(terraform, strongroom_target):
     terraform.variables["version_override"] = "2.0.0+ent"
     terraform.apply()
 

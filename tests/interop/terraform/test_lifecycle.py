@@ -149,7 +149,9 @@ def assert_import_restores_state(terraform, resources):
 
 
 @pytest.mark.parametrize("configuration", CONFIGURATIONS, ids=lambda path: path.stem)
-def test_configuration_passes_the_terraform_lifecycle(configuration, target, initialized_terraform, tmp_path, request):
+def test_configuration_can_be_applied_changed_imported_and_destroyed(
+    configuration, target, initialized_terraform, tmp_path, request
+):
     if target.name == "vault" and configuration.stem in NEED_VAULT_ENTERPRISE:
         pytest.skip("Vault Community lacks this feature")
     if configuration.stem == "secrets_sync":

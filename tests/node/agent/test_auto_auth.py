@@ -106,7 +106,7 @@ async def test_agent_warns_once_about_an_already_unwrapped_secret_id_and_waits_f
 @pytest.mark.parametrize(
     ("method", "file_setting", "is_removed"), [("jwt", "path", True), ("kubernetes", "token_path", False)]
 )
-async def test_a_jwt_is_sent_with_its_role(app, method, file_setting, is_removed):
+async def test_auto_auth_logs_in_with_the_jwt_file_and_the_configured_role(app, method, file_setting, is_removed):
     """Both methods send the same request, so a jwt mount can verify either."""
     key = ECKey.generate_key("P-256")
     app.write(f"sys/auth/{app.name}-2", type="jwt")

@@ -58,7 +58,7 @@ def test_destination_is_never_partially_written_when_the_agent_is_killed_during_
     assert (os.listdir(disk), read_version(app, copies)) == (["out"], "MARKED-30")
 
 
-def test_destination_survives_a_full_disk_and_an_unwritable_directory(app):
+def test_template_destination_stays_intact_on_a_full_disk_or_a_read_only_file_system(app):
     copies = 10_000
     app.put("a", "MARKED-01")
     with tiny_disks(app.directory / "disk", mebibytes=1) as (disk,), agent_process(configure(app, copies)) as agent:

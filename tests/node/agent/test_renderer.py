@@ -163,7 +163,7 @@ async def test_write_to_file_with_append_adds_to_the_existing_content(app):
         assert (app.read("d/x"), app.read("y")) == ("ab", "oldc")
 
 
-async def test_rewriting_a_deleted_destination_does_not_repeat_a_write_to_file_append(app):
+async def test_recreating_a_deleted_destination_does_not_repeat_an_append_by_the_write_to_file_function(app):
     templates = [
         app.template(name, f'{{{{ "{name}" | writeToFile "{app.directory}/all" "" "" "0600" "append" }}}}text')
         for name in "ab"

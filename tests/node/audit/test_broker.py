@@ -51,7 +51,7 @@ async def test_request_is_recorded_with_a_request_entry_and_a_response_entry(aud
     assert writer.summaries == [("request", "sys/mounts", ""), ("response", "sys/mounts", "")]
 
 
-async def test_response_entry_is_not_stale_after_the_secret_changes(audited):
+async def test_audit_entry_of_a_read_matches_the_response_after_the_secret_changes(audited):
     node, writer = audited
     builder = next(iter(node.core.components.audit._builders.values()))
     changes = (
@@ -75,7 +75,7 @@ async def test_response_entry_is_not_stale_after_the_secret_changes(audited):
     assert writer.entries[-1]["response"]["data"]["data"] == {"a": "5"}
 
 
-async def test_denied_request_is_recorded_in_both_entries(audited):
+async def test_denied_request_is_recorded_in_the_request_entry_and_the_response_entry(audited):
     node, writer = audited
     await node.policy("p", 'path "x" { capabilities = ["read"] }')
     token = await node.token("p")
@@ -106,7 +106,7 @@ async def test_request_is_not_executed_unless_it_is_recorded(audited):
 
 
 @pytest.mark.parametrize("lost", ["request", "response"])
-async def test_response_is_withheld_unless_both_entries_are_stored(audited, lost):
+async def test_response_is_withheld_unless_the_request_and_response_audit_entries_are_stored(audited, lost):
     node, writer = audited
     await node.request("update", "secret/data/x", data={"a": 1})
     writer.fails_on = lost
@@ -220,7 +220,7 @@ async def test_path_that_only_shares_a_prefix_with_sys_audit_fails_while_the_spo
     assert writer.entries == []
 
 
-async def test_slow_read_response_is_withheld_if_its_request_entry_was_not_stored(audited):
+async def test_slow_read_response_is_withheld_if_the_audit_entry_of_its_request_was_not_stored(audited):
     node, writer = audited
 
     async def read_slowly(engine, request):

@@ -78,7 +78,7 @@ def test_swapped_and_replayed_records_are_detected(first, second):
 
 @pytest.mark.integration
 @given(st.integers(0, 11))
-def test_rewritten_tail_is_detected_by_the_anchors(at):
+def test_rewritten_log_tail_is_detected_by_the_hashes_stored_in_the_cluster(at):
     last = ChainLink(at, LINKS[at]) if at else ChainLink()
     forged, _ = build_log(12 - at, last, "forged")
     assert any(
@@ -99,7 +99,7 @@ def test_line_that_is_not_a_record_fails_verification(line):
     assert any("not a valid audit record" in fault.description for fault in find_faults([line, *LOG]))
 
 
-def test_verification_stops_at_the_fault_limit():
+def test_verification_stops_after_the_maximum_number_of_errors():
     assert len(find_faults([b"x\n"] * 10_000)) == chain.FAULTS_MAX
 
 
@@ -107,7 +107,7 @@ def test_log_that_lacks_only_the_last_anchored_record_fails_verification():
     assert "record 12 of chain" in find_faults(LOG[:11])[0].description
 
 
-def test_replaced_record_between_anchors_is_detected_by_its_successor():
+def test_forged_record_between_anchors_breaks_the_hash_chain_at_the_next_record():
     forged, _ = build_log(1, ChainLink(6, LINKS[6]), "forged")
     faults = find_faults([*LOG[:6], *forged, *LOG[7:]])
     assert [fault.description for fault in faults] == ["record 8 does not link to the hash of the previous record"]

@@ -59,7 +59,7 @@ async def wait_for_text(path, text):
     await wait_until(lambda: path.exists() and text in path.read_text())
 
 
-async def test_declared_device_is_enabled_at_startup_outside_audit_file_dirs(node, tmp_path):
+async def test_device_in_the_config_file_is_enabled_at_startup_even_outside_audit_file_dirs(node, tmp_path):
     listed = (await node.request("read", "sys/audit")).data
     assert listed["main/"]["options"] == {"file_path": f"{tmp_path}/logs/a.log"}
     await wait_for_text(tmp_path / "logs/a.log", '"sys/audit"')
@@ -89,7 +89,7 @@ async def test_changed_stanza_keeps_the_salt_and_takes_effect(node, rules, tmp_p
     await wait_for_text(tmp_path / "b.log", "plain-value")
 
 
-async def test_record_format_is_not_changed_while_a_node_is_older(node, rules, monkeypatch):
+async def test_audit_format_options_are_not_changed_while_a_node_runs_an_older_version(node, rules, monkeypatch):
     monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
     node.core.audit_manager.reload(rules(format_stanza("discard", options="log_raw = true")))
     with pytest.raises(BadRequest, match="requires storage format 4"):
@@ -119,7 +119,7 @@ async def test_declared_device_missing_after_a_restore_is_reported_and_enabled_a
     assert "missing_audit_devices" not in node.core.health()
 
 
-async def test_renamed_stanza_that_conflicts_keeps_the_old_device(node, rules):
+async def test_renaming_a_stanza_to_a_path_in_use_keeps_the_old_device(node, rules):
     await node.request("update", "sys/audit/api", type="file", options={"file_path": "discard"})
     node.core.audit_manager.reload(rules(format_stanza("discard", "api/inner")))
     with pytest.raises(BadRequest, match=r'server.hcl:3:1: audit device "api/inner/": path already in use'):
@@ -137,7 +137,7 @@ async def test_renamed_stanza_removes_the_old_device_once_its_conflict_is_resolv
     assert set(get_devices(node)) == {"api/", "other/"}
 
 
-async def test_removing_a_stanza_that_was_never_applied_keeps_the_device_enabled_through_the_api(
+async def test_removing_an_unapplied_stanza_does_not_disable_an_api_created_device_at_the_same_path(
     node, rules, monkeypatch
 ):
     await node.request("update", "sys/audit/api", type="file", options={"file_path": "discard"})

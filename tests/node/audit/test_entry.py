@@ -169,7 +169,7 @@ def test_cached_response_data_is_rehashed_for_another_record_or_mount():
     assert build_response("d", record)["data"] == {"public": "d"}
 
 
-def test_plaintext_and_large_data_are_not_cached():
+def test_log_raw_and_oversized_response_data_are_not_cached():
     builder, hashing = (
         EntryBuilder(Hasher(b"salt"), EntryFormat(log_raw=True)),
         EntryBuilder(Hasher(b"salt"), EntryFormat()),
@@ -243,7 +243,7 @@ def test_data_with_very_many_strings_is_hashed_as_one_value():
         }
 
 
-def test_an_object_is_hashed_as_one_value_based_on_its_value_count_and_not_its_length():
+def test_object_is_hashed_as_a_whole_if_it_has_too_many_values_but_not_if_one_value_is_long():
     hasher = Hasher(b"s" * 32)
     long = {"a": msgspec.Raw(b'"%b"' % (b"x" * 20_000)), "b": 1}
     assert hasher.hash_data(long, frozenset()) == {"a": hasher.hash_text("x" * 20_000), "b": 1}

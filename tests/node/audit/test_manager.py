@@ -122,7 +122,7 @@ async def test_reload_reopens_a_rotated_file(node, tmp_path):
     assert list_response_paths(both) == ["sys/audit/log", "sys/mounts"]
 
 
-async def test_server_config_restricts_prefixes_and_new_devices(node, tmp_path):
+async def test_server_config_can_forbid_audit_log_prefixes_and_enabling_devices_through_the_api(node, tmp_path):
     options = {"file_path": f"{tmp_path}/a.log"}
     with pytest.raises(errors.BadRequest, match="allow_audit_log_prefixing"):
         await enable_device(node, prefix="@cee: ", **options)

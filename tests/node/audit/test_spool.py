@@ -52,7 +52,7 @@ def test_each_device_reads_its_own_records_in_order(directory):
     assert {path.stat().st_mode & 0o777 for path in directory.iterdir()} == {0o600}
 
 
-def test_chains_continue_after_a_restart(directory):
+def test_hash_chains_continue_after_a_restart(directory):
     writer = open_spool(directory, segment_bytes=1500)
     for number in range(7):
         writer.append([(A, encode_record(number)), (B, encode_record(number))])
@@ -221,7 +221,7 @@ def test_spool_is_full_while_records_are_undelivered_or_the_disk_is_low(director
     assert writer.is_full
 
 
-def test_chain_of_a_removed_device_is_dropped(directory):
+def test_hash_chain_of_a_removed_audit_device_is_dropped(directory):
     writer = open_spool(directory, segment_bytes=10)
     writer.append([(A, encode_record(0)), (B, encode_record(0))])
     writer.drop_chain(A)

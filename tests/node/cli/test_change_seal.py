@@ -12,7 +12,7 @@ STATUS = {
 }
 
 
-def test_init_sends_the_skipped_nodes(strongroom, vault):
+def test_init_sends_the_skip_nodes_flag_and_prints_the_skipped_nodes(strongroom, vault):
     vault.add_response("PUT", "sys/seal-change/init", {"data": STATUS | {"skip_nodes": ["a", "b"]}})
     output = strongroom("operator", "change-seal", "-init", "-skip-nodes=a,b").out
     assert vault.requests[0].json == {"skip_nodes": "a,b"}

@@ -67,7 +67,7 @@ def test_paths_are_completed_from_the_server(strongroom, engines: FakeVault, lin
     assert (outcome.out.split(), outcome.err) == (expected.split(), "")
 
 
-def test_unreachable_server_completes_no_paths(strongroom) -> None:
+def test_shell_completion_prints_nothing_if_the_server_is_unreachable(strongroom) -> None:
     outcome = strongroom(COMP_LINE="vault read s", VAULT_ADDR="http://127.0.0.1:1")
     assert (outcome.code, outcome.out, outcome.err) == (0, "", "")
 

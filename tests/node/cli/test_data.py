@@ -314,7 +314,7 @@ def test_unsupported_path_with_a_non_ascii_name_gets_a_hint(strongroom, vault: F
         ("no space left on the cluster's disks for writes; nothing was written", ""),
     ],
 )
-def test_unavailable_error_gets_a_hint_for_its_cause(
+def test_503_error_is_printed_with_a_hint_for_its_cause(
     strongroom, vault: FakeVault, reason: str, expected_hint: str
 ) -> None:
     vault.add_response("GET", "cubbyhole/a", {"errors": [reason]}, status=503)

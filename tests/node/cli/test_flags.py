@@ -109,7 +109,7 @@ def test_duration_flag_accepts_units_and_seconds() -> None:
         (["-metadata=a"], 'invalid value "a" for flag -metadata: missing = in KV pair: a'),
     ],
 )
-def test_invalid_flag_is_rejected_with_gos_message(words: list[str], message: str) -> None:
+def test_invalid_flag_is_rejected_with_the_same_message_as_in_go(words: list[str], message: str) -> None:
     with pytest.raises(UsageFailed) as raised:
         parse(*words)
     assert message in str(raised.value)

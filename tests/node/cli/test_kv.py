@@ -260,7 +260,7 @@ def test_kv_get_with_field_data_prints_all_keys_of_the_secret(strongroom, v2: Fa
         ("secret/db", {"secret/": "kv"}, ""),
     ],
 )
-def test_path_without_a_mount_suggests_the_kv_mounts(
+def test_error_for_a_path_that_matches_no_mount_suggests_the_kv_mounts(
     strongroom, vault: FakeVault, path: str, engines: dict, hint: str
 ) -> None:
     vault.add_response("GET", PREFLIGHT + path, {"errors": ["preflight capability check returned 403"]}, status=403)
@@ -291,7 +291,9 @@ def test_denied_login_hint_mentions_credentials_and_not_policies(strongroom, vau
 
 
 @pytest.mark.parametrize("operation", ["list", "scan"])
-def test_denied_listing_suggests_explaining_its_own_operation(strongroom, vault: FakeVault, operation) -> None:
+def test_denied_list_or_scan_suggests_policy_explain_for_the_same_operation(
+    strongroom, vault: FakeVault, operation
+) -> None:
     vault.add_response("GET", f"sys/namespaces?{operation}=true", {"errors": ["permission denied"]}, status=403)
     assert f"\nTo see why: vault policy explain {operation} sys/namespaces\n" in strongroom("namespace", operation).err
 

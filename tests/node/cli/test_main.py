@@ -51,7 +51,7 @@ def test_legacy_names_resolve_to_commands() -> None:
         assert (match.name, match.legacy_name) == (new, old)
 
 
-def test_legacy_name_runs_with_a_deprecation_warning(strongroom, vault: FakeVault) -> None:
+def test_legacy_command_name_runs_with_a_deprecation_warning(strongroom, vault: FakeVault) -> None:
     vault.add_response("PUT", "sys/seal", status=204)
     outcome = strongroom("seal")
     assert outcome.out == "Success! Vault is sealed.\n"

@@ -258,7 +258,9 @@ def test_interrupted_log_stream_is_reported_by_monitor_and_debug(strongroom, vau
     assert (directory / "vault.log").read_text() == "one\nthe server's response is truncated\n"
 
 
-def test_debug_rejects_an_existing_archive_before_it_collects(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+def test_debug_fails_before_sending_any_request_if_its_output_file_exists(
+    strongroom, vault: FakeVault, tmp_path: Path
+) -> None:
     (tmp_path / "bundle.tar.gz").write_text("earlier")
     outcome = strongroom("debug", "-duration=20ms", f"-output={tmp_path}/bundle")
     assert (outcome.code, vault.paths()) == (1, [])

@@ -95,5 +95,5 @@ def test_an_unknown_namespace_is_not_reported_as_an_empty_one(command, words):
     assert "namespace not found" in command(words % "-namespace=absent", 2)
 
 
-def test_the_root_namespace_is_not_reported_as_deleted(command):
+def test_namespace_delete_rejects_the_root_namespace(command):
     assert "name of a namespace" in command("namespace delete /", 1)

@@ -99,7 +99,9 @@ def test_init_with_auto_unseal_requests_recovery_keys(strongroom, vault: FakeVau
 
 
 @pytest.mark.parametrize("output_format", ["table", "json"])
-def test_init_without_a_root_token_prints_the_keys_and_fails(strongroom, vault: FakeVault, output_format) -> None:
+def test_init_prints_the_key_shares_and_fails_if_the_response_has_no_root_token(
+    strongroom, vault: FakeVault, output_format
+) -> None:
     vault.add_response("GET", "sys/seal-status", {"type": "shamir"})
     vault.add_response("PUT", "sys/init", INIT | {"root_token": "", "warnings": ["disk full"]})
     result = strongroom("operator", "init", f"-format={output_format}")

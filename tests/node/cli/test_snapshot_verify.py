@@ -20,7 +20,7 @@ def test_file_is_uploaded_and_the_verdict_sets_the_exit_code(strongroom, vault, 
     assert (outcome.code, json.loads(outcome.out), vault.requests[-1].body) == (code, verdict, b"archive")
 
 
-def test_missing_file_flag_or_server_support_is_reported_with_its_cause(strongroom, tmp_path):
+def test_error_explains_a_missing_file_a_missing_flag_or_a_server_without_verification(strongroom, tmp_path):
     file = tmp_path / "backup.snap"
     assert "file name is required" in strongroom(*VERIFY).err
     assert "needs -config or -unseal-keys" in strongroom(*VERIFY, "-boot", str(file)).err

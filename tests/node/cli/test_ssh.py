@@ -64,7 +64,9 @@ def test_host_key_mount_point_trusts_only_hosts_signed_by_its_ca(
     assert "StrictHostKeyChecking=yes" in read_invocation()["words"]
 
 
-def test_otp_is_passed_to_sshpass_outside_the_process_list(strongroom, vault: FakeVault, read_invocation) -> None:
+def test_otp_is_passed_to_sshpass_without_appearing_in_its_arguments(
+    strongroom, vault: FakeVault, read_invocation
+) -> None:
     vault.add_response("PUT", "ssh/lookup", {"data": {"roles": ["otp"]}})
     vault.add_response("PUT", "ssh/creds/otp", {"data": {"key": "s3cret"}})
     path = os.environ["PATH"]

@@ -24,7 +24,7 @@ def test_token_file_has_mode_0600_and_no_newline(tmp_path: Path) -> None:
     assert helper.get() == "hvs.abc"
 
 
-def test_store_replaces_a_world_readable_file(tmp_path: Path) -> None:
+def test_storing_a_token_replaces_a_world_readable_token_file_with_mode_0600(tmp_path: Path) -> None:
     path = tmp_path / ".vault-token"
     path.write_text("old\n")
     path.chmod(0o644)

@@ -287,7 +287,9 @@ async def test_names_from_the_source_cannot_escape_their_mount_or_inject_termina
     ],
     ids=["text", "json", "empty", "wrapped"],
 )
-async def test_response_from_a_proxy_is_not_treated_as_a_deleted_secret(strongroom, source, target, response):
+async def test_unexpected_response_from_a_proxy_is_not_treated_as_a_deleted_secret(
+    strongroom, source, target, response
+):
     assert (await strongroom("-yes"))[0] == 0
     source.script("kv", response)
     source.script("kv/a", response)

@@ -137,7 +137,7 @@ def test_a_listener_with_the_same_address_replaces_the_first():
     ]
 
 
-def test_storage_and_backend_in_one_file_are_rejected():
+def test_storage_and_backend_stanzas_in_one_file_are_rejected():
     assert expect_error(BASE + 'backend "inmem" {}') == "f0.hcl:4:1: only one storage stanza is allowed"
 
 
@@ -211,7 +211,7 @@ def test_invalid_environment_variable_is_reported_by_name(name, value, reason):
     assert expect_error(BASE, environ={name: value}) == reason
 
 
-def test_unrelated_environment_changes_nothing():
+def test_unrelated_environment_variable_does_not_change_the_config():
     assert apply_environment(ServerConfig(), {"HOME": "/x"}) == ServerConfig()
 
 
@@ -307,7 +307,7 @@ def test_unreadable_file_is_reported_with_its_path(tmp_path):
         ('storage "raftt" {} listener "tcp" { tls_disable = 1 }', "f0.hcl:1:1: unknown storage type raftt; available types: file, inmem, mysql, postgresql, raft"),
     ],
 )  # fmt: skip
-def test_invalid_configuration_is_rejected_with_its_position(text, reason):
+def test_invalid_configuration_is_rejected_with_its_file_line_and_column(text, reason):
     assert expect_error(text) == reason
 
 
@@ -321,7 +321,7 @@ def test_error_messages_do_not_quote_values():
 # --- notices --------------------------------------------------------------------------------------
 
 
-def test_unknown_keys_get_a_notice_with_their_position():
+def test_unknown_keys_are_reported_with_their_file_line_and_column():
     text = BASE + 'foo = 1\nlistener "tcp" { address = "127.0.0.1:9" tls_disable = true bar = 2 }\nbaz "x" {}'
     messages = list_notices(text)
     assert "unknown or unsupported field foo found in configuration at f0.hcl:4:1" in messages

@@ -82,7 +82,7 @@ async def test_head_requires_the_read_capability():
 
 
 @pytest.mark.integration
-async def test_head_appears_in_openapi_and_help():
+async def test_http_head_operation_appears_in_openapi_and_help():
     async with connected_client(*PATHS) as client:
         document = (await client.get("/v1/sys/internal/specs/openapi", ROOT)).json
         operation = document["paths"]["/own/new-nonce"]["head"]

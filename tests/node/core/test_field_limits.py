@@ -54,7 +54,7 @@ def test_value_at_the_field_limit_is_accepted_and_a_larger_one_is_rejected(field
         coerce_fields({"f": field}, {"f": oversized})
 
 
-def test_a_policy_does_not_parse_an_oversized_parameter():
+def test_acl_parameter_check_rejects_an_oversized_value_without_parsing_it():
     parsed = []
 
     class Recording(StringList):

@@ -27,7 +27,7 @@ def test_default_value_of_an_ignored_field_is_accepted_without_a_warning():
 
 
 @pytest.mark.parametrize("value", ["a", 1, True, ["a"], {"a": 1}])
-def test_an_unsupported_field_is_rejected_by_name(value):
+def test_unsupported_field_is_rejected_with_an_error_that_names_it(value):
     with pytest.raises(BadRequest, match='"hsm": this field is not supported: use key_ref'):
         coerce_fields(PATH.fields, {"hsm": value})
 

@@ -181,7 +181,7 @@ async def do_nothing(*_arguments):
     [{"connections": lambda _engine: ()}, {"tear_down": do_nothing}, {"secrets": (SecretType("a", do_nothing),)}],
     ids=lambda declaration: next(iter(declaration)),
 )
-async def test_takeover_hold_rejects_a_path_of_an_engine_with_external_systems_unless_works_on_hold_is_set(
+async def test_takeover_hold_blocks_paths_of_an_engine_that_uses_external_systems_unless_they_set_works_on_hold(
     node, declaration
 ):
     path = Path("new", update=do_nothing, delete=do_nothing, read=do_nothing, side_effects=True)

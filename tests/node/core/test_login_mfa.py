@@ -89,7 +89,7 @@ async def test_validation_fails_if_the_entity_or_mount_was_disabled_after_the_fi
 
 
 @pytest.mark.integration
-async def test_validation_fails_if_the_user_changed_after_the_first_phase(node, mfa):
+async def test_mfa_validation_fails_if_the_user_was_updated_or_deleted_after_the_password_check(node, mfa):
     async def update_for_auth(path, **data):
         return (await node.request("update", path, **data)).auth
 
@@ -172,7 +172,7 @@ async def test_passcode_used_for_a_login_or_a_verification_cannot_be_reused_for_
 
 
 @pytest.mark.parametrize("path", ["verify", "admin-verify"])
-async def test_verifications_and_logins_share_the_attempt_limit(node, mfa, path):
+async def test_self_service_passcode_checks_and_logins_share_the_mfa_attempt_limit(node, mfa, path):
     method, authenticator = mfa
     auth = await log_in_for_self_service(node, method, authenticator)
     with pytest.raises(PermissionDenied, match="not supplied or incorrect"):
@@ -193,7 +193,7 @@ async def test_concurrent_verifications_accept_a_passcode_once(node, mfa):
     assert (await asyncio.gather(*attempts, return_exceptions=True)).count(None) == 1
 
 
-async def test_verify_and_status_apply_only_to_the_callers_entity(node, mfa):
+async def test_totp_verify_and_status_endpoints_apply_only_to_the_callers_entity(node, mfa):
     method, authenticator = mfa
     token = (await log_in_for_self_service(node, method, authenticator)).client_token
     bob = (await node.request("update", "identity/entity", name="bob")).data["id"]
@@ -210,7 +210,7 @@ async def test_verify_and_status_apply_only_to_the_callers_entity(node, mfa):
             await node.request(operation, f"{TOTP}/{path}", **fields)
 
 
-async def test_default_policy_allows_no_verification_and_no_enrollment_report(node, mfa):
+async def test_default_policy_denies_totp_verification_and_reading_enrollment_status(node, mfa):
     method, authenticator = mfa
     auth = await log_in_with_header(node, f"{method}:{authenticator.passcode()}")
     assert "default" in auth.policies
@@ -285,7 +285,7 @@ async def test_entity_merge_preserves_the_enforcement_and_deletion_removes_the_s
 
 
 @pytest.mark.integration
-async def test_merging_entities_with_conflicting_secrets_requires_force(node, mfa):
+async def test_merging_entities_with_conflicting_totp_secrets_requires_force(node, mfa):
     method, authenticator = mfa
     ann = (await log_in_with_header(node, f"phone:{authenticator.passcode()}")).entity_id
     bob = (await node.request("update", "identity/entity", name="bob")).data["id"]

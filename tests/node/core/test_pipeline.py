@@ -39,7 +39,7 @@ async def test_unsupported_path_and_operation_are_distinct_errors(node):
     assert isinstance(await node.expect_error("delete", "auth/token/lookup-self"), errors.UnsupportedOperation)
 
 
-async def test_create_and_update_are_distinguished_by_existence(node):
+async def test_create_capability_allows_writing_a_new_secret_but_not_overwriting_it(node):
     await node.request("update", "sys/mounts/one", type="kv")
     await node.policy("c", 'path "one/*" { capabilities = ["create"] }')
     token = await node.token("c")
@@ -65,7 +65,7 @@ async def test_denied_request_consumes_a_use_of_a_use_limited_token(node):
     assert "invalid token" in error.messages[0]
 
 
-async def test_path_that_is_open_to_any_token_needs_no_policy_and_consumes_no_use(node):
+async def test_path_that_is_open_to_any_token_needs_no_policy_and_does_not_decrement_num_uses(node):
     await node.policy("p", 'path "secret/data/mine" { capabilities = ["read"] }')
     token, path = await node.token("p", num_uses=1), "sys/internal/ui/mounts/secret/data/mine"
     for _ in range(2):
@@ -247,7 +247,7 @@ async def test_malformed_login_counts_toward_the_mounts_rate_limit(node, log_in_
     assert [type(error) for error in raised_errors] == [errors.BadRequest, errors.TooManyRequests]
 
 
-async def test_login_counts_toward_its_role_however_the_role_is_spelled(node):
+async def test_role_rate_limit_counts_logins_that_use_another_letter_case_or_the_default_role(node):
     key = ed25519.Ed25519PrivateKey.generate().public_key()
     pem = key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
     await node.request("update", "sys/auth/jwt", type="jwt")
@@ -343,7 +343,7 @@ async def test_only_configured_request_and_response_headers_pass_through(node):
 
 
 @pytest.mark.parametrize(("declared", "expected"), [((), {}), (("x-frame-options",), {"X-Frame-Options": "DENY"})])
-async def test_response_header_passes_without_tuning_only_if_the_engine_type_declares_it(node, declared, expected):
+async def test_response_header_is_allowed_by_default_only_if_the_engine_type_declares_it(node, declared, expected):
     async def read_page(engine, request):
         return Response(data={}, headers={"X-Frame-Options": "DENY"})
 
@@ -509,7 +509,9 @@ class RecordingBody:
         ("sys/wrapping/rewrap", "hvs.none", [False]),
     ],
 )
-async def test_body_is_decoded_only_after_authentication_or_with_unauthenticated_limits(node, path, token, read_as):
+async def test_body_is_decoded_only_after_authentication_or_under_the_limits_for_unauthenticated_requests(
+    node, path, token, read_as
+):
     await node.request("update", "sys/auth/userpass", type="userpass")
     body = RecordingBody({"data": {"a": 1}})
     request = Request(Operation.UPDATE, path, id="r", token=token, remote_address="127.0.0.1", headers={}, query={})
@@ -589,7 +591,7 @@ async def mount_responding(node, response, **declaration):
     await node.request("update", "sys/mounts/e", type="fixed")
 
 
-async def test_secret_without_a_lease_is_not_returned(node):
+async def test_request_fails_if_an_engine_returns_a_secret_without_a_lease(node):
     await mount_responding(node, Response(data={"password": "p"}, secret=Secret(kind="creds", internal={})))
     assert isinstance(await node.expect_error("read", "e/x"), errors.Internal)
 

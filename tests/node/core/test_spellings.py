@@ -61,7 +61,7 @@ async def test_deny_rule_applies_to_every_case_of_a_case_insensitive_name(node):
         await node.request("update", path.format("worker"), restricted_token, **body)
 
 
-async def test_grant_for_a_mixed_case_name_applies_to_every_case(node):
+async def test_grant_for_a_mixed_case_role_name_is_case_insensitive(node):
     await node.policy("p", 'path "auth/approle/role/MyApp/secret-id" { capabilities = ["update"] }')
     token = await node.token("p")
     await node.request("update", "auth/approle/role/MyApp")
@@ -136,7 +136,7 @@ async def test_user_unlock_is_case_insensitive(node):
     assert (await node.request("update", "auth/userpass/login/testUser", "", password="p")).auth
 
 
-async def test_a_rate_limit_for_a_name_counts_every_spelling(node):
+async def test_rate_limit_on_a_login_path_ignores_the_case_of_the_username(node):
     limit = {"rate": 1, "interval": "1h", "path": "auth/userpass/login/Ann"}
     await node.request("update", "sys/quotas/rate-limit/q", **limit)
     assert isinstance(await node.expect_error("update", "auth/userpass/login/Ann", "", password="p"), BadRequest)

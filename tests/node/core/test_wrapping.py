@@ -100,7 +100,7 @@ async def test_wrapping_token_is_denied_on_other_paths(node):
         assert isinstance(await node.expect_error(operation, path, info.token), errors.PermissionDenied)
 
 
-async def test_holder_cannot_overwrite_the_wrapped_response(node):
+async def test_wrapping_token_cannot_overwrite_the_wrapped_response(node):
     info = await wrap_data(node)
     assert isinstance(
         await node.expect_error("update", "cubbyhole/response", info.token, response="forged"), errors.PermissionDenied

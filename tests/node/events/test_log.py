@@ -74,7 +74,7 @@ async def test_event_recording_does_not_start_until_all_nodes_are_upgraded(node,
 
 
 @pytest.mark.parametrize("hook", ["on_state_replaced", "on_role_changed"])
-async def test_recording_started_by_another_store_or_site_is_picked_up(node, hook):
+async def test_event_recording_enabled_elsewhere_takes_effect_after_a_restore_or_site_role_change(node, hook):
     await node.put("before")
     await EventLog(node.core.store.barrier, node.now).start_recording()
     position = node.log.get_position()

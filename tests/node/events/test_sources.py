@@ -54,7 +54,7 @@ async def test_move_emits_a_deletion_and_a_write(node, record):
 
 
 @pytest.mark.usefixtures("record")
-async def test_size_estimate_of_an_event_covers_its_records(node):
+async def test_size_estimate_of_an_event_is_at_least_its_stored_size(node):
     name = "é" * 200
     await node.put(name)
     stored_bytes = sum(len("events/" + key) + node.log.view.size_of(key) for key in ("head", "ring/0001"))

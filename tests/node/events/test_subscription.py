@@ -127,7 +127,7 @@ async def test_subscription_without_the_read_capability_is_denied_and_starts_no_
     assert not node.log.is_recording
 
 
-async def test_tenant_cannot_start_the_recording_for_the_cluster(node):
+async def test_subscription_in_a_child_namespace_cannot_enable_cluster_wide_event_recording(node):
     await create_namespaces(node, "a")
     token = await create_token(node, "a/", format_policy())
     assert await get_rejection_status(node, token, prefix="a/") == 400
@@ -229,7 +229,7 @@ async def test_subscription_closes_with_4410_if_it_lags_behind_the_retention_win
         assert await subscriber.expect_close() == 4410
 
 
-async def test_stopping_the_recording_closes_subscriptions(node):
+async def test_disabling_event_recording_closes_subscriptions(node):
     async with node.subscribe("root") as subscriber:
         assert (await node.request("read", "sys/events/recording")).data["position"] == subscriber.position
         await node.request("delete", "sys/events/recording")

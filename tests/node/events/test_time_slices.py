@@ -20,7 +20,7 @@ def list_granted_seconds(futures):
 
 @pytest.mark.parametrize("count", [1, 3, 1000])
 @pytest.mark.parametrize(("iteration", "expected"), [(0, BUDGET_SECONDS_MIN), (0.015, 0.005), (9, BUDGET_SECONDS_MAX)])
-async def test_subscriptions_share_a_budget_that_grows_with_the_duration_of_the_loop_iteration(
+async def test_subscriptions_share_a_time_budget_that_grows_with_the_event_loop_iteration_time(
     count, iteration, expected
 ):
     queue = TimeSliceQueue()

@@ -2,7 +2,7 @@ from strongroom_node.lease_index.index import build_due_key
 from strongroom_node.lease_index.lease import Lease, decode_lease, encode_lease
 
 
-async def test_listener_is_notified_of_every_due_time(harness):
+async def test_listener_is_notified_of_the_due_time_of_each_new_index_entry(harness):
     notified = []
     harness.index.set_listener(notified.append)
     _, entry = await harness.token(ttl=50)

@@ -49,7 +49,7 @@ async def test_intent_determines_the_lease_id_and_ttl_before_the_secret_is_creat
     assert not is_stored(harness, intent.lease_id)
 
 
-async def test_settling_an_intent_writes_engine_records_with_the_lease(harness, owner):
+async def test_engine_records_are_written_when_a_write_ahead_intent_becomes_a_lease(harness, owner):
     intent = harness.intend(owner)
     await intent.settle({}, lambda tx: tx.put("otp/1", b"x"))
     assert list_engine_records(harness) == ["otp/1"]
@@ -74,7 +74,7 @@ async def test_unsettled_intent_is_revoked_after_a_minute(harness, owner):
     assert harness.leases.get_stored(intent.lease_id) is None
 
 
-async def test_intent_cannot_settle_once_its_revocation_has_started(harness, owner):
+async def test_intent_cannot_become_a_lease_once_its_revocation_has_started(harness, owner):
     intent = harness.intend(owner, pending_creation=SLOW)
     await intent.begin()
     rejected_during = []
@@ -181,7 +181,7 @@ async def test_drop_does_not_delete_an_intent_that_revocation_has_claimed(harnes
     assert is_stored(harness, intent.lease_id)
 
 
-async def test_intent_that_settled_after_the_sweep_read_it_is_not_claimed(harness, owner):
+async def test_intent_is_not_claimed_for_revocation_if_it_became_a_lease_after_the_expiry_scan(harness, owner):
     intent = harness.intend(owner)
     await intent.begin()
     due_intent = harness.leases.get_stored(intent.lease_id)
@@ -189,7 +189,7 @@ async def test_intent_that_settled_after_the_sweep_read_it_is_not_claimed(harnes
     assert await harness.leases.revoker.claim_intents([due_intent]) == []
 
 
-async def test_shortening_an_intent_never_extends_its_lease(harness, owner):
+async def test_shorten_lowers_the_lease_ttl_of_an_intent_but_never_raises_it(harness, owner):
     intent = harness.intend(owner, ttl=100)
     intent.shorten(101, "of a limit")
     assert intent.ttl == 100

@@ -41,7 +41,7 @@ async def test_lease_ids_sort_by_creation_time(harness):
     assert harness.index.view.list_page(f"token/{entry.key}") == names
 
 
-async def test_lease_id_of_an_earlier_release_is_revoked_completely(harness, monkeypatch):
+async def test_revoking_a_lease_with_a_legacy_id_format_leaves_no_records(harness, monkeypatch):
     monkeypatch.setattr(intents, "generate_lease_id", lambda path, _now: f"{path}/{random_base62(24)}")
     _, entry = await harness.token()
     before = harness.records()
@@ -247,7 +247,7 @@ async def test_revoke_prefix_stops_at_a_failure_unless_forced(harness):
     assert harness.leases.list_page("db/creds/app") == []
 
 
-async def test_irrevocable_leases_are_counted_by_mount_and_dropped_by_force(harness):
+async def test_irrevocable_leases_are_counted_by_mount_and_removed_by_revoke_force(harness):
     _, entry = await harness.token()
     other = Mount(uuid="u2", path="pki/", type="pki", accessor="pki_1")
     mine = [(await harness.lease(entry)).secret.lease_id for _ in range(2)]
@@ -344,7 +344,7 @@ async def test_renewal_is_capped_by_the_lowest_max_ttl(harness, engine_max, moun
     assert renewed.secret.ttl == ttl
 
 
-async def test_renewal_stores_no_expiry_beyond_that_of_the_batch_token(harness):
+async def test_renewed_lease_does_not_outlive_its_batch_token(harness):
     _, entry = await harness.token(type="batch", ttl=100)
     lease_id = (await harness.lease(entry)).secret.lease_id
     await harness.leases.renew(lease_id, 600, renew_secret, lambda _: LIMITS)
@@ -387,7 +387,7 @@ async def test_tidy_revokes_only_the_leases_whose_token_no_longer_exists(harness
     assert harness.revoked == lease_ids[:2]
 
 
-async def test_lease_that_was_renewed_after_the_sweep_read_it_is_not_revoked(harness):
+async def test_lease_that_was_renewed_after_the_expiry_scan_read_it_is_not_revoked(harness):
     _, entry = await harness.token()
     lease_id = (await harness.lease(entry, ttl=10)).secret.lease_id
     due_lease = harness.leases.get_stored(lease_id)

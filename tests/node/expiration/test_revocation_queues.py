@@ -46,7 +46,7 @@ async def run_until(harness, end):
 
 
 @pytest.mark.integration
-async def test_outage_makes_no_lease_irrevocable_and_delays_no_other_system(harness, owner):
+async def test_outage_of_one_system_neither_makes_leases_irrevocable_nor_delays_revocations_in_others(harness, owner):
     outage = Outage(harness, "pg")
     waiting = [(await harness.lease(owner, system="pg", ttl=10)).secret.lease_id for _ in range(200)]
     other = (await harness.lease(owner, system="my", ttl=20)).secret.lease_id
@@ -79,7 +79,9 @@ async def test_outage_causes_only_two_storage_writes_per_lease(harness, owner):
     assert harness.leases.get_stored(lease_id) is None
 
 
-async def test_hanging_revocation_does_not_block_others_of_its_system(harness, owner, monkeypatch):
+async def test_hanging_revocation_does_not_block_other_revocations_on_the_same_external_system(
+    harness, owner, monkeypatch
+):
     monkeypatch.setattr(removal_module, "REVOCATION_TIMEOUT_SECONDS", 0.01)
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(5)]
     stuck = leases[0]
@@ -118,7 +120,7 @@ async def test_due_leases_beyond_the_queue_limit_are_held_in_storage(harness, ow
     assert harness.index.view.walk("held") == []
 
 
-async def test_due_leases_of_a_fast_system_are_not_held_in_storage(harness, owner, monkeypatch):
+async def test_expired_leases_are_not_marked_as_held_while_revocations_are_fast(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "QUEUED_MAX", 8)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]
@@ -213,7 +215,7 @@ async def test_corrupt_lease_does_not_block_the_retry_of_irrevocable_leases(harn
 
 
 @pytest.mark.parametrize("waiting_max", [1024, 8], ids=["in memory", "held in the store"])
-async def test_intents_left_by_crashes_do_not_delay_other_revocations_of_their_system(
+async def test_write_ahead_intents_left_by_crashes_do_not_delay_revocations_in_the_same_external_system(
     harness, owner, monkeypatch, waiting_max
 ):
     monkeypatch.setattr(schedule, "QUEUED_MAX", waiting_max)
@@ -253,7 +255,7 @@ async def test_intents_left_by_crashes_do_not_delay_other_revocations_of_their_s
 
 
 @pytest.mark.integration
-async def test_revocation_backlog_of_a_system_is_logged_once_a_minute(harness, owner, monkeypatch):
+async def test_revocation_backlog_of_an_external_system_is_logged_once_a_minute(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 1)
     for _ in range(8):
         await harness.lease(owner, system="pg", ttl=10)

@@ -22,7 +22,7 @@ def test_plan_returns_the_due_entries_and_the_next_due_time():
 
 @pytest.mark.integration
 @given(st.lists(st.floats(0, 100), max_size=30), st.floats(0, 100), st.integers(1, 10))
-def test_plan_matches_the_reference_model(times, now, limit):
+def test_revocation_plan_matches_the_reference_model(times, now, limit):
     times = sorted(times)
     plan = plan_revocations([build_due_entry(at) for at in times[: limit + 1]], now, limit)
     expired = [at for at in times if at <= now]
@@ -42,7 +42,7 @@ def test_retries_back_off_and_then_run_daily():
 
 
 @given(st.floats(0.001, 4e9), st.floats(0.001, 4e9))
-def test_due_keys_sort_by_time_and_never_round_down(first, second):
+def test_expiry_index_keys_sort_by_time_and_never_round_the_time_down(first, second):
     low, high = sorted((first, second))
     assert build_due_key(low, "a") <= build_due_key(high, "a")
     at, lease_id = parse_due_key(build_due_key(first, "a/b/c"))

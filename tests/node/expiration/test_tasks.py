@@ -52,7 +52,7 @@ async def test_task_runs_when_due_and_is_rescheduled_for_the_due_time_that_it_re
     assert harness.records() == []
 
 
-async def test_task_is_rescheduled_by_a_new_due_time_and_deleted_by_zero(harness):
+async def test_new_due_time_reschedules_a_task_and_a_due_time_of_zero_deletes_it(harness):
     engine = FakeEngine(harness)
     await schedule(harness, harness.clock() + 10)
     await schedule(harness, harness.clock() + 50)
@@ -78,7 +78,7 @@ async def test_failed_task_backs_off_and_an_outage_does_not_count_as_an_attempt(
     assert [RETRY_BACKOFF.compute_delay(attempts) for attempts in (1, 5, 9, 10, 1000)] == [10, 160, 2560, 3600, 3600]
 
 
-async def test_schedule_written_during_a_task_overrides_its_result(harness):
+async def test_rescheduling_a_running_task_overrides_the_due_time_that_the_task_returns(harness):
     async def run(accessor, kind, name):
         await schedule(harness, harness.clock() + 500)
         return harness.clock() + 5
@@ -88,7 +88,7 @@ async def test_schedule_written_during_a_task_overrides_its_result(harness):
     assert await revoke_all_due(harness.worker) == pytest.approx(harness.clock() + 500, abs=0.002)
 
 
-async def test_unresponsive_system_delays_only_its_own_tasks(harness, monkeypatch):
+async def test_unresponsive_external_system_delays_only_its_own_tasks(harness, monkeypatch):
     monkeypatch.setattr(tasks_module, "CONCURRENT_TASKS_MAX", 2)
     resume, done = asyncio.Event(), []
 

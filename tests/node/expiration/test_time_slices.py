@@ -55,7 +55,7 @@ async def test_commit_pipeline_sleeps_only_after_a_transaction_with_writes(harne
     ]  # the first slot, one after a write, and one after a read
 
 
-async def test_concurrent_single_writes_do_not_wait_for_each_other(harness, monkeypatch):
+async def test_concurrent_revocations_that_need_one_write_each_are_not_throttled(harness, monkeypatch):
     tokens = [entry.key for _, entry in [await harness.token() for _ in range(3)]]
     _, owner = await harness.token()
     for _ in range(3):

@@ -19,7 +19,7 @@ from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.tokens.record import encode_entry
 
 
-async def test_sweep_revokes_expired_leases_and_returns_the_next_due_time(harness):
+async def test_worker_revokes_expired_leases_and_returns_the_next_due_time(harness):
     _, entry = await harness.token(ttl=DAY)
     first = (await harness.lease(entry, ttl=100)).secret.lease_id
     second = (await harness.lease(entry, ttl=200)).secret.lease_id
@@ -114,7 +114,7 @@ async def test_unresponsive_mount_does_not_block_the_others(harness, monkeypatch
     assert [harness.leases.get(f"slow/x/{name}").attempts for name in harness.leases.list_page("slow/x")] == [0] * 10
 
 
-async def test_stale_due_entries_are_deleted(harness):
+async def test_stale_entries_of_the_expiration_index_are_deleted(harness):
     _, entry = await harness.token(ttl=DAY)
     lease_id = (await harness.lease(entry, ttl=DAY)).secret.lease_id
     with harness.index.view.transaction() as tx:
@@ -154,7 +154,7 @@ async def test_worker_wakes_when_an_earlier_expiry_is_registered(harness):
     assert harness.revoked == [response.secret.lease_id, second.secret.lease_id]
 
 
-async def test_worker_wakes_for_an_expiry_announced_before_its_commit(harness):
+async def test_sleeping_worker_wakes_to_revoke_a_new_lease_with_an_earlier_expiry(harness):
     _, entry = await harness.token(ttl=DAY)
     done = asyncio.Event()
 
@@ -239,7 +239,7 @@ def encode_orphaned_token_lease():
     return encode_lease(Lease(id="auth/gone/hgone", path="auth/gone", token="hgone"))
 
 
-async def test_sweep_reads_one_page_at_a_time(harness, monkeypatch):
+async def test_expiry_scan_reads_due_leases_one_page_at_a_time(harness, monkeypatch):
     monkeypatch.setattr(worker_module, "BATCH_SIZE", 16)
     for _ in range(100):
         await harness.token(ttl=10)

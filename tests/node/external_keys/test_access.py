@@ -174,7 +174,7 @@ async def test_slow_hsm_gets_a_bounded_number_of_calls_and_blocks_no_other_reque
     await asyncio.gather(*signings)
 
 
-async def test_rejected_input_does_not_interrupt_other_callers(node):
+async def test_external_key_stays_usable_after_it_rejects_a_request(node):
     with pytest.raises(BadRequest, match=r'"external-keys/hsm": the key does not encrypt'):
         await get_external_keys(node, "app").encrypt("hsm:ca", b"x")
     await sign(node)

@@ -82,7 +82,7 @@ def test_address_conflicts_are_reported() -> None:
 @pytest.mark.parametrize(
     ("advertised", "address"), [(b"https://127.0.0.1:3", "127.0.0.1:3"), (b"https://127.0.0.1:5", "127.0.0.1:5")]
 )
-async def test_member_that_responds_at_its_old_address_moves_only_if_it_confirms_the_new_one(
+async def test_address_of_a_member_reachable_at_its_old_address_changes_only_if_it_confirms_the_new_one(
     cluster, monkeypatch, advertised, address
 ) -> None:
     async def respond(_peering, _node_id, queried_address, *_message):

@@ -394,7 +394,7 @@ async def test_client_is_redirected_if_the_active_node_is_unreachable() -> None:
         await harness.request("update")
 
 
-async def test_no_forwarding_header_redirects_writes_and_serves_reads() -> None:
+async def test_with_x_vault_no_request_forwarding_writes_are_redirected_and_reads_are_served() -> None:
     harness = GatewayHarness()
     with pytest.raises(RedirectToActive):
         await harness.request("update", X_Vault_No_Request_Forwarding="1")
@@ -418,7 +418,7 @@ async def test_standby_with_a_full_disk_forwards_reads() -> None:
     assert (await harness.request("read")).data == {"path": "secret/x"}
 
 
-async def test_required_index_is_awaited_forwarded_or_rejected() -> None:
+async def test_request_ahead_of_the_applied_index_fails_its_precondition_unless_it_asks_for_forwarding() -> None:
     harness = GatewayHarness()
     harness.applied_index = 5
     await harness.request(**{INDEX_HEADER: format_index_header("c", 5)})
@@ -453,7 +453,7 @@ async def test_forwarded_request_is_handled_locally_or_rejected() -> None:
     assert "forward" not in harness.events  # a request is never forwarded twice
 
 
-async def test_traced_request_writes_only_in_the_term_that_its_sender_specified() -> None:
+async def test_forwarded_request_writes_only_in_the_term_that_its_sender_specified() -> None:
     """By a later term of this node, the sender may have resent the request to another node."""
     harness = GatewayHarness(is_active=True)
     request = Request(Operation.UPDATE, "x", id="r")

@@ -79,7 +79,7 @@ async def test_requested_root_key_is_sent_to_the_members_address_and_not_in_the_
 
 
 @pytest.mark.parametrize("is_restored", [False, True])
-def test_root_key_mismatch_after_store_replacement_seals_the_node_only_after_a_restore(is_restored) -> None:
+def test_root_key_mismatch_seals_the_node_only_if_the_store_was_replaced_by_a_snapshot_restore(is_restored) -> None:
     def reject_root_key():
         raise RootKeyInvalid("other keys")
 

@@ -29,7 +29,7 @@ async def test_node_record_is_written_only_if_it_changed(store, roster) -> None:
     assert roster.find("a") == moved
 
 
-async def test_echo_does_not_override_an_operators_non_voter_setting(roster) -> None:
+async def test_status_report_of_a_standby_does_not_override_an_operators_non_voter_setting(roster) -> None:
     await roster.store_record("a", RECORD)
     await roster.set_non_voter("a", non_voter=True)
     await roster.store_record("a", build_own_record("http://c:8200", "https://c:8201", "1.3"))
@@ -40,7 +40,9 @@ async def test_echo_does_not_override_an_operators_non_voter_setting(roster) -> 
     assert roster.find("unheard").non_voter
 
 
-async def test_time_without_an_echo_is_counted_only_since_this_node_became_active(roster, clock) -> None:
+async def test_time_since_the_last_status_report_of_a_standby_is_reset_when_this_node_becomes_active(
+    roster, clock
+) -> None:
     assert roster.measure_echo_age("a") is None
     await roster.store_record("a", RECORD)
     clock[0] += 7
@@ -49,7 +51,7 @@ async def test_time_without_an_echo_is_counted_only_since_this_node_became_activ
     assert roster.measure_echo_age("a") is None
 
 
-async def test_deleting_a_record_also_clears_its_echo_time(roster) -> None:
+async def test_deleting_a_node_record_also_clears_the_time_of_its_last_status_report(roster) -> None:
     await roster.store_record("a", RECORD)
     await roster.delete_record("a")
     assert roster.find("a") == NodeRecord()
@@ -58,6 +60,6 @@ async def test_deleting_a_record_also_clears_its_echo_time(roster) -> None:
 
 @pytest.mark.parametrize("field", ["api_address", "cluster_address", "hostname", "version"])
 @pytest.mark.parametrize("text", ["x" * 513, "a\nb", "\x1b[31m"])
-def test_record_with_overlong_or_control_characters_is_invalid(field, text) -> None:
+def test_node_record_with_an_overlong_field_or_control_characters_is_invalid(field, text) -> None:
     assert is_valid_record(RECORD)
     assert not is_valid_record(NodeRecord(**{field: text}))

@@ -117,7 +117,7 @@ async def test_request_that_read_a_write_in_flight_also_fails_when_the_log_is_fu
     assert [await describe_outcome(first), await describe_outcome(second)] == [LogFull.__name__] * 2
 
 
-async def test_dependent_request_on_local_storage_also_fails_with_log_full():
+async def test_request_that_depends_on_a_write_in_flight_also_fails_with_log_full_on_local_storage():
     async with running_node() as local_node:
         await local_node.request("update", "secret/data/x", data={"v": 1})
         held = HeldProposals(local_node.core.store.log)
@@ -140,7 +140,7 @@ SIBLINGS = {
 
 
 @pytest.mark.parametrize("case", SIBLINGS)
-async def test_any_error_that_depended_on_a_failed_write_is_retried(node, held, case):
+async def test_request_is_retried_if_its_error_was_caused_by_an_in_flight_write_that_then_failed(node, held, case):
     first_operation, path, first_body, second_operation, second_body, expected = SIBLINGS[case]
     held.is_holding = True
     lost = asyncio.ensure_future(node.request(first_operation, path, **first_body))

@@ -49,7 +49,7 @@ def test_text_is_parsed_to_the_expected_values(text, expected):
         assert to_plain(parse(text)) == expected
 
 
-def test_nodes_record_their_position_and_kind():
+def test_ast_nodes_record_their_position_and_kind():
     tree = parse('a = "x"\n\n  block "l" {\n    n = 0x10\n    h = <<E\nz\nE\n    l = [ true ]\n  }\n')
     assert tree.items[0].position == (1, 1)
     assert tree.items[0].value.position == (1, 5)

@@ -23,7 +23,7 @@ def test_origin_must_match_exactly(origin):
         evaluate(origin)
 
 
-def test_same_site_is_not_the_same_origin():
+def test_sec_fetch_site_same_site_is_not_treated_as_same_origin():
     with pytest.raises(WireError):
         evaluate("http://v.test", **{"Sec-Fetch-Site": "same-site"})
 

@@ -55,7 +55,7 @@ async def test_forwarded_request_runs_only_with_a_valid_term_and_id(term, id_len
     assert [request.lead for request in core.requests] == terms
 
 
-async def test_unknown_outcome_is_resolved_by_the_sender_only_if_it_traces_the_request():
+async def test_unknown_commit_outcome_is_left_to_the_forwarding_standby_only_if_it_sent_a_trace_marker():
     core = FakeCore(error=CommitUnknown("lost"))
     payload = encode_request(Request(Operation.UPDATE, "x", id="r"))
     assert int(await core.receive("request", payload)) >= 500

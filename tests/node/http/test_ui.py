@@ -169,7 +169,7 @@ async def test_cors_does_not_reject_the_requests_of_the_ui_itself():
             assert (await client.request(request)).status == status
 
 
-async def test_cors_compares_origin_and_host_only_without_sec_fetch_site():
+async def test_cors_compares_origin_with_host_only_if_the_sec_fetch_site_header_is_absent():
     async with edge(ui=True, cors=CORSSettings(("https://portal.example",))) as node:
         client = await node.connect()
         for site, status in ((b"", 200), (b"Sec-Fetch-Site: cross-site\r\n", 403)):

@@ -21,7 +21,7 @@ def test_name_encoding_ignores_case(name):
 
 
 @pytest.mark.parametrize("lookalike", ["fran\u212a", "\u212bke"])
-def test_lookalike_that_lowercases_to_another_letter_gets_its_own_key(lookalike):
+def test_unicode_lookalike_does_not_share_a_storage_key_with_its_lowercase_form(lookalike):
     """`lower()` maps the Kelvin and Angstrom signs to letters that another user's name may contain."""
     assert encode_name(lookalike) != encode_name(lookalike.lower())
 
@@ -38,7 +38,7 @@ def test_encoded_name_is_one_safe_segment(name):
     assert key not in {".", ".."}
 
 
-def test_hashed_key_of_a_long_name_cannot_be_forged():
+def test_name_equal_to_the_hashed_key_of_a_long_name_gets_a_different_key():
     assert encode_name("x" * 300) != encode_name(encode_name("x" * 300))
     assert encode_name("!") != encode_name("")
 

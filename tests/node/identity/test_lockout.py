@@ -108,7 +108,7 @@ def test_lockout_can_be_disabled(clock, disable):
 
 
 @pytest.mark.parametrize("invalid", ["soon", "", None, -3, 0, [], {}, True])
-def test_invalid_config_value_keeps_the_default_rule(invalid):
+def test_invalid_lockout_setting_falls_back_to_its_default(invalid):
     fields = {"lockout_threshold": invalid, "lockout_duration": invalid, "lockout_counter_reset": invalid}
     assert LockoutSettings().with_overrides(fields) == LockoutSettings()
 
@@ -141,7 +141,7 @@ def test_locked_users_can_be_listed_and_unlocked(clock):
     assert lockout.list_locked(clock()) == {}
 
 
-def test_flood_of_names_is_bounded_and_unlocks_no_user(clock, monkeypatch):
+def test_failed_logins_with_many_usernames_use_bounded_memory_and_unlock_no_user(clock, monkeypatch):
     monkeypatch.setattr(module, "COUNTERS_MAX", 50)
     monkeypatch.setattr(module, "LOCKOUTS_MAX", 50)
     lockout = UserLockout(clock)

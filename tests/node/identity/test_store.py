@@ -307,7 +307,7 @@ async def test_user_entered_name_matches_its_alias_case_insensitively(identity, 
     assert store.applied_index == index
 
 
-async def test_alias_renamed_by_an_operator_is_case_sensitive_except_for_user_entered_names(identity):
+async def test_alias_renamed_by_an_operator_is_case_sensitive_unless_the_user_typed_the_login_name(identity):
     entity_id = await identity.ensure_entity(LDAP, "ann")
 
     def rename(tx):
@@ -427,7 +427,7 @@ async def test_cached_guest_entity_loses_policies_when_removed_from_a_group_or_d
     assert not identity.resolve_guest(dataclasses.replace(guest, is_active=False)).is_active
 
 
-async def test_guest_entity_has_none_of_the_policies_of_its_own_namespace(identity):
+async def test_entity_from_an_ancestor_namespace_has_none_of_its_policies_in_a_descendant(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     await set_entity(identity, entity_id, policies=("admin",))
     assert identity.resolve_guest(identity.resolve(entity_id)).policies == ()

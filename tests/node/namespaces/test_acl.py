@@ -49,7 +49,7 @@ async def test_deny_in_any_namespace_acl_overrides_the_grants_of_the_others(buil
         assert acl.find_permission(operation, path).bits == group.find_permission(operation, path).bits
 
 
-async def test_sudo_is_attributed_to_the_highest_namespace_that_grants_it(build_acl):
+async def test_sudo_request_is_attributed_to_the_outermost_namespace_that_grants_sudo(build_acl):
     acl = await build_acl(allow("a/sys/x", "update"), allow("sys/x", "update", "sudo"))
     request = Request(Operation.UPDATE, "sys/x")
     assert [find_granting_depth(acl, request, needs_sudo=needs_sudo) for needs_sudo in (False, True)] == [0, 1]

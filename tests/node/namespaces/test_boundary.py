@@ -191,7 +191,7 @@ async def test_preflight_reveals_no_mount_outside_the_namespace_or_the_policies_
     assert isinstance(await node.expect_error("read", f"sys/internal/ui/mounts/{path}", token), PermissionDenied)
 
 
-async def test_preflight_in_the_token_namespace_needs_a_valid_token_and_honors_the_lock(node):
+async def test_ui_mounts_preflight_rejects_an_invalid_token_and_a_token_of_a_locked_namespace(node):
     token, path = await create_token(node, "a/"), "sys/internal/ui/mounts/a/kv/x"
     assert isinstance(await node.expect_error("read", path, f"hvs.{'x' * 24}.{node.ids['a']}"), PermissionDenied)
     await node.request("update", "sys/namespaces/api-lock/lock/a")

@@ -149,7 +149,7 @@ async def test_tenant_at_its_byte_limit_can_delete_and_revoke_but_not_add_data(n
         ("withdraw", True, True),
     ],
 )
-async def test_byte_limit_exemption_of_a_plugin_path_depends_on_its_pattern_unless_frees_storage_is_set(
+async def test_plugin_path_is_exempt_from_max_bytes_based_on_its_frees_storage_flag_or_else_its_pattern(
     pattern, frees_storage, is_exempt
 ):
     async def store_record(engine, _request):
@@ -168,7 +168,7 @@ async def test_byte_limit_exemption_of_a_plugin_path_depends_on_its_pattern_unle
             await node.request("update", f"a/plugin/{pattern}")
 
 
-async def test_only_stored_certificates_can_be_revoked_once_the_revocation_reserve_is_exhausted(node, monkeypatch):
+async def test_no_store_revocations_exceed_the_storage_quota_only_by_a_fixed_margin(node, monkeypatch):
     monkeypatch.setattr(ledger, "REVOCATION_OVER_QUOTA_BYTES_MAX", 2000)
     await node.request("update", "a/c/sys/mounts/pki", type="pki")
     await node.request("update", "a/c/pki/root/generate/internal", common_name="CA", key_type="ec", ttl="10h")

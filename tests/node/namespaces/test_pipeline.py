@@ -104,7 +104,7 @@ async def test_a_chroot_listener_confines_its_clients(node):
         assert (await get("sys/health")).status == 200
 
 
-async def test_chroot_listener_does_not_reach_a_namespace_whose_name_only_starts_with_its_own(node):
+async def test_chroot_listener_rejects_tokens_of_a_sibling_namespace_with_the_same_name_prefix(node):
     await create_namespaces(node, "ab")
     inside, outside = await create_token(node, "a/c/"), await create_token(node, "ab/")
     async with edge(node.core, chroot_namespace="a") as listener:

@@ -55,7 +55,7 @@ async def test_tokens_leases_and_cubbyholes_in_descendants_are_revoked_with_thei
     assert not [key for key in list_keys(node, "token/parent") if "." in key]
 
 
-async def test_revoke_orphan_does_not_revoke_the_children_in_descendants(node):
+async def test_revoke_orphan_does_not_revoke_child_tokens_in_descendant_namespaces(node):
     owner = await create_token(node, "")
     child = (await node.request("update", "a/c/auth/token/create", owner)).auth.client_token
     await node.request("read", "a/c/accounts/creds", owner)

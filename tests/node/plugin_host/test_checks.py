@@ -54,7 +54,7 @@ def test_file_and_directory_need_the_configured_owner_and_permissions(tmp_path, 
         open_verified(replace(settings, file_uid=4243), binary)
 
 
-def test_catalog_entry_cannot_override_the_protocol_variables():
+def test_catalog_entry_cannot_override_the_handshake_environment_variables():
     binary = replace(BINARY, env=("PLUGIN_CLIENT_CERT=other", "LANG=de", "A=b=c"))
     environment = handshake.build_environment(binary, {"LANG": "C", "https_proxy": "p"}, "/d", "ours")
     assert environment.items() >= {"PLUGIN_CLIENT_CERT": "ours", "LANG": "de", "A": "b=c", "https_proxy": "p"}.items()
@@ -131,7 +131,7 @@ def test_invalid_raw_response_is_rejected(data):
 
 
 @pytest.mark.parametrize("fields", [{"num_uses": -1}, {"token_type": 9}, {"alias": messages.PluginAlias()}])
-def test_invalid_login_is_rejected(fields):
+def test_invalid_auth_response_from_a_plugin_is_rejected(fields):
     with pytest.raises(PluginFailed):
         responses.build_login("fake", messages.PluginAuth(**fields))
 

@@ -60,7 +60,7 @@ async def test_plugin_that_does_not_start_is_killed_and_retried_with_backoff(
         await host.open(binary, "mount")
 
 
-async def test_plugin_inherits_no_descriptor_and_cannot_trace_processes(host, tmp_path):
+async def test_plugin_inherits_no_file_descriptor_and_lacks_cap_sys_ptrace(host, tmp_path):
     script = f"#!/bin/sh\n(ls -l /proc/$$/fd/; cat /proc/self/status) > {tmp_path}/state\n"
     with (tmp_path / "journal").open("w") as journal:
         os.set_inheritable(journal.fileno(), True)
@@ -106,7 +106,7 @@ async def test_process_is_shared_and_exits_with_its_last_instance(host, tmp_path
     await wait_until(lambda: not list_plugin_processes(tmp_path))
 
 
-async def test_process_limit_rejects_a_new_process_but_not_a_shared_one(host, tmp_path, monkeypatch):
+async def test_process_limit_rejects_a_new_process_but_allows_reusing_a_running_one(host, tmp_path, monkeypatch):
     monkeypatch.setattr("strongroom_node.plugin_host.host.PROCESSES_MAX", 1)
     binary, other = install_fake_plugin(tmp_path), install_script(tmp_path, "#!/bin/sh\nexit 7\n", "other")
     await host.open(binary, "first")

@@ -348,7 +348,7 @@ def test_check_cost_is_independent_of_the_number_of_matching_rules():
 
 
 @given(st.lists(st.tuples(PATTERN, NAMES), max_size=8), PATH)
-def test_result_does_not_depend_on_how_segment_rules_are_split_into_blocks(rules, path):
+def test_acl_result_does_not_depend_on_the_block_size_for_rules_with_plus_wildcards(rules, path):
     def decide():
         acl = compile_acl(*(format_rule(pattern, *names) for pattern, names in rules))
         return acl.capabilities(path), acl.is_uniform(path + "/"), acl.has_mount_access(path + "/")

@@ -74,7 +74,7 @@ def test_nonexistent_policy_names_reuse_the_cached_acl():
     ],
     ids=["exact", "prefix", "plus", "segments", "parameters"],
 )
-def test_distinct_policy_sets_stay_within_their_cache_share(text):
+def test_cached_acls_of_distinct_policy_sets_stay_within_the_memory_budget(text):
     cache = create_cache({f"p{number}": text for number in range(14)})
     retained = measure_retained_bytes(lambda: [cache.get_acl((f"p{number}",)).is_root for number in range(14)])
     assert BUDGET_BYTES / 5 < retained < BUDGET_BYTES
@@ -97,7 +97,7 @@ def test_acls_derived_from_one_policy_set_stay_within_their_memory_limit(kind, m
     assert measure_retained_bytes(use_cache) < 0.6 * BUDGET_BYTES
 
 
-async def test_acl_of_a_large_policy_set_with_a_deny_all_policy_is_cached_until_it_is_rewritten():
+async def test_acl_of_a_large_policy_set_is_cached_until_its_deny_all_policy_is_rewritten():
     texts = {"long": build_policy("kv/N", 500), "lost": DENY_ALL_TEXT}
     generation = [0]
     cache = create_cache(texts, lambda: generation[0])
@@ -109,7 +109,7 @@ async def test_acl_of_a_large_policy_set_with_a_deny_all_policy_is_cached_until_
     assert cache.get_acl(("long", "lost")).capabilities("kv/7") == ["read"]
 
 
-async def test_policy_that_changes_while_it_is_compiled_is_not_compiled_inline():
+async def test_policy_that_changes_during_background_compilation_is_not_recompiled_on_the_event_loop():
     texts, generation = {"long": build_policy("old/N", 500)}, [0]
 
     async def change_and_run(work, *args):

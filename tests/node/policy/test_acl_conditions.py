@@ -31,7 +31,7 @@ def test_grant_in_another_policy_never_bypasses_a_control_group(controlled, othe
 
 
 @pytest.mark.parametrize("exemption", ["kv/x", "kv/{{identity.entity.name}}"])
-def test_more_specific_rule_in_the_same_or_the_default_policy_lifts_a_control_group(exemption):
+def test_more_specific_rule_in_the_same_or_the_default_policy_exempts_a_path_from_a_control_group(exemption):
     controlled, exempt = build_rule("kv/*", ""), build_rule(exemption)
     assert [decide(path, a=controlled + exempt) for path in ("kv/x", "kv/y")] == ["allow", "approve"]
     assert [decide(path, a=controlled, default=exempt) for path in ("kv/x", "kv/y")] == ["allow", "approve"]
@@ -48,7 +48,7 @@ def test_factor_applies_only_to_its_controlled_capabilities():
     assert outcomes == ["approve", "approve", "allow", "allow"]
 
 
-def test_control_group_without_a_trailing_slash_applies_to_a_list():
+def test_control_group_on_a_path_without_a_trailing_slash_applies_to_a_list_request():
     assert decide("kv/x/", "list", a=build_rule("kv/x", ""), b=build_rule("kv/x/")) == "approve"
 
 

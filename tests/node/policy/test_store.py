@@ -154,7 +154,7 @@ async def test_large_policy_is_compiled_off_the_event_loop(policies, barrier):
     assert policies.get_acl(("long",), inline=False).capabilities("a") == ["deny"]
 
 
-async def test_many_templated_rules_are_not_compiled_inline(policies):
+async def test_policy_with_many_templated_rules_must_be_precompiled_for_each_entity(policies):
     await policies.write("own", "".join(f'path "{n}/{{{{identity.entity.name}}}}" {{ }}\n' for n in range(1_000)))
     for name in ("ann", "bob"):
         with pytest.raises(PolicyNotCompiled):

@@ -49,7 +49,7 @@ ANN = IdentityContext(
         ("", None),
     ],
 )
-def test_selector_renders_its_value_or_fails(selector, value):
+def test_template_parameter_renders_its_value_or_fails(selector, value):
     path = "x/{{" + selector + "}}/y"
     assert render_template(path, ANN, PATH_METACHARACTERS) == (None if value is None else f"x/{value}/y")
     assert render_template(path, None, PATH_METACHARACTERS) is None

@@ -49,13 +49,13 @@ def test_rule_with_an_unenforced_restriction_stops_denying_when_it_expires():
         ({"control_group": [{"factor": [{"ops": [{"identity": [{"approvals": 1}]}]}]}]}, "deny"),
     ],
 )
-def test_json_restriction_denies_only_if_it_is_not_empty(restriction, expected):
+def test_unenforced_restriction_in_a_json_policy_denies_only_if_it_is_not_empty(restriction, expected):
     policy = parse_policy("p", json.dumps({"path": {"kv/x": {"capabilities": ["read"], **restriction}}}))
     assert compile_policies([policy]).capabilities("kv/x") == [expected]
     assert bool(policy.warnings) == (expected == "deny")
 
 
-async def test_write_warns_and_explanation_names_the_restriction():
+async def test_policy_write_warns_of_an_unenforced_restriction_and_sys_explain_gives_it_as_the_denial_reason():
     async with running_node() as node:
         text = build_rule("secret/data/x", RESTRICTIONS[0]) + build_rule("secret/*")
         written = await node.request("update", "sys/policies/acl/gated", policy=text)

@@ -73,7 +73,7 @@ def test_very_low_file_limit_still_allows_connections():
         ("hardening", "_PR_SET_PDEATHSIG", "exit_with_parent", "cannot make the process exit with its parent"),
     ],
 )
-def test_only_a_failed_prctl_is_logged(module, constant, call, event):
+def test_prctl_call_is_logged_only_if_it_fails(module, constant, call, event):
     code = (
         "import sys\nfrom strongroom_node.telemetry.log import LogSettings, ServerLog\n"
         f"ServerLog(LogSettings(), sys.stdout).install()\n{module}.{call}()\n"

@@ -31,7 +31,7 @@ def test_processes_that_share_a_bucket_table_share_one_rate_limit():
     assert other_key.count_request(rule, "a", 0.0).allowed
 
 
-def test_blocked_client_is_rejected_after_its_window_ends():
+def test_client_that_exceeds_the_rate_is_rejected_until_block_interval_elapses():
     rule = RateLimit(name="q", rate=1.0, interval=1.0, block_interval=30.0)
     buckets = RateLimitBuckets()
     assert buckets.count_request(rule, "c", 0.0).allowed

@@ -8,7 +8,7 @@ from support.harness.raft_node import running_raft_node
 pytestmark = pytest.mark.integration
 
 
-async def test_active_time_is_set_before_the_duties_start_and_does_not_change_when_they_do(tmp_path, monkeypatch):
+async def test_active_time_is_set_before_the_active_duties_start_and_is_unchanged_afterwards(tmp_path, monkeypatch):
     clock = [1_700_000_000.0]
     async with running_raft_node(tmp_path, now=lambda: clock[0]) as node:
         await node.core.seal_manager.seal()

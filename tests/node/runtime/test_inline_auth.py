@@ -67,12 +67,12 @@ async def assert_read_needs_no_write(node, monkeypatch, headers, **options):
     assert node.core.store.barrier.backend.epoch == epoch
 
 
-async def test_jwt_read_by_a_known_entity_writes_nothing(node, monkeypatch):
+async def test_read_with_inline_jwt_auth_writes_nothing_if_the_entity_exists(node, monkeypatch):
     await node.request("update", "sys/auth/jwt/tune", token_type="service")
     await assert_read_needs_no_write(node, monkeypatch, HEADERS)
 
 
-async def test_cert_read_by_a_known_entity_writes_nothing(node, monkeypatch):
+async def test_read_with_inline_cert_auth_writes_nothing_if_the_entity_exists(node, monkeypatch):
     ca = SampleCA()
     await node.request("update", "sys/auth/cert", type="cert")
     await node.request("update", "auth/cert/certs/web", certificate=ca.pem, token_policies="ci")
@@ -82,7 +82,7 @@ async def test_cert_read_by_a_known_entity_writes_nothing(node, monkeypatch):
 
 
 @pytest.mark.integration
-async def test_kubernetes_read_by_a_known_entity_writes_nothing(node, monkeypatch):
+async def test_read_with_inline_kubernetes_auth_writes_nothing_if_the_entity_exists(node, monkeypatch):
     with running_cluster_api() as api:
         await node.request("update", "sys/auth/k8s", type="kubernetes")
         await node.request("update", "auth/k8s/config", kubernetes_host=api.address, token_reviewer_jwt=REVIEWER)
@@ -107,7 +107,7 @@ async def test_policies_apply_and_only_a_failed_login_sets_the_failure_header(no
     assert build_exception_response(failed.value).headers == {"X-Vault-Inline-Auth-Failed": "true"}
 
 
-async def test_inline_auth_request_for_a_lease_is_rejected_before_the_account_is_created(node):
+async def test_inline_auth_request_for_a_lease_is_rejected_before_the_dynamic_secret_is_created(node):
     accounts = Accounts().install(node)
     await node.request("update", "sys/mounts/accounts", type="accounts")
     with pytest.raises(BadRequest, match="cannot generate leases"):

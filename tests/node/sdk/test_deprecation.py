@@ -189,7 +189,7 @@ def test_star_import_of_the_web_package_includes_its_deprecated_names():
         assert run_import("from strongroom_node.sdk.web import *")["WebFailed"] is WebRequestFailed
 
 
-def test_renamed_field_keeps_its_position():
+def test_renamed_field_can_still_be_passed_as_a_positional_argument():
     assert EngineType("notes", "", Engine).create is Engine
 
 
@@ -210,6 +210,6 @@ def test_function_accepts_a_deprecated_keyword_with_a_warning():
 
 
 @pytest.mark.parametrize(("members", "expected"), [({}, False), ({"tells_case": property(lambda _: True)}, True)])
-def test_plugin_that_overrides_tells_case_has_case_sensitive_names(members, expected):
+def test_overriding_the_deprecated_tells_case_property_sets_has_case_sensitive_names(members, expected):
     plugin_class = type("Plugin", (Engine,), members)
     assert object.__new__(plugin_class).has_case_sensitive_names is expected

@@ -28,7 +28,7 @@ async def write(node, path, body):
     )
 
 
-async def test_every_declared_field_type_has_a_null_sample(node):
+async def test_every_declared_field_type_has_a_test_case_for_json_null(node):
     declared = {
         type(field).__name__
         for _, path in list_paths(node)

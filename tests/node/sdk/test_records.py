@@ -66,7 +66,7 @@ def test_every_record_type_has_an_example_for_the_shared_suite():
     ("name", "pattern"),
     [(name, pattern) for name, kinds in EXAMPLES.items() for pattern in kinds if isinstance(kinds[pattern], dict)],
 )
-async def test_record_kind_passes_the_shared_suite(mount, name, pattern):
+async def test_each_record_type_passes_the_shared_test_suite(mount, name, pattern):
     mounted = await mount(name)
     path = next(path for path in record_paths(mounted.table.paths) if path.pattern == pattern)
     await check_records(mounted, path, EXAMPLES[name][pattern])

@@ -25,7 +25,7 @@ SETTINGS = {"lib": "/nonexistent/libhsm.so", "slot": "0", "pin": "marked-pin", "
         ("generate_key", "maybe"),
     ],
 )
-def test_invalid_setting_is_rejected_by_name(name, value):
+def test_invalid_setting_is_rejected_and_named_in_the_error(name, value):
     with pytest.raises(SealConfigInvalid, match=name):
         pkcs11.create_seal(SETTINGS | {name: value})
 

@@ -105,7 +105,7 @@ def test_value_that_may_be_a_mistyped_key_gets_a_hint_and_is_not_echoed(value, a
     assert value not in str(error.value)
 
 
-def test_path_with_the_length_of_a_key_gets_a_warning():
+def test_literal_key_that_looks_like_a_file_path_gets_a_warning():
     seal = SealConfig("static", settings={"current_key": "/etc/strongroom/keys/my-seal.key"})
     (notice,) = collect_notices(ServerConfig(seals=(seal,)), {})
     assert "current_key looks like a path, but is used as a literal key" in str(notice)

@@ -17,7 +17,7 @@ from strongroom_node.server.listeners import (
 from strongroom_node.telemetry.metrics import MetricReading
 
 
-def test_plain_listener_gets_the_default_limits():
+def test_plaintext_listener_gets_the_default_limits():
     settings = build_listener_settings(ListenerConfig(address="127.0.0.1:8200", tls_disable=True), 90.0)
     assert (settings.host, settings.port, settings.path, settings.tls) == ("127.0.0.1", 8200, None, None)
     assert settings.timeouts == Timeouts()

@@ -186,7 +186,7 @@ async def test_reload_applies_log_levels_and_certificates_and_rejects_invalid_fi
         assert node.core.host.get_log_levels()["core"] == "debug"
 
 
-async def test_enable_unauthenticated_access_is_reloaded_and_its_absence_is_logged(tmp_path):
+async def test_enable_unauthenticated_access_is_reloaded_and_removing_the_setting_is_logged(tmp_path):
     file = tmp_path / "server.hcl"
     base = 'storage "inmem" {}\nlistener "tcp" {\naddress = "127.0.0.1:0"\ntls_disable = true\n}\nworkers = 0\n'
     base += "disable_mlock = true\n"  # it would lock the test process

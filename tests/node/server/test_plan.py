@@ -61,7 +61,7 @@ def test_setting_is_parsed_identically_from_flag_environment_and_file(file, flag
         ({}, {"VAULT_LOG_LEVEL": "loud"}, "VAULT_LOG_LEVEL must be trace, debug, info, warn or error"),
     ],
 )
-def test_invalid_flag_or_variable_is_reported_by_name(file, options, environ, reason):
+def test_error_names_the_invalid_flag_or_environment_variable(file, options, environ, reason):
     with pytest.raises(ConfigInvalid) as raised:
         load_server_plan(ServerOptions(config_paths=(str(file),), **options), environ)
     assert str(raised.value) == reason

@@ -227,7 +227,7 @@ async def test_invalid_initialize_stanza_aborts_startup_before_anything_is_writt
     assert (finding.about, finding.status, finding.text) == ("initialize", "failure", str(failure.value))
 
 
-async def test_missing_variable_error_explains_how_to_rejoin_if_no_peer_is_reachable(tmp_path):
+async def test_error_for_an_unset_environment_variable_explains_how_to_rejoin_if_no_peer_is_reachable(tmp_path):
     retry_join = f'retry_join {{ leader_api_addr = "http://127.0.0.1:{free_port()}" }}'
     with pytest.raises(ConfigInvalid, match=r"FIRST_PASSWORD is not set\. .*start one of its nodes first"):
         async with running_node(write_config(tmp_path, ADMINISTRATOR, "raft", storage_settings=retry_join), {}):
@@ -235,7 +235,7 @@ async def test_missing_variable_error_explains_how_to_rejoin_if_no_peer_is_reach
 
 
 @pytest.mark.integration
-async def test_initialized_node_ignores_the_stanzas_and_their_variables(tmp_path):
+async def test_initialized_node_ignores_initialize_stanzas_and_their_environment_variables(tmp_path):
     async with running_node(write_config(tmp_path, TOKEN)):
         pass
     async with running_node(write_config(tmp_path, ADMINISTRATOR), {}) as node:
@@ -265,7 +265,7 @@ async def test_dev_server_runs_the_requests_of_initialize_stanzas(tmp_path):
 
 @pytest.mark.integration
 @pytest.mark.parametrize("ceremony", ["generate-root/attempt", "rekey/init", "rekey-recovery-key/init"])
-async def test_every_key_share_is_rejected_by_a_ceremony_until_recovery_keys_exist(tmp_path, ceremony):
+async def test_rekey_and_root_generation_reject_key_shares_until_recovery_keys_exist(tmp_path, ceremony):
     plan = {"secret_shares": 1, "secret_threshold": 1} if "rekey" in ceremony else {}
     async with running_node(write_config(tmp_path, TOKEN)) as node:
         attempt = await call(node, "update", f"sys/{ceremony}", "", **plan)

@@ -187,7 +187,7 @@ def test_dev_flags_set_the_root_token_skip_storing_it_and_enable_tls(start, tmp_
         ('listener "tcp" { tls_disable = true }\n', "A storage backend must be specified"),
     ],
 )
-def test_invalid_configuration_exits_with_1_and_its_position(start, tmp_path, text, message):
+def test_invalid_configuration_exits_with_1_and_reports_the_error_location(start, tmp_path, text, message):
     (tmp_path / "server.hcl").write_text(text)
     server = start("-config=server.hcl")
     assert server.finish() == 1

@@ -119,7 +119,7 @@ async def test_enabling_a_secondary_that_has_only_a_namespace_or_an_entity_needs
     await assert_rejected(pair, "enable", pair.west, await pair.issue_token(pair.east), f"has {contents}.*force")
 
 
-async def test_secondary_id_stays_taken_until_its_unused_token_expires(pair):
+async def test_secondary_id_cannot_be_reused_until_its_unused_activation_token_expires(pair):
     east = pair.east
     await pair.link()
     await pair.issue_token(east, "unused", ttl=600)
@@ -144,7 +144,7 @@ async def test_invalid_replication_settings_are_rejected(pair):
         assert message in await pair.east.reject_dr(path, **fields)
 
 
-async def test_token_is_rejected_once_its_issuer_is_demoted(pair):
+async def test_activation_token_is_rejected_once_the_primary_that_issued_it_is_demoted(pair):
     await pair.east.dr("primary/enable")
     token = await pair.issue_token(pair.east)
     await pair.east.dr("primary/demote")

@@ -61,7 +61,7 @@ async def test_secondary_serves_reads_and_transit_operations_and_redirects_write
         assert error.address == east.address
 
 
-async def test_request_that_needs_approval_is_redirected(pair):
+async def test_secondary_redirects_a_request_that_needs_control_group_approval(pair):
     east, west = pair.east, pair.west
     stanza = 'control_group { factor "f" { identity { group_names = ["g"]\n approvals = 1 } } }'
     await east.request("update", "kv/data/a", data={"value": "controlled"})
@@ -315,7 +315,7 @@ async def test_pulls_from_a_demoted_primary_do_not_reset_the_staleness_of_a_seco
     assert isinstance(await west.expect_error("read", "kv/config", token=""), NoActiveNode)
 
 
-async def test_write_that_is_fenced_after_a_side_effect_is_not_redirected(pair):
+async def test_write_rejected_by_site_fencing_is_not_redirected_if_it_had_a_side_effect(pair):
     """The client would repeat the effect on the primary."""
     await pair.link()
     site_gate = pair.west.core.replication.gate

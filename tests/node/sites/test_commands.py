@@ -34,7 +34,7 @@ def read_runbook(section):
     ]
 
 
-async def test_runbooks_fail_over_and_back_with_the_prepared_token(pair, cli):
+async def test_failover_and_failback_runbooks_work_with_a_token_created_before_the_outage(pair, cli):
     east, west = pair.east, pair.west
     rules = 'path "sys/replication/dr/*" { capabilities = ["read", "update", "sudo"] }'
     await east.request("update", "sys/policies/acl/failover", policy=rules)
@@ -59,7 +59,7 @@ async def test_runbooks_fail_over_and_back_with_the_prepared_token(pair, cli):
     assert (east.phase, west.phase) == ("running", "stream-wals")
 
 
-async def test_runbooks_work_without_a_token_once_the_ceremony_allows_unauthenticated_access(pair, cli):
+async def test_dr_runbooks_need_no_token_if_generate_operation_token_allows_unauthenticated_access(pair, cli):
     east, west = pair.east, pair.west
 
     async def generate_operation_token(site):
@@ -112,7 +112,9 @@ async def test_link_command_needs_confirmation_and_a_token_and_frees_the_seconda
     assert pair.west.phase == "disabled"
 
 
-async def test_switchover_demotes_only_if_the_secondary_can_take_over_and_can_be_resumed(pair, cli, monkeypatch):
+async def test_switchover_is_resumable_and_demotes_the_primary_only_if_the_secondary_can_take_over(
+    pair, cli, monkeypatch
+):
     switchover = "replication switchover -secondary=$WEST"
     assert "is not the primary" in (await cli(f"{switchover} -yes")).err
     await pair.link()

@@ -94,14 +94,14 @@ async def test_secondary_serves_no_records_over_its_link(pair):
             await replication.client.call(link, body, RESPONSE_TYPES[type(body)])
 
 
-async def test_pull_gets_no_commands_for_a_position_of_another_site_or_beyond_the_log(peer):
+async def test_pull_gets_no_commands_if_its_position_is_from_another_site_or_past_the_end_of_the_log(peer):
     await peer.send(peer.activation)
     position = await peer.copy_position()
     for changes, result in (({}, "commands"), ({"site": "other"}, "truncated"), ({"index": 1 << 40}, "diverged")):
         assert (await peer.send(Pull(replace(position, **changes), b""))).result == result
 
 
-async def test_full_copy_continues_only_with_its_id_and_offset(peer, monkeypatch):
+async def test_next_chunk_of_a_full_copy_is_served_only_for_the_matching_copy_id_and_offset(peer, monkeypatch):
     monkeypatch.setattr(sender, "COPY_PART_BYTES", 1)
     await peer.send(peer.activation)
     await peer.expect_rejection(CopyRequest(b"id", 1), "interrupted")

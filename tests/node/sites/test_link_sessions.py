@@ -171,7 +171,7 @@ async def test_full_copy_cannot_be_requested_in_a_session(peer):
         await peer.send(CopyRequest(b"id", 0), await peer.start_session())
 
 
-async def test_pull_that_waits_while_the_primary_is_sealed_is_not_reported_as_revoked(pair, peer, monkeypatch):
+async def test_pull_interrupted_by_sealing_the_primary_fails_as_sealed_and_not_as_revoked(pair, peer, monkeypatch):
     east = pair.east
 
     async def seal(*_arguments):
@@ -195,7 +195,7 @@ async def test_request_without_a_replay_nonce_or_before_the_activation_starts_no
         assert not (await sender.send(Announce(), key_share=sender.create_agreement().key_share)).key_share
 
 
-async def test_revocation_ends_the_session(pair, peer):
+async def test_revoking_a_secondary_invalidates_its_link_session(pair, peer):
     session = await peer.start_session()
     await pair.east.dr("primary/revoke-secondary", id="west")
     with pytest.raises(BadRequest, match="was revoked"):

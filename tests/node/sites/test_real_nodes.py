@@ -45,7 +45,7 @@ def list_names(sites, site):
     return set(replies[-1].data["keys"])
 
 
-def test_partitions_and_killed_leaders_lose_no_write_and_cause_no_full_copy_or_leak(tmp_path):
+def test_partitions_and_killed_leaders_lose_no_write_need_no_full_copy_and_leak_no_secret(tmp_path):
     east, west = (Cluster(tmp_path / name, seal=SHAMIR, environment=PATIENT) for name in ("east", "west"))
     with running_sites(east, west) as sites:
         for relay in sites.relays.values():

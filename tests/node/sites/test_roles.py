@@ -169,7 +169,7 @@ async def test_without_its_log_the_old_primary_reports_lost_writes_only_approxim
     assert (report["exact"], report["changes"]) == (False, [{"path": "kv/new", "operation": "written"}])
 
 
-async def test_an_old_primary_that_restarts_connected_to_the_new_one_acknowledges_no_write(pair, monkeypatch):
+async def test_former_primary_acknowledges_no_write_on_restart_if_it_can_reach_the_new_primary(pair, monkeypatch):
     east, west = pair.east, pair.west
     await pair.link()
     await east.stop()
@@ -208,7 +208,7 @@ async def test_a_disabled_secondary_keeps_its_data_and_accepts_writes(pair):
     assert await pair.west.read("sys/replication/dr/status") == {"mode": "disabled"}
 
 
-async def test_lease_lost_in_a_failover_with_its_mount_or_namespace_is_reported_as_unrevoked(pair):
+async def test_lost_lease_is_reported_as_unrevoked_if_the_failover_also_lost_its_mount_or_namespace(pair):
     east, west = pair.east, pair.west
     await pair.link()
     await pair.partition()
@@ -256,7 +256,7 @@ async def test_lease_lost_in_a_failover_is_revoked_even_if_its_username_reservat
     assert existing == set()
 
 
-async def test_loss_report_lists_lost_sync_changes_and_unknown_records_but_no_index_records(pair):
+async def test_loss_report_lists_secret_sync_changes_and_unknown_records_but_no_index_records(pair):
     east, west = pair.east, pair.west
     destination = "sys/sync/destinations/aws-sm/main"
     await east.request("update", "sys/sync/config", disabled=True)
@@ -292,7 +292,7 @@ async def test_loss_report_lists_lost_sync_changes_and_unknown_records_but_no_in
     }
 
 
-async def test_null_counts_as_an_omitted_setting_of_replication(pair):
+async def test_null_replication_setting_is_treated_as_omitted(pair):
     east = pair.east
     await east.dr("primary/enable", keep_log_bytes=None)
     await pair.issue_token(east, ttl=None)

@@ -63,7 +63,7 @@ async def test_a_restore_does_not_undo_an_acknowledged_demotion_or_revocation(pa
     assert east.phase == "idle"
 
 
-async def test_a_revoked_secondary_needs_force_because_it_cannot_fence_its_primary(pair):
+async def test_promoting_a_revoked_secondary_needs_force_because_it_cannot_fence_its_primary(pair):
     await pair.link()
     await pair.east.dr("primary/revoke-secondary", id="west")
     assert "cannot be fenced" in await pair.west.reject_dr("secondary/promote")
@@ -101,7 +101,7 @@ async def test_a_namespace_that_arrived_in_a_full_copy_is_served(pair):
     assert await pair.west.read("team/kv/a") == {"a": "b"}
 
 
-async def test_replacing_a_replication_link_invalidates_its_old_keys_without_a_full_copy(pair):
+async def test_replacing_a_replication_link_invalidates_its_old_keys_and_needs_no_new_full_copy(pair):
     east, west = pair.east, pair.west
     await pair.link()
     [old] = west.core.replication.store.state.links.values()
@@ -113,7 +113,7 @@ async def test_replacing_a_replication_link_invalidates_its_old_keys_without_a_f
     assert (await west.read("sys/replication/dr/status"))["copies"] == 1
 
 
-async def test_new_replication_link_does_not_report_the_primarys_encryption_count_back_to_it(pair):
+async def test_primarys_encryption_count_is_not_doubled_when_a_secondary_is_linked_again(pair):
     east, west = pair.east, pair.west
     await pair.link()
     barrier = east.store.barrier
@@ -124,7 +124,7 @@ async def test_new_replication_link_does_not_report_the_primarys_encryption_coun
     assert barrier.keyring.status().encryptions < 2_000_000
 
 
-async def test_the_runbook_for_a_compromised_node_invalidates_the_keys_of_either_site(pair):
+async def test_following_the_compromised_node_runbook_invalidates_the_old_keys_of_both_sites(pair):
     east, west = pair.east, pair.west
     assert await east.rekey() == []
     await pair.link()
@@ -195,7 +195,7 @@ async def test_full_copy_is_not_installed_if_update_primary_is_called_during_its
     assert west.phase == "copying"
 
 
-async def test_promotion_fails_and_applies_no_shipment_if_replication_is_disabled_while_it_pulls(pair):
+async def test_promotion_fails_and_applies_no_changes_if_replication_is_disabled_during_its_pull(pair):
     east, west = pair.east, pair.west
     await pair.link()
     with west.hold_responses(Pull) as held:

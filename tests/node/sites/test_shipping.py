@@ -68,7 +68,7 @@ async def test_full_copy_of_many_chunks_converges_under_writes(pair, monkeypatch
     assert (await pair.west.read("sys/replication/dr/status"))["copies"] == 1
 
 
-async def test_a_restore_on_the_primary_keeps_the_link_and_causes_a_full_copy(pair):
+async def test_snapshot_restore_on_the_primary_keeps_replication_enabled_and_resyncs_the_secondary(pair):
     east, west = pair.east, pair.west
     snapshot = await save_snapshot(east)
     await pair.link()

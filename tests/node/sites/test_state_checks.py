@@ -100,7 +100,9 @@ def test_only_a_running_or_demoted_primary_is_superseded_and_only_by_a_later_tim
         (Phase.DEMOTED, replace(SECOND, is_exact=False), Phase.FENCED),
     ],
 )
-async def test_site_follows_without_a_full_copy_only_after_a_switchover_to_that_peer(phase, latest, expected):
+async def test_former_primary_becomes_a_secondary_without_a_full_copy_only_after_a_switchover_to_that_peer(
+    phase, latest, expected
+):
     site = create_site(phase)
     await apply_peer_status(site, LINK, build_site_status(FIRST, latest))
     state = site.store.state
@@ -158,7 +160,7 @@ async def test_replay_nonce_of_one_link_is_invalid_on_another():
 
 @pytest.mark.parametrize("phase", Phase)
 @pytest.mark.parametrize("lag_seconds", [9.9, 10.0])
-def test_reads_are_served_only_while_following_and_below_max_staleness(phase, lag_seconds):
+def test_secondary_serves_reads_only_while_replicating_and_within_max_staleness(phase, lag_seconds):
     site = create_site(phase, serves_reads=True, max_staleness_seconds=10.0)
     site.lag_seconds = lag_seconds
     assert create_gate(site).can_serve_reads == (phase in {Phase.STREAMING, Phase.COPYING} and lag_seconds < 10)
@@ -248,7 +250,7 @@ async def test_shipment_and_its_keyring_are_discarded_if_the_replication_state_c
     assert (site.store.progress.position.index, site.caught_up_at) == (index, -math.inf)
 
 
-async def test_promotion_supersedes_the_fencing_timeline_and_drops_the_operation_token():
+async def test_promoting_a_fenced_site_starts_a_later_timeline_and_deletes_the_operation_token():
     site = create_site(Phase.FENCED, superseded_by=5, operation_token_hash=b"hash")
     with pytest.raises(BadRequest, match="this site was the primary"):
         await promote(site, None, None, is_forced=False)

@@ -80,7 +80,7 @@ def test_node_that_catches_up_at_startup_auto_unseals_only_once(tmp_path, postgr
         assert node.log.count("vault is unsealed") == 1
 
 
-def test_a_raft_snapshot_is_restored_on_a_database(tmp_path, database_server):
+def test_a_raft_snapshot_can_be_restored_on_a_cluster_with_database_storage(tmp_path, database_server):
     raft = Cluster(tmp_path / "raft", 1)
     database = DatabaseCluster(tmp_path / "database", database_server.url, 1, table="restored")
     database.seal = raft.seal
@@ -101,7 +101,7 @@ def test_a_raft_snapshot_is_restored_on_a_database(tmp_path, database_server):
 
 
 @pytest.mark.skipif(os.access("/vault/data", os.W_OK), reason="the nodes would use the folder of a container")
-def test_two_nodes_without_a_path_start_on_one_machine(tmp_path, postgres):
+def test_two_nodes_without_a_storage_path_get_separate_temporary_directories_on_one_machine(tmp_path, postgres):
     cluster = DatabaseCluster(tmp_path, postgres.url, 2, table="two")
     try:
         for node in cluster:

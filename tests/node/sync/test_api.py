@@ -243,7 +243,7 @@ async def test_change_of_the_aws_account_needs_read_on_every_synced_secret(sync,
 
 
 @pytest.mark.parametrize("kind", ["aws-sm"])
-async def test_change_of_the_aws_account_needs_read_on_a_secret_until_its_removal_completes(sync, node, store):
+async def test_changing_the_aws_account_needs_read_access_to_a_secret_until_it_is_unsynced(sync, node, store):
     """The removal repeats an unconfirmed creation, with the value, to learn the ARN."""
     await sync.write("hidden", n=1)
     sync.cloud.inject(store.create_call, status=500)
@@ -259,7 +259,7 @@ async def test_change_of_the_aws_account_needs_read_on_a_secret_until_its_remova
     await node.request("patch", sync.path, editor, **change)
 
 
-async def test_null_leaves_a_setting_of_sync_unchanged(node):
+async def test_null_leaves_a_sync_setting_unchanged(node):
     settings = {"disabled": True, "queue_capacity": 5}
     await node.request("update", "sys/sync/config", **settings)
     assert (await node.request("update", "sys/sync/config", **dict.fromkeys(settings))).data == settings
@@ -272,14 +272,14 @@ async def test_secret_of_a_kv_v1_mount_cannot_be_associated(sync, node):
         await node.request("update", f"{sync.path}/associations/set", mount="v1", secret_name="app")
 
 
-async def test_secret_of_a_mount_in_the_trash_is_not_synced_again_after_its_removal(synced, node, store):
+async def test_association_removed_while_its_mount_is_in_the_trash_is_not_synced_after_the_restore(synced, node, store):
     await node.request("delete", "sys/mounts/kv")
     await synced.associate("app", "remove")
     await node.request("update", "sys/trash/mounts/kv")
     assert (await synced.settle(60), store.read_values()) == ([], {})
 
 
-async def test_change_of_the_aws_account_needs_read_at_the_current_path_of_a_moved_mount(sync, node):
+async def test_changing_the_aws_account_needs_read_access_to_synced_secrets_at_their_remounted_path(sync, node):
     destination = f"{BASE}/aws-sm/x"
     await node.request("update", "sys/sync/config", disabled=True)
     await node.request("update", destination, **KEYS)

@@ -114,7 +114,7 @@ async def test_secret_is_still_managed_if_the_response_to_its_creation_is_lost(s
 
 
 @pytest.mark.parametrize("may_read_tags", [False, True])
-async def test_a_foreign_secret_is_neither_overwritten_nor_deleted(sync, store, may_read_tags):
+async def test_unmanaged_remote_secret_is_neither_overwritten_nor_deleted(sync, store, may_read_tags):
     if may_read_tags:
         store.allow_reading_tags()
     store.create_foreign("app", "theirs")
@@ -125,7 +125,7 @@ async def test_a_foreign_secret_is_neither_overwritten_nor_deleted(sync, store, 
     assert store.read_values() == {"app": "theirs"}
 
 
-async def test_foreign_secret_that_replaces_a_managed_one_is_neither_overwritten_nor_deleted(synced, store):
+async def test_unmanaged_secret_that_replaces_a_managed_one_is_neither_overwritten_nor_deleted(synced, store):
     store.erase("app")
     store.create_foreign("app", "theirs")
     await synced.write("app", n=2)
@@ -170,7 +170,7 @@ async def test_aws_recreates_a_secret_once_its_deletion_has_finished(synced, sto
 
 
 @only("aws-sm")
-async def test_aws_association_with_an_unconfirmed_creation_is_removed_while_its_name_is_pending_deletion(sync, store):
+async def test_aws_association_can_be_removed_after_a_failed_create_while_the_secret_is_pending_deletion(sync, store):
     store.cloud.names_being_deleted.add("app")
     sync.cloud.inject(store.create_call, status=500)
     await sync.write("app", n=1)

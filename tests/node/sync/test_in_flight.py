@@ -58,7 +58,9 @@ async def test_write_during_a_delivery_is_synced_by_a_later_delivery(synced, sto
     assert (await synced.settle(1), store.read_values()) == (["SYNCED"], {"app": '{"n":3}'})
 
 
-async def test_write_during_a_rejected_delivery_is_delivered_without_the_backoff(synced, store, run_before):
+async def test_secret_updated_during_a_failing_sync_is_synced_without_waiting_for_the_backoff(
+    synced, store, run_before
+):
     async def write_and_reject():
         await synced.write("app", n=3)
         raise BadRequest("rejected")

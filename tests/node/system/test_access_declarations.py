@@ -55,5 +55,5 @@ def format_route(path):
     [("unauthenticated", UNAUTHENTICATED), ("any_token", ANY_TOKEN), ("sudo", SUDO)],
     ids=["unauthenticated", "any_token", "sudo"],
 )
-def test_unauthenticated_any_token_and_sudo_routes_match_the_pinned_lists(declaration, pinned):
+def test_unauthenticated_any_token_and_sudo_routes_match_the_expected_lists(declaration, pinned):
     assert {format_route(path) for path in PATHS if getattr(path, declaration)} == set(pinned.split())

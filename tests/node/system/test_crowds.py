@@ -77,7 +77,7 @@ async def test_pre_encoding_a_large_response_does_not_change_its_body(kind, monk
         assert [encode_response("id", await send(node, *request)).body for request in reads] == plain
 
 
-async def test_a_record_that_is_deleted_during_a_list_is_left_out_of_its_details(monkeypatch):
+async def test_record_that_is_deleted_during_a_list_is_omitted_from_key_info(monkeypatch):
     async with running_node() as node:
         await CROWDS["entities"].prepare(node, 1000)
         before = (await node.request("list", "identity/entity/id")).data

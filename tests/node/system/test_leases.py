@@ -134,7 +134,7 @@ async def test_lease_id_in_the_body_cannot_override_the_authorized_path(users, p
     await users.request("read", "auth/token/lookup-self", token)
 
 
-async def test_prefix_in_the_query_needs_sudo_on_the_equivalent_path(users):
+async def test_lease_lookup_with_a_prefix_parameter_needs_sudo_on_the_path_with_that_prefix(users):
     await login(users)
     rules = 'path "sys/leases/lookup*" { capabilities = ["list", "sudo"] }'
     await users.policy("p", rules + 'path "sys/leases/lookup/auth/up/*" { capabilities = ["list"] }')

@@ -159,7 +159,7 @@ async def test_checking_capabilities_of_a_thousand_paths_does_not_block_the_even
         assert stalls.longest < SECONDS_MAX
 
 
-async def test_long_policy_is_not_recompiled_for_case_insensitive_names():
+async def test_long_policy_is_not_recompiled_for_a_request_to_a_case_insensitive_path():
     """The first request for such a name needs the rules synchronously, so they cannot be compiled on a thread."""
     async with running_node() as node:
         await node.request("update", "sys/auth/up", type="userpass")

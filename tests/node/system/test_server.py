@@ -16,7 +16,7 @@ async def node():
         yield running
 
 
-async def test_log_level_accepts_the_spellings_of_the_configuration(node):
+async def test_sys_loggers_accepts_the_same_level_names_as_the_configuration_file(node):
     for level_name in ("warning", "NOTICE", "err", "Debug"):
         await node.request("update", "sys/loggers", level=level_name)
     await node.request("update", "sys/loggers/http", level="warn")
@@ -24,7 +24,7 @@ async def test_log_level_accepts_the_spellings_of_the_configuration(node):
 
 
 @pytest.mark.parametrize("level_name", ["", "loud"])
-async def test_invalid_log_level_is_rejected_with_the_valid_ones(node, level_name):
+async def test_error_for_an_invalid_log_level_lists_the_valid_levels(node, level_name):
     error = await node.expect_error("update", "sys/loggers", level=level_name)
     assert "one of trace, debug, info, warn, error" in error.messages[0]
     assert node.levels == []

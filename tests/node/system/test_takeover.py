@@ -51,7 +51,7 @@ async def test_activation_needs_sudo_in_the_root_namespace_and_can_be_repeated(n
         assert (data["state"], data["activated_at"]) == ("active", "2023-11-14T22:13:21Z")
 
 
-async def test_status_metric_and_log_show_the_hold_until_the_activation(node):
+async def test_status_metric_and_log_report_on_hold_until_the_takeover_is_activated(node):
     def read_indicators():
         seal_status = node.core.seal_manager.get_seal_status()
         rows = dict(build_status_rows(merge_status(seal_status, {})))

@@ -75,7 +75,9 @@ def test_sigterm_deletes_the_temporary_files(command):
     ],
     ids=["license", "multiseal", "storage-migration", "seal-migration", "rekey", "threshold", "size"],
 )
-def test_unsupported_or_unfinished_source_is_rejected(storage, tmp_path, key, value, message):
+def test_source_with_an_unsupported_feature_or_an_unfinished_operation_is_rejected(
+    storage, tmp_path, key, value, message
+):
     storage.records[key] = value
     with pytest.raises(TakeoverFailed, match=message):
         plan(storage, tmp_path)

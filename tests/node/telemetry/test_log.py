@@ -86,7 +86,7 @@ def test_unknown_logger_names_are_not_stored(log):
     assert set(log.levels()) == set(PREREGISTERED_LOGGER_NAMES)
 
 
-def test_an_exception_is_logged_without_text_or_variables(log, stream):
+def test_exception_is_logged_without_its_message_or_local_variables(log, stream):
     root_key = "hunter2"
     try:
         raise ValueError(root_key)
@@ -162,7 +162,7 @@ def test_subscriber_receives_messages_below_the_configured_level(log, stream):
     assert log.get_threshold("new") == log.lowest_threshold == LEVELS["info"]
 
 
-def test_dropped_messages_are_not_rendered(log):
+def test_messages_below_the_log_level_are_not_rendered(log):
     assert set(LEVELS) == {"trace", "debug", "info", "warn", "error"}
     logger = structlog.get_logger("core").bind()
     writes = []

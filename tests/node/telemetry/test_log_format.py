@@ -88,7 +88,7 @@ def test_long_values_are_truncated():
     assert len(format_standard_line(build_message(path="x" * 100_000))) < VALUE_CHARACTERS_MAX + 200
 
 
-def test_exception_shows_its_location_but_no_text_or_variables():
+def test_logged_exception_shows_its_location_but_not_its_message_or_local_variables():
     def fail(root_key):
         raise ValueError(f"cannot use {root_key}")
 

@@ -65,7 +65,7 @@ def test_route_series_are_bounded_and_dropped_on_unmount():
     assert scrape(metrics).count("# TYPE vault_route_") == 1
 
 
-def test_series_of_removed_mounts_free_their_slots():
+def test_series_of_removed_mounts_do_not_count_toward_the_series_limit():
     metrics = Metrics(MetricsSettings(series_max=5))
     for number in range(10):
         metrics.record_token_created("userpass", f"auth/m{number}/", 60, "service")
@@ -81,7 +81,7 @@ def test_series_of_removed_mounts_free_their_slots():
     assert "vault_seal_encrypt 1\n" in text
 
 
-def test_cluster_label_is_added_where_vault_has_it():
+def test_cluster_label_is_added_to_the_same_metrics_as_in_vault():
     metrics = Metrics(get_cluster_name=lambda: "one")
     metrics.collectors.append(lambda: [MetricReading("core.unsealed", 1.0), MetricReading("core.locked_users", 0.0)])
     metrics.record_token_created("token", "auth/token/", 60, "service")

@@ -58,7 +58,7 @@ async def test_reader_can_be_cancelled_while_a_line_is_delivered(log, loop_itera
     assert done
 
 
-async def test_slow_reader_loses_lines_and_is_sent_their_count(log, monkeypatch):
+async def test_lines_are_dropped_for_a_slow_reader_and_the_number_dropped_is_reported(log, monkeypatch):
     monkeypatch.setattr(monitor, "LINES_MAX", 2)
     stream = LogStream(log, "info", format_standard_line, lambda: None)
     chunks = aiter(stream)

@@ -46,7 +46,7 @@ def test_quantiles_exclude_values_older_than_two_intervals():
     assert summary.count == 1
 
 
-def test_summary_interval_covers_the_period_before_the_last_tick():
+def test_summary_interval_statistics_cover_the_last_completed_interval():
     summary = Summary()
     for value in (1.0, 2.0, 3.0):
         summary.observe(value)
@@ -72,7 +72,7 @@ def test_counter_reports_the_increase_of_its_last_interval():
     assert counter.interval.count == 0
 
 
-def test_watched_summary_and_counter_report_the_same_values_as_directly_recorded_ones():
+def test_summary_and_counter_that_poll_their_source_report_the_same_values_as_directly_recorded_ones():
     ring, summary = ObservationRing(), Summary()
     watched = DelegatingSummary(ring, 1000.0)
     number = [0.0]

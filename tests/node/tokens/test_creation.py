@@ -343,7 +343,7 @@ def test_periodic_root_token_expires_and_keeps_the_bound_cidrs_of_its_parent():
 
 
 @pytest.mark.parametrize("aliases", [(), ("m",), ("me2",)])
-def test_entity_alias_is_rejected_unless_the_role_lists_its_whole_name(aliases):
+def test_entity_alias_is_rejected_unless_it_fully_matches_an_allowed_entity_alias(aliases):
     with pytest.raises(BadRequest, match="invalid 'entity_alias' value"):
         validate_entity_alias(TokenRequest(entity_alias="me"), TokenRole(name="r", allowed_entity_aliases=aliases))
 

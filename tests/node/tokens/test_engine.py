@@ -57,7 +57,7 @@ async def test_accessor_cannot_be_used_as_a_token(node):
     await node.request("read", "auth/token/lookup-self", auth.client_token)
 
 
-async def test_token_is_rejected_at_its_expiry_without_a_sweep(node):
+async def test_token_is_rejected_at_its_expiry_before_the_expiration_worker_revokes_it(node):
     auth = await create_token(node, policies=["default"], ttl="10s")
     node.time += 9.9
     await node.request("read", "auth/token/lookup-self", auth.client_token)

@@ -75,7 +75,7 @@ async def test_login_cannot_create_a_root_token(harness, policies):
     assert harness.records() == []
 
 
-async def test_num_uses_overrides_the_default_batch_type(harness):
+async def test_login_with_num_uses_gets_a_service_token_if_the_token_type_is_default_batch(harness):
     """The uses of a batch token are not counted."""
     once = Login(records=(), token=TokenParams(num_uses=1))
     auth, warnings = await log_in(harness, once, kind="default-batch")

@@ -10,7 +10,7 @@ from strongroom_node.tokens.record import LAST_USE, encode_entry
 from strongroom_node.tokens.ttl import GrantedTTL
 
 
-async def test_token_is_found_but_never_stored_in_plaintext(harness):
+async def test_token_can_be_looked_up_but_is_never_stored_in_plaintext(harness):
     token, entry = await harness.token()
     assert token.startswith("hvs.")
     assert len(token) >= 28
@@ -145,7 +145,7 @@ async def test_the_first_root_token_has_no_lease_and_cannot_be_renewed(harness):
         await harness.tokens.renew(leased, lambda _: GrantedTTL(1, 1))
 
 
-async def test_renewal_updates_the_expiry_and_the_due_index(harness):
+async def test_renewal_updates_the_expiry_and_reschedules_the_revocation(harness):
     token, entry = await harness.token(ttl=100)
     harness.clock.advance(50)
     renewed, _ = await harness.tokens.renew(entry, lambda _: GrantedTTL(200, harness.clock() + 200))
@@ -243,7 +243,7 @@ async def test_last_use_does_not_postpone_an_earlier_expiry(harness):
     assert (await harness.tokens.consume_use(entry)).due == entry.expire_time
 
 
-async def test_renewal_in_the_last_use_neither_revives_the_token_nor_postpones_its_revocation(harness):
+async def test_renewal_during_the_last_use_of_a_token_neither_revives_it_nor_postpones_its_revocation(harness):
     token, entry = await harness.token(num_uses=1)
     used = await harness.tokens.consume_use(entry)
     renewed, _ = await harness.tokens.renew(entry, lambda _: GrantedTTL(9000, harness.clock() + 9000))

@@ -132,7 +132,7 @@ def compute_reference_ttl(increment, ttl, period, max_ttl, explicit, default, ma
         (36000, "10h"),
     ],
 )
-def test_durations_are_formatted_without_zero_units(seconds, text):
+def test_formatted_durations_omit_components_that_are_zero(seconds, text):
     assert format_short_duration(seconds) == text
 
 

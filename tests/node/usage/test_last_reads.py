@@ -21,7 +21,7 @@ def create_last_reads(view, existing, now):
     return LastReads(view, secrets, lambda: now)
 
 
-def test_last_read_time_ignores_denied_reads_and_writes():
+def test_last_read_time_ignores_writes_and_denied_reads():
     counters = [
         build_counter("read", DAY),
         build_counter("denied", DAY, is_allowed=False),
@@ -30,7 +30,7 @@ def test_last_read_time_ignores_denied_reads_and_writes():
     assert list(create_last_reads(None, (), 0).iter_reads(counters)) == [(SecretID("kv", "read"), DAY)]
 
 
-async def test_pruning_deletes_only_old_reads_of_deleted_secrets():
+async def test_pruning_deletes_only_old_last_read_times_of_deleted_secrets():
     times = {"existing": DAY, "deleted": DAY, "recently deleted": DAY + 1}
     existing = set(times)
     async with running_node() as node:

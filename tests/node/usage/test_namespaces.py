@@ -70,7 +70,7 @@ async def test_policy_change_that_affects_a_child_namespace_is_not_reported_as_s
         assert [change["effect"] for change in data["changes"]] == effects
 
 
-async def test_deleting_a_namespace_leaves_none_of_its_counters_or_names(node):
+async def test_deleting_a_namespace_removes_its_usage_counters_and_the_paths_that_they_record(node):
     await node.request("read", "a/kv/of-a")
     await pass_time(node, DAY)
     assert list_keys(node, f"ns/{node.ids[0]}/counters/reads/")

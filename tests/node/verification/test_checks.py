@@ -190,7 +190,7 @@ def test_an_invalid_configuration_is_an_error(verify, sample):
 
 
 @pytest.mark.parametrize("is_predicted", [True, False])
-def test_a_full_disk_is_inconclusive(verify, sample, monkeypatch, is_predicted):
+def test_snapshot_is_reported_as_not_verified_if_the_disk_is_full(verify, sample, monkeypatch, is_predicted):
     def fail(*_arguments):
         raise StoreFull("no space left")
 
@@ -219,7 +219,7 @@ def test_verification_succeeds_with_unseal_key_shares(verify, shamir):
         assert message in verdict.error
 
 
-def test_boot_flag_reads_records_through_the_engines(verify, sample):
+def test_verify_with_the_boot_flag_reads_records_through_the_engines(verify, sample):
     verdict = verify(sample.archive, "-boot")
     assert (verdict.result, verdict.booted_mounts) == ("good", 5)
     assert verdict.boot_reads >= 1 + 2 * 3
@@ -263,7 +263,7 @@ def test_snapshot_of_an_earlier_release_with_every_engine_passes_the_boot_check_
 
 
 @pytest.mark.integration
-def test_records_of_namespaces_are_verified_including_the_boot_check(verify, tmp_path):
+def test_snapshot_verification_covers_namespace_records_with_and_without_the_boot_flag(verify, tmp_path):
     async def create():
         async with running_raft_node(tmp_path / "node", seal=create_static_seal()) as node:
             await create_namespaces(node, "a", "a/c")

@@ -144,7 +144,7 @@ async def test_policy_can_be_watched(node, path):
     assert (await task)["changed"] == {path: 0}
 
 
-async def test_any_token_can_watch_each_change_of_a_ca(node):
+async def test_any_token_can_watch_the_public_ca_paths_and_every_issuer_change_updates_their_index(node):
     await node.request("update", "sys/mounts/pki", type="pki")
     token, observed_indexes = await node.token("default"), []
 
@@ -190,7 +190,7 @@ async def test_an_ssh_issuer_and_a_change_of_the_default_can_be_watched(node):
         assert list((await task)["changed"]) == [watched]
 
 
-async def test_expired_lease_has_index_0_before_it_is_revoked(node):
+async def test_watch_reports_index_0_for_an_expired_lease_that_is_not_revoked_yet(node):
     Accounts().install(node).is_down = True
     await node.request("update", "sys/mounts/accounts", type="accounts")
     lease_id = (await node.request("read", "accounts/creds")).secret.lease_id

@@ -23,7 +23,7 @@ def get_state(hook):
     return store.STATES.get(webhooks.view, webhooks.list_ids()["chat"])
 
 
-async def test_selected_events_after_the_creation_arrive_signed_in_order_and_without_values(hook):
+async def test_webhook_delivers_new_matching_events_in_order_with_a_signature_and_no_secret_values(hook):
     await hook.node.core.components.node.event_log.start_recording()
     await hook.write_secrets("earlier")
     secret = await hook.create(filter='data_path != "secret/data/filtered"')
@@ -100,7 +100,7 @@ async def test_retry_after_header_of_the_receiver_is_bounded(hook, header, secon
     assert attempt.retry_after_seconds == seconds
 
 
-async def test_hanging_receiver_delays_neither_writes_nor_another_webhook_nor_its_deletion(hook):
+async def test_hanging_receiver_does_not_block_writes_other_webhooks_or_webhook_deletion(hook):
     hook.receiver.respond_with(hang)
     hook.receiver.script("other", respond(200))
     await hook.create()
@@ -146,7 +146,7 @@ async def test_event_log_position_advances_past_events_that_the_webhook_does_not
     await wait_until(lambda: get_state(hook).position == hook.node.core.components.node.event_log.get_position())
 
 
-async def test_next_active_node_delivers_queued_and_uncollected_events(hook):
+async def test_next_active_node_delivers_queued_events_and_events_that_were_not_queued_yet(hook):
     hook.receiver.respond_with(respond(200), hang, respond(200))
     await hook.create()
     await hook.write_secrets("delivered", "in-flight", "queued")
@@ -159,7 +159,7 @@ async def test_next_active_node_delivers_queued_and_uncollected_events(hook):
     assert hook.receiver.list_subjects() == ["delivered", "in-flight", "in-flight", "queued", "uncollected"]
 
 
-async def test_late_commit_of_the_previous_sender_does_not_drop_the_next_event(hook):
+async def test_late_dequeue_by_the_previous_active_node_does_not_drop_the_next_event(hook):
     webhooks = hook.node.core.webhooks.store
 
     async def dequeue_and_accept(_request):
@@ -219,7 +219,7 @@ async def test_url_and_secret_appear_in_no_response_log_or_metric(hook):
     assert [word for word in (CREDENTIAL, hook.receiver.address, secret) if word in text] == []
 
 
-async def test_approvers_get_a_chat_message_for_a_controlled_request(hook):
+async def test_approvers_get_a_chat_message_for_a_control_group_request(hook):
     await hook.create(event_types="control-group/*", format="text")
     factor = 'factor "security" { identity { group_names = ["security"]\n approvals = 1 } }'
     await hook.node.policy("gated", f'path "secret/*" {{ capabilities = ["read"]\n control_group = {{ {factor} }} }}')

@@ -24,7 +24,7 @@ async def test_large_records_are_split_across_messages() -> None:
 
 
 @pytest.mark.parametrize("error", [RecordLost("full"), ForwardOutcomeUnknown("lost")])
-async def test_audit_batch_raises_record_lost_if_one_of_its_later_messages_is_not_stored(error) -> None:
+async def test_batch_split_into_messages_raises_record_lost_if_a_later_message_is_not_stored(error) -> None:
     outcomes = [None, error]
 
     async def send(_message: bytes) -> None:

@@ -36,7 +36,7 @@ class Credentials:
         pytest.param("x" * 5000, id="long"),
     ],
 )
-def test_field_of_a_worker_is_logged_as_in_the_core_process(value, log_format):
+def test_log_field_forwarded_by_a_worker_is_formatted_as_in_the_core_process(value, log_format):
     sent = []
     ForwardedLog(sent.append).write("error", "core", "failed", {"value": value})
     [message] = sent

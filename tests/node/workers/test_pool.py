@@ -158,7 +158,9 @@ def test_acknowledged_policy_change_or_revocation_applies_on_every_worker(
         assert [client.get("kv/data/a") for client in pair] == [403, 403]
 
 
-def test_workers_follow_a_rekey_without_restarting(nodes: KVCluster, node: KVNode, connect_pair: ConnectPair) -> None:
+def test_workers_keep_serving_reads_after_a_rekey_without_restarting(
+    nodes: KVCluster, node: KVNode, connect_pair: ConnectPair
+) -> None:
     pair, before = connect_pair(nodes.token), workers(node)
     started = node.request("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}).body
     completed = node.request("PUT", "sys/rekey/update", {"key": nodes.shares[0], "nonce": started["nonce"]}).body

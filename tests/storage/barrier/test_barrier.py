@@ -123,7 +123,7 @@ async def test_encrypted_record_is_rejected_where_plaintext_is_expected(vault: A
         vault.barrier.get_plain("core/seal-config")
 
 
-async def test_bootstrap_keys_and_encrypted_keys_use_separate_apis(vault: Any) -> None:
+async def test_plaintext_and_encrypted_storage_paths_are_each_rejected_by_the_api_of_the_other(vault: Any) -> None:
     barrier = vault.barrier
     for path in ("core/keyring", "core/seal-config", "core/hsm/x", "core/recovery-key"):
         with pytest.raises(KeyInvalid), barrier.view("").transaction() as tx:
@@ -201,7 +201,7 @@ async def test_store_replacement_invalidates_cached_records(vault: Any) -> None:
     assert view.get("k") == b"first"
 
 
-async def test_store_replacement_hides_writes_in_flight(vault: Any) -> None:
+async def test_writes_in_flight_are_not_visible_after_the_store_is_replaced(vault: Any) -> None:
     await vault.put("a/k", b"1")
     old = vault.records()
     vault.log.is_held = True

@@ -143,7 +143,7 @@ async def test_refresh_picks_up_encryption_counts_of_another_node(vault: Any, st
     assert standby.keyring.status().encryptions == 5
 
 
-async def test_store_replacement_reloads_a_term_whose_key_differs(vault: Any) -> None:
+async def test_keyring_is_reloaded_if_a_replacement_store_has_a_different_key_for_the_same_term(vault: Any) -> None:
     await vault.put("a/k", b"1")
     fork = vault.records()
     await vault.barrier.keyring.rotate()

@@ -85,7 +85,7 @@ async def test_rotation_completes_when_its_caller_is_cancelled(vault: Any) -> No
     assert vault.barrier.keyring.status().term == 2
 
 
-async def test_rekey_keeps_the_old_root_key_if_the_log_fails(vault: Any) -> None:
+async def test_rekey_keeps_the_old_root_key_if_its_commit_fails(vault: Any) -> None:
     task = await start_and_cancel(vault, vault.barrier.keyring.rekey(OTHER_ROOT))
     vault.log.fail()
     with pytest.raises(CommitUnknown):

@@ -7,7 +7,9 @@ import pytest
 from strongroom_storage.errors import WriteFenced
 
 
-async def test_transaction_is_rejected_if_any_of_its_keys_is_outside_the_fence(vault: Any) -> None:
+async def test_transaction_is_rejected_if_any_key_is_outside_the_prefixes_that_the_write_fence_allows(
+    vault: Any,
+) -> None:
     vault.barrier.fence.prefixes = (b"local/",)
     await vault.put("local/a", b"1")
     before = vault.records()
@@ -26,7 +28,9 @@ async def test_transaction_is_rejected_if_any_of_its_keys_is_outside_the_fence(v
 @pytest.mark.parametrize(
     ("prefixes", "key"), [((), "local/a"), ((b"local/",), "localx/a"), ((b"local/",), "x/local/a")]
 )
-async def test_fence_rejects_views_and_keys_outside_its_prefixes(vault: Any, prefixes, key) -> None:
+async def test_write_fence_rejects_transactions_and_writes_outside_its_allowed_prefixes(
+    vault: Any, prefixes, key
+) -> None:
     vault.barrier.fence.prefixes = prefixes
     with pytest.raises(WriteFenced):
         vault.barrier.view(key.removesuffix("a")).transaction()

@@ -36,7 +36,7 @@ def test_multiplication_matches_the_schoolbook_method():
     )
 
 
-def test_every_element_but_zero_has_an_inverse():
+def test_every_nonzero_gf256_element_has_a_multiplicative_inverse():
     assert shamir.invert(0) == 0
     assert all(shamir.multiply(element, shamir.invert(element)) == 1 for element in range(1, 256))
 

@@ -43,7 +43,7 @@ VECTORS = json.loads(Path(__file__, "../../../vectors/shamir.json").resolve().re
         (3, 300, "threshold must be less than 256"),
     ],
 )
-def test_invalid_share_plan_is_rejected_with_vaults_message(shares, threshold, message):
+def test_invalid_share_count_or_threshold_is_rejected_with_vaults_message(shares, threshold, message):
     with pytest.raises(SharePlanInvalid, match=f"^{message}$"):
         SharePlan(shares, threshold).check()
 

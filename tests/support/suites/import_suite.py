@@ -389,7 +389,7 @@ class ImportSuite:
         login = target.post("auth/userpass/login/ann", password="new")["auth"]
         assert (login["entity_id"], login["lease_duration"]) == (entity, 1200)
 
-    def test_both_sides_match_after_three_kills_and_concurrent_writes(self, source, target, tmp_path):
+    def test_source_and_target_match_after_three_importer_kills_and_concurrent_writes(self, source, target, tmp_path):
         count, state = self.secret_count, tmp_path / "import.state"
         names = [f"t{number % 10}/s{number}" for number in range(count)]
         source.mount_kv("busy")

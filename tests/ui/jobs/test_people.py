@@ -75,7 +75,7 @@ def test_person_in_a_group_that_requires_totp_enrolls_and_logs_in(open_user, job
     assert team.read("identity/group/name/staff")["member_entity_ids"] == [entity["id"]]
 
 
-def test_people_and_members_are_found_among_many_entities(open_user, job_api):
+def test_long_entity_and_group_member_lists_are_paginated_and_can_be_filtered(open_user, job_api):
     count, team = 10_000 if is_full_run() else 120, job_api.create_namespace()
     team.write_many([f"identity/entity/name/person-{number}" for number in range(count)])
     last = f"person-{count - 1}"

@@ -227,7 +227,7 @@ def test_entries_stay_queued_in_order_until_disk_space_is_free() -> None:
 
 
 @pytest.mark.usefixtures("no_vote_store_reserve")
-def test_partially_written_sync_makes_nothing_durable() -> None:
+def test_partial_write_on_a_full_disk_does_not_advance_the_durable_index() -> None:
     journal, storage = create_limited_journal(2, tears=True)
     for index in range(1, 4):
         journal.add(b"\x00", index, 1)

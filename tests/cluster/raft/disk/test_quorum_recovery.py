@@ -178,7 +178,7 @@ def test_corrupt_recovery_file_prevents_startup(tmp_path: Path) -> None:
             load_quorum_recovery(tmp_path, OLD)
 
 
-def test_membership_changes_preserve_the_generation() -> None:
+def test_membership_changes_preserve_the_quorum_recovery_generation() -> None:
     members = Members({"a": "h:1"}, {}, 7)
     assert decode_members(encode_members(members)) == members
     changed = members.with_learner("b", "h:2").with_voter("b").with_demoted("a").without("a").with_learner("b", "h:3")

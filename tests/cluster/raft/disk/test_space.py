@@ -103,7 +103,7 @@ def test_reserve_scales_down_on_a_small_disk() -> None:
     assert DiskSpace(compute_reserve(1 << 40)).needed_bytes == 80 << 20
 
 
-def test_shortage_message_names_the_nodes_and_the_required_space() -> None:
+def test_disk_shortage_message_names_the_nodes_and_the_required_space() -> None:
     space = DiskSpace(compute_reserve(160 << 20))
     space.record_free_space(5 << 20)
     assert describe_disk_shortage("n0", space, {"n1": LOW}) == "40 MiB must be free on n0, which has 5 MiB"

@@ -329,7 +329,7 @@ async def test_store_of_a_release_without_watermarks_opens(cluster) -> None:
     assert FileWatermark(cluster.folder / name / WATERMARK_FILE).load()[0] == restarted.log.core.journal.end
 
 
-def test_watermark_of_missing_entries_is_not_lowered_until_the_log_reaches_it(tmp_path: Path) -> None:
+def test_ack_watermark_is_not_lowered_while_acknowledged_entries_are_missing(tmp_path: Path) -> None:
     mark = FileWatermark(tmp_path / WATERMARK_FILE)
     mark.save_end(LogEnd(2, 10))
     watermark = AckWatermark(mark, LogEnd(2, 9))

@@ -79,7 +79,7 @@ def test_heartbeat_beyond_the_end_of_the_log_is_rejected(paused):
     assert [response.is_success for response in paused.take_sent(wire.AppendResponse)] == [False]
 
 
-def test_snapshot_commits_a_log_entry_only_if_its_term_matches(paused):
+def test_follower_commits_the_entry_at_the_snapshot_index_only_if_its_term_matches_the_snapshot(paused):
     follower, successor = paused.followers
     paused.send_entries(follower, 2)
     term = paused.term + 1

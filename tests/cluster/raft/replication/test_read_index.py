@@ -90,7 +90,7 @@ def is_current_leader(world: World, core) -> bool:
 
 
 @pytest.mark.integration
-async def test_read_does_not_join_a_read_index_request_in_flight(cluster) -> None:
+async def test_read_does_not_reuse_a_read_index_request_that_was_already_sent(cluster) -> None:
     """The later read must see writes that were acknowledged after the first request was sent."""
     for name in list(cluster.addresses):
         await cluster.start(name)

@@ -210,7 +210,7 @@ def test_discarded_snapshot_is_not_installed(catchup_setup) -> None:
     assert machine.writers[1].events == ["close"]
 
 
-def test_failed_installation_stops_the_node(catchup_setup) -> None:
+def test_failed_snapshot_installation_stops_the_node(catchup_setup) -> None:
     node, machine, catchup = catchup_setup
     catchup.on_part("n2", build_part(0, is_last=True))
     machine.writers[0].install_error = PermissionError()

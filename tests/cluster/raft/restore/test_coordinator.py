@@ -103,7 +103,7 @@ def test_writes_are_rejected_only_between_append_and_apply_of_the_restore_entry(
     assert read_registers(leader_node) == ARCHIVE
 
 
-def test_restore_needs_the_leader_a_staged_state_and_no_other_restore() -> None:
+def test_restore_is_rejected_without_a_staged_snapshot_or_on_a_follower_or_during_another_restore() -> None:
     world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     with pytest.raises(ProposalRejected, match="no snapshot is staged"):
@@ -288,7 +288,7 @@ def test_membership_can_change_during_a_restore() -> None:
     world.check()
 
 
-def test_stage_messages_of_another_term_or_node_are_ignored() -> None:
+def test_restore_staging_messages_from_another_term_or_a_non_leader_are_ignored() -> None:
     world = build_fault_free_world()
     leader_node = wait_for_leader(world)
     follower = next(node for node in world.nodes.values() if node is not leader_node)
@@ -327,7 +327,9 @@ def test_simulator_detects_a_restore_entry_without_its_staged_state(monkeypatch:
 
 
 @pytest.mark.integration
-def test_simulator_detects_log_replication_across_a_restore(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulator_detects_a_violation_if_log_entries_before_a_restore_are_not_evicted(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     def restored_at(self: RaftJournal, index: int) -> None:
         self.unapplied_restores = [pair for pair in self.unapplied_restores if pair[0] > index]
 

@@ -28,7 +28,7 @@ def test_an_invalid_configuration_is_rejected_with_its_location(load, text, reas
 
 
 @pytest.mark.parametrize("method", ["oidc", "oci", "kerberos"])
-def test_an_unsupported_method_is_rejected_by_name(load, method):
+def test_unsupported_auto_auth_method_is_named_in_the_error(load, method):
     (error,) = load(f'auto_auth {{ method "{method}" {{}} }}').errors
     assert f'"{method}"' in error
 

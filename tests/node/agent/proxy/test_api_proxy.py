@@ -97,7 +97,7 @@ async def test_a_read_is_retried_and_a_sent_write_is_not(app, upstream, log):
     assert "cannot forward a request" in log.getvalue()
 
 
-async def test_write_to_an_unreachable_server_returns_500_with_outcome_rejected(app, upstream):
+async def test_write_to_an_unreachable_server_returns_500_with_the_outcome_header_set_to_rejected(app, upstream):
     await upstream.close()
     async with running_proxy(app, address=upstream.address, vault=NO_RETRIES, clock=ManualClock()) as proxy:
         response = await proxy.call("PUT", "write", {})

@@ -11,7 +11,7 @@ BAO = BINARY.with_name("bao")
 
 
 @pytest.mark.parametrize("binary", [BINARY, BAO], ids=["strongroom", "bao"])
-async def test_both_proxies_give_the_expected_results_against_a_strongroom_server(app, rabbit, binary):
+async def test_strongroom_and_openbao_proxies_return_expected_results_against_a_strongroom_server(app, rabbit, binary):
     assert await run_scenario(app, rabbit, binary) == EXPECTED_RESULTS
 
 

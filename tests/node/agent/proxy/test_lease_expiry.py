@@ -50,7 +50,7 @@ async def cache(clock):
     return cache
 
 
-async def test_lease_is_served_only_until_it_expires(cache, clock):
+async def test_cached_lease_is_served_only_until_it_expires(cache, clock):
     clock.advance(TTL_SECONDS - 1)
     assert cache.lookup("key") is not None
     clock.advance(2)
@@ -71,7 +71,7 @@ async def test_leases_are_evicted_when_the_auto_auth_token_is_replaced(cache, to
     assert len(cache.list_records()) == count
 
 
-async def test_orphan_token_is_renewed_but_not_served_if_its_creator_is_revoked_during_the_request(clock):
+async def test_orphan_token_is_renewed_but_not_served_from_the_cache_if_its_creator_is_revoked_mid_request(clock):
     cache = create_cache(clock)
     await issue(cache, "auth/token/create-orphan", ORPHAN, lambda: cache.evict(Eviction("token", "auto")))
     assert cache.lookup("key") is None

@@ -82,7 +82,7 @@ async def test_tls_listener_requires_a_client_certificate_and_reloads_its_server
         await check("new", **identity)
 
 
-async def test_reload_with_an_invalid_ca_file_for_the_server_is_logged_as_partial(app, tmp_path, log):
+async def test_reload_with_an_invalid_server_ca_file_is_logged_as_partly_failed(app, tmp_path, log):
     app.ca_cert = tmp_path / "ca"
     trustme.CA().cert_pem.write_to_path(app.ca_cert)
     async with running_agent(app.configure(build_listener(free_port()))) as running:

@@ -47,7 +47,7 @@ async def test_second_process_restores_the_persistent_cache_and_deletes_its_file
     assert not file.exists()
 
 
-async def test_a_revoked_token_and_its_leases_are_not_resumed(app, run_once):
+async def test_revoked_token_and_its_leases_are_not_served_from_the_persistent_cache_after_a_restart(app, run_once):
     first = await run_once()
     app.write("auth/token/revoke", token=first[0])
     assert compare(first, await run_once())[:3] == [False] * 3

@@ -90,7 +90,7 @@ async def test_login_is_resumed_with_the_ttl_that_the_server_confirms(pod, looku
     assert (None if login is None else login.auth["lease_duration"]) == ttl_seconds
 
 
-async def test_lease_is_resumed_once_and_only_for_its_own_path(pod):
+async def test_persisted_lease_is_reused_once_after_a_restart_and_only_for_its_own_path(pod):
     await pod.fetch(build_lease("old"))
     pod.restart()
     assert not await pod.is_resumed(path="db/creds/b")

@@ -102,7 +102,7 @@ async def test_cached_secret_is_not_served_while_the_server_is_unreachable(app, 
         assert get_value(await proxy.get_until(path, is_hit)) == "new"
 
 
-async def test_response_that_a_watch_does_not_cover_is_not_cached(app, path):
+async def test_response_is_not_cached_if_a_watch_cannot_detect_when_it_becomes_stale(app, path):
     expiring = f"secret/data/{app.name}/b"
     app.write(f"secret/metadata/{app.name}/b", delete_version_after="1h")
     app.put("b", "1")

@@ -109,14 +109,16 @@ async def test_request_that_a_watch_does_not_cover_is_always_forwarded(server, r
         (("secret/data/a",), ("auth/token/revoke-accessor",), True),
     ],
 )
-async def test_write_drops_the_entries_whose_value_or_access_it_can_change(server, read, write, is_dropped):
+async def test_write_invalidates_the_cached_responses_whose_value_or_permissions_it_can_change(
+    server, read, write, is_dropped
+):
     await server.fill(build_request("GET", *read))
     await server.cache.send(build_request("PUT", *write, token="admin"), server.respond)
     assert await server.is_hit(build_request("GET", *read)) != is_dropped
 
 
 @pytest.mark.parametrize("was_sent", [False, True])
-async def test_write_without_a_response_drops_the_entry_if_it_was_sent(server, was_sent):
+async def test_write_that_gets_no_response_evicts_the_cached_secret_only_if_the_request_was_sent(server, was_sent):
     async def disconnect(_request):
         raise ConnectionFailed("PUT", READ.target, "connection lost", was_sent=was_sent)
 
@@ -162,7 +164,7 @@ async def test_response_to_a_batch_token_is_not_cached(server, token):
 
 
 @pytest.mark.parametrize(("status", "is_dropped"), [(204, True), (400, False), (499, False), (500, True)])
-async def test_write_drops_the_entry_unless_the_server_rejected_it(server, status, is_dropped):
+async def test_write_invalidates_the_cached_secret_unless_the_server_rejected_the_write(server, status, is_dropped):
     async def respond(_request):
         return build_response(status)
 

@@ -15,7 +15,7 @@ def test_htpasswd_entry_verifies_the_password():
 
 
 @pytest.mark.parametrize("is_self_signed", [False, True])
-def test_generated_certificate_has_the_requested_sans_its_key_and_its_issuer(is_self_signed):
+def test_generated_certificate_has_the_requested_sans_and_matches_its_key_and_issuer(is_self_signed):
     ca = '{{ $ca := sprig_genCAWithKey "CA" 9 (sprig_genPrivateKey "ed25519") }}'
     arguments = '"web" (sprig_list "::1") (sprig_list "web.test") 2'
     call = f"sprig_genSelfSignedCert {arguments}" if is_self_signed else f"sprig_genSignedCert {arguments} $ca"

@@ -86,7 +86,7 @@ def test_no_error_contains_a_secret(value):
 
 
 @pytest.mark.parametrize("name", sorted(FUNCTION_NAMES - BUILTINS.keys())[::20])
-def test_a_denied_function_fails_only_when_called(name):
+def test_denylisted_function_fails_only_when_called(name):
     assert render(f"{{{{ if 0 }}}}{{{{ {name} }}}}{{{{ end }}}}ok", function_denylist=[name]) == b"ok"
     assert "function is disabled" in str(render_or_fail(f"{{{{ {name} }}}}", function_denylist=[name]))
 

@@ -24,7 +24,7 @@ def test_symlink_cannot_escape_the_sandbox(tmp_path):
             load_local(FileContents(str(sandbox / name), str(sandbox)))
 
 
-def test_only_a_regular_file_within_the_limit_is_read(tmp_path):
+def test_only_a_regular_file_within_the_size_limit_is_read(tmp_path):
     os.mkfifo(tmp_path / "pipe")
     (tmp_path / "large").touch()
     os.truncate(tmp_path / "large", (16 << 20) + 1)

@@ -43,7 +43,7 @@ def test_invalid_file_mode_is_rejected(directory, mode):
         create_sink(directory, directory / "a", mode=mode)
 
 
-def test_file_mode_is_applied_or_left_unchanged(directory):
+def test_file_mode_defaults_to_0600_is_configurable_and_is_left_unchanged_by_mode_0000(directory):
     for mode, expected in (("", 0o600), ("0640", 0o640), ("0000", 0o640)):
         create_sink(directory, directory / "a", mode=mode).open()
         assert (directory / "a").stat().st_mode & 0o777 == expected

@@ -32,7 +32,7 @@ def test_invalid_socket_options_are_rejected(options):
         create_sink("socket", options, AllowedDirectories())
 
 
-def test_udp_sends_one_truncated_datagram_per_record():
+def test_udp_sends_one_datagram_per_record_and_truncates_an_oversized_record():
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as receiver:
         receiver.bind(("127.0.0.1", 0))
         receiver.settimeout(5)

@@ -131,7 +131,7 @@ def test_oversized_role_id_is_not_tracked_for_lockout():
     assert alias("x" * 257) == ""
 
 
-async def test_login_outside_the_token_cidrs_of_the_role_is_denied_and_consumes_no_use(roles):
+async def test_login_outside_token_bound_cidrs_is_denied_and_does_not_consume_a_secret_id_use(roles):
     await roles.role(token_bound_cidrs="10.0.0.0/24", secret_id_num_uses=1)
     secret_id = await roles.secret_id()
     with pytest.raises(PermissionDenied):

@@ -137,7 +137,7 @@ async def test_renewal_rechecks_the_role(mount, aws):
         await ENGINE.renew_login(mount.engine, request)
 
 
-async def test_node_credentials_are_used_without_configured_keys(mount, aws, monkeypatch):
+async def test_aws_credentials_come_from_the_environment_if_no_keys_are_configured(mount, aws, monkeypatch):
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", aws.admin.access_key)
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", aws.admin.secret_key)
     monkeypatch.setattr(calls, "_get_sdk_session", calls._get_sdk_session.__wrapped__)

@@ -136,7 +136,7 @@ async def test_a_login_reads_no_resource_outside_the_bound_resource_groups(node,
     assert not azure.find_requests("payroll")
 
 
-async def test_metadata_includes_only_values_that_the_token_verifies(node, azure, vm):
+async def test_login_metadata_omits_client_supplied_values_that_the_azure_token_does_not_confirm(node, azure, vm):
     await write_role(node)
     token = azure.issue_token(vm)
     assert "vm_name" not in (await log_in(node, token, vm_name="db")).metadata

@@ -44,7 +44,7 @@ async def test_oidc_login_uses_pkce_and_userinfo_claims(oidc_mount, provider):
 
 
 @pytest.mark.parametrize("accepts_code_reuse", [False, True])
-async def test_state_can_complete_only_one_login(oidc_mount, provider, accepts_code_reuse):
+async def test_oauth_state_can_be_used_for_only_one_login(oidc_mount, provider, accepts_code_reuse):
     """This holds for concurrent callbacks, even if the provider accepts a code twice."""
     provider.takes_codes_twice = accepts_code_reuse
     callback = provider.browse(await oidc_mount.start_login())
@@ -69,7 +69,7 @@ async def test_login_fails_if_the_role_is_deleted_during_the_callback(oidc_mount
         await oidc_mount.finish(callback)
 
 
-async def test_auth_url_stores_nothing_and_used_state_expires(oidc_mount, provider):
+async def test_auth_url_stores_nothing_and_the_record_of_a_used_oidc_state_expires(oidc_mount, provider):
     before = oidc_mount.view.walk()
     callback = provider.browse([await oidc_mount.start_login() for _ in range(20)][-1])
     assert oidc_mount.view.walk() == before
@@ -119,7 +119,7 @@ async def test_callback_requires_the_client_nonce(oidc_mount, provider):
     assert await oidc_mount.finish(callback, client_nonce="mine")
 
 
-async def test_code_of_another_login_is_rejected(oidc_mount, provider):
+async def test_authorization_code_of_another_login_is_rejected(oidc_mount, provider):
     """An attacker injects a code into a victim's login. PKCE and the nonce bind each code to its state."""
     mine, theirs = provider.browse(await oidc_mount.start_login()), provider.browse(await oidc_mount.start_login())
     with pytest.raises(BadRequest, match=r"Error exchanging oidc code: .* status 400 \(invalid_grant\)"):
@@ -246,7 +246,7 @@ async def test_form_post_id_token_completes_one_login(oidc_mount, provider):
             await replay
 
 
-async def test_callback_post_and_empty_redirect_uri_are_rejected(oidc_mount):
+async def test_post_to_the_callback_and_login_with_an_empty_redirect_uri_are_rejected(oidc_mount):
     with pytest.raises(UnsupportedOperation):
         await oidc_mount.request("update", "oidc/callback", {"state": "x"})
     with pytest.raises(BadRequest, match="missing redirect_uri"):

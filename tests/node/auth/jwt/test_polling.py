@@ -79,7 +79,9 @@ async def test_device_login_fails_if_the_provider_lacks_the_device_grant(mount, 
 
 
 @pytest.mark.parametrize("fields", [{"verification_uri": "file:///etc/passwd"}, {"user_code": "\x1b[2J"}])
-async def test_device_authorization_that_is_unsafe_to_open_or_print_is_rejected(oidc_mount, monkeypatch, fields):
+async def test_device_flow_rejects_an_unsafe_verification_uri_or_user_code_from_the_provider(
+    oidc_mount, monkeypatch, fields
+):
     await start(oidc_mount, "device")
 
     async def respond(*_arguments):
@@ -90,7 +92,7 @@ async def test_device_authorization_that_is_unsafe_to_open_or_print_is_rejected(
         await start(oidc_mount, "device")
 
 
-async def test_direct_login_completes_once_after_the_user_confirms_it(oidc_mount, provider):
+async def test_login_in_direct_callback_mode_needs_user_confirmation_and_completes_only_once(oidc_mount, provider):
     started = await start(oidc_mount, "direct", poll_interval=2, token_bound_cidrs="192.0.2.0/24")
     assert started["poll_interval"] == "2"
     page = await visit(oidc_mount, provider, started, code='"><script>')
@@ -120,7 +122,7 @@ async def test_client_that_started_a_direct_login_cannot_confirm_it_for_the_user
         await poll(oidc_mount, started)
 
 
-async def test_direct_login_accepts_a_posted_form(mount, provider):
+async def test_direct_callback_mode_supports_the_form_post_response_mode(mount, provider):
     await mount.configure(provider, oidc_response_mode="form_post")
     started = await start(mount, "direct")
     started["auth_url"] = started["auth_url"].replace("&response_mode=form_post", "")
@@ -138,7 +140,7 @@ async def test_failed_direct_callback_stores_nothing(oidc_mount, provider, field
     assert not oidc_mount.engine.view.walk(state.STATE_PREFIX)
 
 
-async def test_confirmed_login_fails_if_its_role_changes_and_is_deleted_when_it_expires(oidc_mount, provider):
+async def test_confirmed_login_fails_if_its_role_changes_and_its_oidc_state_is_deleted_on_expiry(oidc_mount, provider):
     started = await start(oidc_mount, "direct", oidc_disable_confirmation=True)
     await visit(oidc_mount, provider, started)
     await write_role(oidc_mount, "direct", bound_subject="bob")

@@ -306,7 +306,7 @@ def build_renewal(result, **overrides):
     return Request(Operation.RENEW, "auth/token/renew-self", auth=token, secret_data={**result.internal, **overrides})
 
 
-async def test_renewal_requires_the_role(mount, cluster):
+async def test_renewal_uses_the_current_role_and_fails_if_the_role_was_deleted(mount, cluster):
     request = build_renewal(await login(mount, cluster.token()))
     await mount.request("update", "role/web", {"token_ttl": 60})
     assert (await ENGINE.renew_login(mount.engine, request)).login.token.ttl == 60

@@ -148,7 +148,7 @@ async def test_group_search_is_paginated_and_reports_errors(ldap):
         await ldap.login("eve")
 
 
-async def test_broken_bind_account_does_not_count_as_a_failed_login(ldap):
+async def test_wrong_bindpass_does_not_count_as_a_failed_user_login(ldap):
     await ldap.configure(bindpass="wrong")
     with pytest.raises(BadRequest, match=WRONG) as raised:
         await ldap.login("ann")
@@ -249,7 +249,7 @@ async def test_distinct_directory_users_share_neither_entity_nor_policies(slapd)
         assert admin.entity_id != other.entity_id
 
 
-async def test_a_filter_template_that_truncates_an_escape_fails_with_its_cause(ldap):
+async def test_userfilter_that_truncates_an_escape_sequence_fails_with_a_descriptive_error(ldap):
     await ldap.configure(userfilter='(cn={{ printf "%.3s" .Username }}*)')
     assert (await ldap.login("ann", "ann-pw")).login.alias == "ann"
     with pytest.raises(BadRequest, match="userfilter is invalid for this username: a backslash"):

@@ -176,7 +176,7 @@ async def node(monkeypatch):
         yield node
 
 
-async def test_case_variants_share_one_entity(node):
+async def test_usernames_that_differ_only_in_case_share_one_entity(node):
     async def entity(name):
         return (await node.request("update", f"auth/ldap/login/{name}", "", password="right")).auth.entity_id
 

@@ -46,7 +46,7 @@ async def test_login_returns_registered_or_unregistered_user_policies(radius, fa
     assert await radius.request("read", "users/ann") is None
 
 
-async def test_case_variants_share_one_entity(monkeypatch):
+async def test_usernames_that_differ_only_in_case_share_one_entity(monkeypatch):
     async def accept(*_arguments):
         return True
 

@@ -37,7 +37,7 @@ async def test_new_token_cannot_drop_the_control_group_policy_or_the_entity(team
         await team.send("alice", "update", f"auth/token/{path}", **fields)
 
 
-async def test_new_token_without_access_to_controlled_paths_may_drop_the_policy_and_the_entity(team):
+async def test_new_token_without_access_to_control_group_paths_need_not_inherit_the_policy_or_entity(team):
     await team.policy("dev", 'path "kv/data/dev/*" { capabilities = ["read"] }')
     await team.policy("creator", 'path "auth/token/create*" { capabilities = ["update"] }')
     await team.add_person("alice", "gated", "creator", "dev")

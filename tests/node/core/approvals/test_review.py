@@ -25,7 +25,7 @@ async def test_self_authorization_lets_the_requester_approve(team):
     assert await team.approve(await team.defer(), "alice")
 
 
-async def test_factors_of_all_policies_must_be_satisfied_also_by_indirect_members(team):
+async def test_control_group_factors_of_all_policies_are_required_and_subgroup_members_can_approve(team):
     await team.policy("legal", team.build_rule("kv/*", approvals=1, group="legal", extra='ttl = "5m"'))
     await team.set_members("eve", group="counsel")
     counsel = (await team.send("root", "read", "identity/group/name/counsel")).data["id"]
@@ -110,7 +110,7 @@ async def test_accessor_of_another_kind_of_token_is_invalid(team, path):
             await team.send("bob", "update", f"sys/control-group/{path}", accessor=accessor)
 
 
-async def test_every_step_emits_an_event_without_values(team):
+async def test_every_control_group_step_emits_an_event_without_secret_values(team):
     log = team.node.core.components.node.event_log
     await log.start_recording()
     position = log.get_position()

@@ -91,7 +91,7 @@ async def test_control_group_denies_a_path_that_otherwise_needs_no_policy(team):
         await team.send("alice", "update", "sys/search", path="kv/")
 
 
-async def test_controlled_secret_cannot_be_synced_or_copied(team):
+async def test_secret_that_requires_control_group_approval_cannot_be_synced_or_copied(team):
     await team.policy("tools", 'path "sys/*" { capabilities = ["update"] }\n' + READ_ALL)
     await team.add_person("alice", "gated", "tools")
     with pytest.raises(PermissionDenied, match="lacks permission to read the secret"):
@@ -110,7 +110,7 @@ async def test_requested_wrapping_applies_to_the_final_response(team):
     assert (wrapped["ttl"], b"hunter2" in response.raw.body) == (60, True)
 
 
-async def test_pending_token_can_be_looked_up_but_not_rewrapped_or_used_to_read_its_records(team):
+async def test_wrapping_token_of_a_pending_request_allows_lookup_but_not_rewrap_or_cubbyhole_access(team):
     pending = await team.defer()
     lookup = await team.send("root", "update", "sys/wrapping/lookup", token=pending.token)
     assert lookup.data["creation_path"] == "kv/data/prod/db"
@@ -179,7 +179,7 @@ async def test_approval_stops_counting_if_the_approver_leaves_the_group_or_is_di
     assert (await team.show(pending, "root"))["factors"][0]["approved_by"] == 1
 
 
-async def test_stricter_policy_applies_to_an_approved_request(team):
+async def test_approved_request_is_rejected_if_the_policy_now_requires_more_approvals(team):
     pending = await team.defer()
     await team.approve(pending)
     await team.policy("gated", team.build_rule(approvals=3))
@@ -215,7 +215,7 @@ async def test_approval_does_not_apply_to_another_mount_at_the_same_path(team):
         await team.unwrap(pending)
 
 
-async def test_request_expires_at_the_lowest_ttl(team):
+async def test_control_group_max_ttl_caps_the_ttl_of_a_pending_request(team):
     await team.policy("gated", team.build_rule(extra=""))
     assert (await team.defer()).ttl == 24 * 3600
     await team.root("sys/config/control-group", max_ttl="10m")

@@ -95,7 +95,7 @@ async def test_unreachable_seal_is_retried_with_exponential_backoff(sealed, kms)
     }
 
 
-async def test_status_reports_the_reason_and_the_retry_delay(sealed, kms):
+async def test_seal_status_reports_why_auto_unseal_failed_and_the_retry_delay(sealed, kms):
     kms.failure = UNREACHABLE
     sleep = ControlledSleep(sealed)
     await sealed.seal_manager.start(sleep)

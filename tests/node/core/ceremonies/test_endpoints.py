@@ -29,7 +29,7 @@ async def test_unsupported_http_method_is_rejected_with_an_empty_error_list(unse
     assert raised.value.messages == ()
 
 
-async def test_update_requires_a_key_share_with_any_http_method(unsealed):
+async def test_rekey_and_generate_root_updates_require_a_key_share_with_any_http_method(unsealed):
     for path in ("rekey/update", "generate-root/update"):
         for method in ("GET", "DELETE", "POST"):
             with pytest.raises(BadRequest, match="'key' must be specified in request body as JSON"):

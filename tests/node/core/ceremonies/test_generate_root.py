@@ -33,7 +33,7 @@ def unmask(encoded, otp):
     return bytes(left ^ right for left, right in zip(masked, otp.encode(), strict=True)).decode()
 
 
-async def test_share_threshold_yields_a_token_encoded_with_an_otp_that_is_shown_once(unsealed):
+async def test_generate_root_shows_the_otp_once_and_returns_the_encoded_token_at_the_share_threshold(unsealed):
     assert await unsealed.request("GET", "generate-root/attempt") == IDLE
     started = await unsealed.request("PUT", "generate-root/attempt")
     assert started == {**IDLE, "nonce": started["nonce"], "started": True, "otp": started["otp"]}
@@ -114,7 +114,7 @@ async def test_forged_share_generates_no_token(unsealed):
     assert unsealed.events == []
 
 
-async def test_token_that_cannot_be_encoded_is_revoked(unsealed):
+async def test_generated_root_token_is_revoked_if_it_cannot_be_encoded_with_the_otp(unsealed):
     nonce = (await unsealed.request("PUT", "generate-root/attempt", {}))["nonce"]
     unsealed.tokens = ["hvs.short"]
     with pytest.raises(BadRequest, match="OTP string is wrong length"):

@@ -310,7 +310,9 @@ async def test_standby_unseals_and_migrates_once_it_is_active(setup, harness, mo
     assert await setup.unseals(setup.target)
 
 
-async def test_standbys_prepared_migration_is_discarded_if_another_node_migrated_first(setup, harness, monkeypatch):
+async def test_seal_migration_prepared_on_a_standby_is_discarded_if_another_node_migrated_first(
+    setup, harness, monkeypatch
+):
     def reject():
         raise NotActive("standby")
 

@@ -236,7 +236,7 @@ async def test_standby_that_misses_the_notification_is_reported_and_adopts_the_n
     assert (await standby.status())["type"] == "static"
 
 
-async def test_skipped_node_cannot_rekey_back_to_its_old_seal(node, standby, old_kms):
+async def test_node_skipped_in_a_seal_change_cannot_rekey_back_to_its_old_seal(node, standby, old_kms):
     await change_seal(node, create_seal(), skip_nodes=["standby"])
     old_kms.failure = None
     nonce = (await standby.request("PUT", "rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
@@ -289,7 +289,7 @@ async def test_recovery_keys_are_verifiable_without_the_kms_after_an_upgrade_kms
     assert (await change_seal(node, NEW_SEALS["static"]()))[0]["complete"]
 
 
-async def test_an_upgraded_node_that_is_elected_during_an_outage_adds_the_recovery_verifier_later(node, old_kms):
+async def test_missing_recovery_key_verifier_is_stored_once_the_kms_is_reachable_again(node, old_kms):
     await node.store.barrier.put_plain({RECOVERY_VERIFIER_PATH: None})
     await node.seal_manager.maintain_seal_when_elected()
     assert node.store.barrier.get_plain(RECOVERY_VERIFIER_PATH) is None
@@ -306,7 +306,7 @@ async def test_forged_recovery_key_verifier_is_not_trusted(node):
         await node.seal_manager.key_store.authenticate_with_verifier(planted_key)
 
 
-async def test_recovery_keys_retired_by_an_older_version_are_rejected(node, old_kms):
+async def test_seal_change_rejects_old_recovery_keys_after_a_rekey_by_an_older_version(node, old_kms):
     old_kms.failure = None
     key_store = node.seal_manager.key_store
     records = await key_store.build_recovery_records(key_store.seal, b"n" * 32, key_store.read_share_plan(), b"")

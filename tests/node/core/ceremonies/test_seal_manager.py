@@ -87,7 +87,7 @@ async def test_two_valid_shares_and_a_forged_one_do_not_unseal(harness):
     assert "unsealed" not in harness.events[3:]
 
 
-async def test_shares_of_two_clusters_do_not_mix(harness):
+async def test_unseal_fails_with_shares_of_another_cluster(harness):
     other = CeremonyHarness()
     await other.store.start()
     foreign = (await other.init())["keys"]
@@ -225,7 +225,7 @@ async def test_unseal_is_rejected_without_recovery_keys(static_harness):
     assert static_harness.seal_manager.is_sealed
 
 
-async def test_previous_static_key_unseals_and_the_current_one_rewraps(unsealed_static):
+async def test_static_seal_unseals_with_its_previous_key_and_rewraps_with_its_current_key(unsealed_static):
     store = unsealed_static.store
     store.barrier.seal()
     rotated = {"current_key_id": "k2", "current_key": "22" * 32}

@@ -109,7 +109,7 @@ async def test_unseal_returns_and_shutdown_works_while_the_join_hangs(unsealed, 
         await joining_node.seal_manager.stop_auto_unseal()
 
 
-async def test_share_submitted_before_the_invitation_waits_for_it(unsealed, joining_node):
+async def test_unseal_request_on_a_joining_node_waits_for_the_join_invitation(unsealed, joining_node):
     joining_node.seal_manager.is_joining = True
     unseal_task = asyncio.create_task(joining_node.unseal(unsealed.keys[0]))
     await asyncio.sleep(0)
@@ -117,7 +117,7 @@ async def test_share_submitted_before_the_invitation_waits_for_it(unsealed, join
     assert (await unseal_task)["progress"] == 1
 
 
-async def test_share_is_rejected_if_no_invitation_arrives_in_time(unsealed, joining_node, monkeypatch):
+async def test_unseal_share_is_rejected_if_the_join_attempt_gets_no_response(unsealed, joining_node, monkeypatch):
     monkeypatch.setattr(seal_manager, "INVITATION_TIMEOUT_SECONDS", 0.01)
     await joining_node.store.start()
     joining_node.seal_manager.is_joining = True

@@ -52,7 +52,7 @@ def test_outage_error_includes_the_system_name_and_the_reason(system, clock, err
     assert (system.state, system.error, system.state_changed_at) == ("away", reason, clock())
 
 
-def test_unreachable_system_rejects_requests_immediately_except_for_one_probe(system, clock):
+def test_requests_to_an_unreachable_external_system_fail_fast_except_for_one_probe(system, clock):
     system.require()
     expect_outage(system, ConnectionResetError())
     expect_outage(system, TimeoutError())

@@ -68,7 +68,7 @@ async def test_trailing_slash_is_trimmed_from_writes_only_if_the_mount_enables_i
     assert "trim_request_trailing_slashes" not in (await node.request("read", "sys/mounts/one/tune")).data
 
 
-async def test_policies_apply_to_the_trimmed_path(node):
+async def test_policies_apply_to_the_path_after_its_trailing_slash_is_trimmed(node):
     await node.request("update", "sys/mounts/one", type="kv", config={"trim_request_trailing_slashes": True})
     await node.policy("p", 'path "one/*" { capabilities = ["create"] } path "one/locked" { capabilities = ["deny"] }')
     token = await node.token("p")
@@ -97,7 +97,7 @@ async def test_lockout_settings_are_merged_and_read_back_as_numbers(node, path):
     ("name", "value"),
     [("lockout_duration", "soon"), ("lockout_threshold", "-1"), ("lockout_threshold", "x"), ("lockout_disable", "x")],
 )
-async def test_an_invalid_lockout_setting_is_rejected_by_name(node, name, value):
+async def test_invalid_lockout_setting_is_rejected_with_an_error_that_names_it(node, name, value):
     await node.request("update", "sys/auth/up", type="userpass")
     error = await node.expect_error("update", "sys/auth/up/tune", user_lockout_config={name: value})
     assert name in error.messages[0]

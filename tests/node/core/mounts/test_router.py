@@ -55,7 +55,7 @@ async def test_disabled_mount_has_no_route_after_its_path_is_reused(node):
         components.router.get_route(disabled)
 
 
-async def test_only_sys_and_the_token_mount_have_built_in_declarations(node):
+async def test_only_paths_under_sys_and_auth_token_resolve_to_built_in_routes(node):
     router = node.core.components.router
     await node.request("update", "sys/auth/tokens", type="userpass")
     await node.request("update", "sys/mounts/system", type="kv")

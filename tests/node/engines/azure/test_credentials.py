@@ -147,7 +147,7 @@ async def test_externally_deleted_objects_count_as_revoked(mount, azure):
     await mount.assert_nothing_remains()
 
 
-async def test_externally_removed_group_member_counts_as_removed(mount):
+async def test_revocation_and_role_update_succeed_if_the_group_member_was_removed_externally(mount):
     await mount.write_role(groups=["ops"])
     lease = await mount.issue()
     mount.groups["ops"].members.clear()
@@ -159,7 +159,7 @@ async def test_externally_removed_group_member_counts_as_removed(mount):
     await mount.assert_nothing_remains()
 
 
-async def test_every_form_of_a_replication_error_is_retried(mount, azure):
+async def test_graph_errors_caused_by_replication_lag_are_retried(mount, azure):
     await mount.write_role(groups=["ops"])
     unknown_member = "The source resource object or one of the objects being referenced don't exist."
     azure.graph.replication_errors = {
@@ -305,7 +305,7 @@ async def test_creation_survives_a_server_error_and_leaves_no_duplicate(mount, a
     assert mount.describe_cloud() == mount.initial_state
 
 
-async def test_creation_rejected_after_a_server_error_is_still_cleaned_up(mount, azure):
+async def test_password_created_despite_a_503_is_deleted_when_the_retry_is_rejected(mount, azure):
     await use_existing_application(mount)
     azure.inject("addPassword", status=503, is_after=True)
     azure.inject("addPassword", status=403)

@@ -161,7 +161,7 @@ async def test_disabling_the_mount_deletes_persistent_applications_or_logs_them_
     assert azure.find_requests("PATCH")[-1].json["displayName"] in error
 
 
-async def test_persistent_role_must_be_rewritten_after_its_mount_is_restored_from_the_trash(mount):
+async def test_role_with_persist_app_must_be_rewritten_after_its_mount_is_restored_from_the_trash(mount):
     await mount.write_role(["Reader"], persist_app=True)
     await ENGINE.tear_down(mount.node.core.components.router.find("azure/").engine)
     with pytest.raises(BadRequest, match="write the role again"):

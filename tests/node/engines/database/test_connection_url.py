@@ -83,7 +83,7 @@ async def configure():
         ("postgres://odd@srv@127.0.0.1:PORT/app?default_query_exec_mode=exec&statement_cache_capacity=0&sslsni=0&channel_binding=prefer", {"password": "p@ %41"}),
     ],
 )  # fmt: skip
-async def test_every_credential_syntax_logs_in_and_the_password_is_not_returned(
+async def test_every_credential_syntax_in_the_url_is_accepted_and_the_password_is_not_returned(
     configure, postgres, run_sql, url, fields
 ):
     run_sql("""DROP ROLE IF EXISTS "odd@srv"; CREATE ROLE "odd@srv" LOGIN PASSWORD 'p@ %41'""")
@@ -102,7 +102,7 @@ async def test_disable_escaping_does_not_percent_decode_a_password_that_the_serv
     assert (await configure(url, verify_connection=True))["connection_url"] == url
 
 
-async def test_unknown_url_parameter_is_rejected_by_name(configure, postgres):
+async def test_unknown_url_parameter_is_rejected_with_an_error_that_names_it(configure, postgres):
     with pytest.raises(BadRequest, match='unrecognized configuration parameter "ssl_mode"'):
         await configure(f"{postgres.url}&ssl_mode=require")
 

@@ -45,7 +45,7 @@ async def test_failed_creation_leaves_no_user_and_no_lease(node, run_sql):
     assert node.core.components.expiration._index.view.list_page("due") == []
 
 
-async def test_user_committed_by_the_statements_is_dropped_after_a_failure(node, run_sql, creation_waits):
+async def test_user_is_dropped_if_its_creation_statements_fail_after_a_commit(node, run_sql, creation_waits):
     """PostgreSQL rolls back only the statements after the `COMMIT`."""
     creation = 'CREATE ROLE "{{name}}" LOGIN PASSWORD \'{{password}}\'; COMMIT; GRANT nobody_here TO "{{name}}"'
     await node.request("update", "database/roles/half", db_name="pg", creation_statements=creation)
@@ -101,7 +101,7 @@ async def test_end_sessions_terminates_the_sessions_of_a_revoked_user(node, run_
             session.cursor().execute("SELECT 1")
 
 
-async def test_deleted_connection_still_revokes_its_users(node, run_sql):
+async def test_users_can_be_revoked_after_their_connection_is_deleted(node, run_sql):
     lease = await node.request("read", "database/creds/readonly")
     await node.request("delete", "database/config/pg")
     assert "failed to find entry" in str(await node.expect_error("read", "database/creds/readonly"))

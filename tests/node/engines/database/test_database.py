@@ -11,7 +11,7 @@ from strongroom_node.expiration.intents import LeaseIntent
 from strongroom_node.sdk.errors import Unavailable
 
 
-async def test_transaction_begins_while_the_intent_is_being_stored(node, monkeypatch):
+async def test_sql_transaction_begins_concurrently_with_storing_the_lease_intent(node, monkeypatch):
     """Running the two in sequence would add a round trip to each request."""
     session_started = asyncio.Event()
     begin_session, begin_intent = PostgreSQLSession.begin, LeaseIntent.begin

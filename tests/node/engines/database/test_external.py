@@ -152,7 +152,7 @@ async def test_retry_of_a_failed_revocation_batch_does_not_delete_a_user_twice(n
 
 
 @pytest.mark.parametrize("error", [PluginFailed("fake", "it exited"), reject("timeout")], ids=["crash", "error"])
-async def test_root_password_is_kept_if_its_rotation_fails_after_taking_effect(node, database, error):
+async def test_new_root_password_is_not_lost_if_rotation_fails_after_the_database_applied_it(node, database, error):
     database.hooks["UpdateUser"] = fail_with(error)
     await asyncio.gather(node.request("update", "db/rotate-root/one"), return_exceptions=True)
     assert database.users["root"] != "first"

@@ -86,7 +86,7 @@ def test_invalid_url_or_one_that_uses_the_nodes_files_or_identity_is_rejected(ur
         (base64.b64encode(b'{"W": 2, "FSync": true}').decode(), {"w": 2, "j": True}),
     ],
 )
-def test_write_concern_is_converted(text, concern):
+def test_write_concern_text_is_converted_to_a_mongodb_document(text, concern):
     assert build_write_concern(dict(parse_write_concern(text))) == concern
 
 

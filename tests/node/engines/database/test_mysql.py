@@ -100,7 +100,7 @@ async def test_revoke_prefix_drops_all_users(node, mariadb):
     assert list_dynamic_users(mariadb) == []
 
 
-async def test_foreign_user_is_neither_dropped_nor_listed_as_unleased(node, mariadb):
+async def test_user_that_the_mount_did_not_create_is_neither_dropped_nor_listed_as_unleased(node, mariadb):
     """A template without a random component can generate the name of an existing, unrelated user."""
     fetch_rows(mariadb, "CREATE USER app@'%' IDENTIFIED BY 'first'")
     await node.request("update", "database/config/my", username_template="{{.RoleName}}", password=ADMIN_PASSWORD)
@@ -206,7 +206,9 @@ async def test_comments_are_skipped_and_session_state_does_not_leak(node, mariad
 
 
 @pytest.mark.parametrize(("host", "options"), [("10.%", ""), ("%", "REQUIRE X509"), ("%", "ACCOUNT LOCK")])
-async def test_unverifiable_password_is_stored_with_a_warning(node, mariadb, host, options):
+async def test_rotated_password_is_stored_with_a_warning_if_the_verification_login_is_impossible(
+    node, mariadb, host, options
+):
     fetch_rows(mariadb, f"CREATE USER app@'{host}' IDENTIFIED BY 'first' {options}")
     statement = f"ALTER USER '{{{{name}}}}'@'{host}' IDENTIFIED BY '{{{{password}}}}'"
     role = {"db_name": "my", "username": "app", "rotation_period": "1h", "rotation_statements": statement}
@@ -263,7 +265,7 @@ async def test_root_dynamic_and_static_users_may_have_ed25519_passwords(node, ma
 
 
 @pytest.mark.parametrize("owner", ["config/my", "roles/app"])
-async def test_a_missing_password_policy_is_accepted_and_no_user_is_created_without_it(node, mariadb, owner):
+async def test_nonexistent_password_policy_warns_on_write_and_fails_user_creation(node, mariadb, owner):
     policy = {"password_policy": "later"}
     fields = policy if owner == "config/my" else {"credential_config": policy}
     assert '"later" does not exist' in (await node.request("update", f"database/{owner}", **fields)).warnings[0]

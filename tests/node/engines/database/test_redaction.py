@@ -21,11 +21,11 @@ WRITTEN = 'CREATE ROLE "" WITH LOGIN PASSWORD \'\'; GRANT readers TO ""'
         ("Access denied for user 'other'@'host'", "Access denied for user '[…]'@'[…]'"),
     ],
 )
-def test_error_message_quotes_only_words_of_the_statement_template(message, expected):
+def test_text_quoted_in_an_error_is_redacted_unless_it_is_the_username_or_in_the_sql_template(message, expected):
     assert redact_message(message, WRITTEN, ["v-app-1"], ["s3cret-Password"]) == expected
 
 
-def test_quoted_statement_is_truncated_at_the_first_value():
+def test_statement_quoted_in_an_error_message_is_truncated_at_the_first_substituted_value():
     message = "You have an error; check the manual near 'IDENTIFIEDD BY 's3cret-Pass' at line 1"
     written = "CREATE USER ''@'%' IDENTIFIEDD BY ''"
     assert redact_message(message, written, [], ["s3cret-Password"]).startswith(

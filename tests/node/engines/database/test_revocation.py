@@ -94,7 +94,7 @@ async def harness(administrator):
             yield harness
 
 
-async def test_objects_of_a_revoked_user_gain_no_privileges(harness):
+async def test_objects_left_by_a_revoked_user_cannot_be_used_for_privilege_escalation(harness):
     attacker, accomplice, victim = [await harness.lease(MEMBER) for _ in range(3)]
     harness.log_in(**victim.data)("CREATE TABLE diary AS SELECT 'private' AS item")
     session = harness.log_in(**attacker.data)
@@ -307,7 +307,7 @@ async def test_session_state_does_not_leak_into_the_next_operation(harness):
 
 
 @pytest.mark.parametrize("administrator", ["superuser"])
-async def test_revocation_fails_if_the_user_is_missing_on_a_different_server(harness, postgres):
+async def test_revocation_fails_if_the_connection_now_points_to_another_server_that_lacks_the_user(harness, postgres):
     first, second = await harness.lease(), await harness.lease()
     await connect(harness.node, postgres.address)
     assert f"write moved_from={harness.server.address}" in await harness.fail_to_revoke(first)

@@ -104,7 +104,7 @@ async def test_host_change_with_the_old_password_does_not_send_the_rotated_passw
         assert not other.accepted
 
 
-def test_replaced_password_is_accepted_for_a_different_user():
+def test_root_password_from_before_a_rotation_is_accepted_for_a_different_username():
     passwords = Passwords(given=Account(username="a", password="first"))
     rotated = Config(root=passwords).with_rotation_step(Passwords(given=Account(username="a", password="made")))
     assert rotated.was_replaced("first")
@@ -188,7 +188,7 @@ async def test_rotation_period_replaces_the_rotation_schedule(root_node):
     assert "mutually exclusive" in str(await root_node.expect_error("update", "database/config/pg", **both))
 
 
-async def test_root_password_is_rotated_after_a_read_even_if_rotation_period_is_changed(root_node):
+async def test_reading_root_creds_causes_a_rotation_even_if_rotation_period_is_changed_afterwards(root_node):
     data = (await root_node.request("read", "database/root-creds/pg")).data
     await root_node.request("update", "database/config/pg", rotation_period="720h")
     await root_node.request("update", "database/config/pg", rotation_period=0)
@@ -228,6 +228,6 @@ async def test_automated_rotation_can_be_suspended(root_node, run_sql):
 
 
 @pytest.mark.parametrize(("field", "empty", "value"), [("auth_type", "", "gcp_iam"), ("self_managed", False, True)])
-async def test_unsupported_auth_settings_are_rejected_by_name(root_node, field, empty, value):
+async def test_unsupported_auth_setting_is_rejected_with_an_error_that_names_it(root_node, field, empty, value):
     assert await root_node.request("update", "database/config/pg", **{field: empty}) is None
     assert f'"{field}"' in str(await root_node.expect_error("update", "database/config/pg", **{field: value}))

@@ -64,7 +64,7 @@ def test_mysql_comment_and_quote_syntax_is_recognized(text, count):
     assert len(parse_statements([text], MYSQL)) == count
 
 
-def test_mysql_executes_versioned_comments():
+def test_placeholders_in_mysql_executable_comments_are_substituted():
     assert fill_statements("/*!80000 DROP USER '{{name}}' */ /*M! , '{{name}}' */", MYSQL, name="a") == [
         "/*!80000 DROP USER 'a' */ /*M! , 'a' */"
     ]

@@ -280,13 +280,13 @@ async def test_static_account_creation_retries_for_at_most_80_seconds_in_total(n
 
 
 @pytest.mark.parametrize(("status", "phrase"), [(403, "denied (or it may not exist)"), (400, "does not exist")])
-async def test_first_key_of_a_new_account_is_retried_after_a_400_or_403(node, gcp, status, phrase):
+async def test_key_creation_for_a_new_service_account_is_retried_after_a_400_or_403(node, gcp, status, phrase):
     gcp.inject("POST .*/keys", response=build_error(status, phrase))
     assert len((await write_roleset(node, gcp, **TOKENS)).keys) == 1
 
 
 @pytest.mark.parametrize("is_after", [False, True])
-async def test_policy_is_read_and_written_again_after_a_server_error(node, gcp, app, is_after):
+async def test_iam_policy_update_is_retried_after_a_server_error(node, gcp, app, is_after):
     gcp.inject("setIamPolicy", status=503, is_after=is_after)
     await node.request("update", "gcp/static-account/app", service_account_email=app.email, bindings=VIEWER, **KEYS)
     assert gcp.policies.bindings[PROJECT_POLICY] == [{"role": "roles/viewer", "members": [app.member]}]
@@ -295,7 +295,7 @@ async def test_policy_is_read_and_written_again_after_a_server_error(node, gcp, 
     assert gcp.policies.bindings[PROJECT_POLICY] == []
 
 
-async def test_sixth_update_of_a_dataset_waits_for_the_rate_limit(node, gcp):
+async def test_bigquery_dataset_update_beyond_the_rate_limit_waits_and_succeeds(node, gcp):
     gcp.policies.datasets[f"bigquery/projects/{PROJECT}/datasets/d"] = []
     bindings = format_bindings({f"projects/{PROJECT}/datasets/d": ["roles/bigquery.dataViewer"]})
     for number in range(6):

@@ -88,7 +88,7 @@ async def test_service_account_that_becomes_visible_late_is_still_deleted(node, 
 
 
 @pytest.mark.parametrize("is_response_lost", [False, True])
-async def test_foreign_account_with_the_same_name_is_not_deleted(node, gcp, monkeypatch, is_response_lost):
+async def test_preexisting_service_account_with_the_same_name_is_not_deleted(node, gcp, monkeypatch, is_response_lost):
     foreign = gcp.iam.add_account("vaulta-taken")
     monkeypatch.setattr(rolesets, "generate_email", lambda _name, _project: foreign.email)
     gcp.policies.bindings[PROJECT_POLICY] = [{"role": "roles/viewer", "members": [foreign.member]}]

@@ -134,7 +134,9 @@ async def test_objects_are_created_with_the_lease_and_deleted_when_it_expires(
     assert not list_objects(cluster, namespace)
 
 
-async def test_existing_service_account_gets_a_token_and_survives_the_lease(node, cluster, namespace):
+async def test_existing_service_account_gets_a_token_and_is_not_deleted_when_the_lease_expires(
+    node, cluster, namespace
+):
     await node.request(
         "update", "k8s/roles/app", generated_role_rules="", service_account_name="web", token_max_ttl="2h"
     )

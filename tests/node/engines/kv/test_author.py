@@ -94,7 +94,7 @@ def test_authors_are_deduplicated_and_pruned_with_their_versions():
 
 
 @pytest.mark.integration
-def test_largest_record_fits_the_value_limit_and_drops_only_its_oldest_authors():
+def test_largest_metadata_record_fits_the_storage_value_size_limit_and_drops_only_its_oldest_authors():
     config = Config(max_versions=VERSIONS_MAX)
     custom = {f"{number:0128}": "x" * 512 for number in range(64)}
     old_versions = (record.SecretVersion(NOW, NOW, True, 1 << 30, 1 << 30),) * VERSIONS_MAX

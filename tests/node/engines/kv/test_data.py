@@ -174,7 +174,7 @@ async def test_secret_is_rejected_only_beyond_the_nesting_limit(v2, opening):
     assert await v2.request("read", "subkeys/a")
 
 
-async def test_a_patch_cannot_grow_a_secret_over_the_limit(v2):
+async def test_patch_cannot_grow_a_secret_beyond_the_size_limit(v2):
     await put(v2, "a", {"v": "x" * 600_000})
     with pytest.raises(BadRequest, match="larger than"):
         await v2.request("patch", "data/a", {"data": {"w": "x" * 600_000}})

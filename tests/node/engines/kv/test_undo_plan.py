@@ -54,7 +54,7 @@ def test_destroyed_version_is_restored_only_from_a_snapshot_with_the_same_secret
 @pytest.mark.parametrize(
     ("first_live_version", "snapshot_time", "problem"), [(2, 15, None), (3, 24, UndoProblem.TRIMMED), (3, 25, None)]
 )
-def test_trimmed_version_is_restored_from_an_earlier_snapshot_only_if_no_version_lies_between(
+def test_pruned_version_is_restored_from_an_earlier_snapshot_only_if_no_intermediate_version_is_missing(
     first_live_version, snapshot_time, problem
 ):
     live = build_secret(SecretVersion(40), current=first_live_version)

@@ -254,7 +254,7 @@ async def test_a_name_in_another_domain_does_not_select_a_local_account(node, na
     assert "no entry that binds as" in str(await node.expect_error("update", "ldap/static-role/vault", **role))
 
 
-async def test_auth_method_rotates_by_principal_name_and_keeps_the_password_of_an_interrupted_rotation(
+async def test_auth_rotate_root_works_with_a_upn_as_binddn_and_keeps_the_password_of_an_interrupted_rotation(
     node, tree, domain
 ):
     await node.request("update", "sys/auth/ldap", type="ldap")

@@ -122,7 +122,7 @@ async def test_account_with_a_reused_name_is_not_deleted_by_an_earlier_lease(nod
     assert await tree.accepts("fixed", winner.data["password"])
 
 
-async def test_revocation_restores_the_directory_despite_manual_changes(node, tree):
+async def test_revocation_removes_its_ldap_changes_even_if_some_were_already_removed_manually(node, tree):
     group = f"dn: {tree.dn('team')}\nchangetype: modify\n%s: ou\nou: a\nou: {{{{.Username}}}}\n\n"
     await node.request(
         "update",
@@ -139,7 +139,7 @@ async def test_revocation_restores_the_directory_despite_manual_changes(node, tr
     assert await tree.read_entries() == before
 
 
-async def test_unwilling_to_perform_fails_revocation_only_while_the_member_is_in_the_group(node, tree, monkeypatch):
+async def test_unwilling_to_perform_error_fails_revocation_only_while_the_user_is_in_the_group(node, tree, monkeypatch):
     response = await node.request("read", "ldap/creds/app")
     lease, modify = {"lease_id": response.secret.lease_id, "sync": True}, Connection.modify
 

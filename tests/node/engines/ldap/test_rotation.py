@@ -103,7 +103,7 @@ async def test_username_that_matches_several_ldap_entries_is_rejected(node):
         await write_role(node, username="person")
 
 
-async def test_static_role_rotates_a_username_with_special_characters(node, tree):
+async def test_static_role_rotates_the_password_of_a_user_whose_name_has_special_characters(node, tree):
     await tree.add_account("Zoë (x), *")
     await write_role(node, username="Zoë (x), *")
     assert await tree.accepts(r"Zoë (x)\, *", (await read_credentials(node))["password"])
@@ -180,7 +180,7 @@ async def test_rotated_root_password_is_replaced_only_by_a_bindpass_that_works(n
     await node.request("update", "ldap/rotate-role/app")
 
 
-async def test_rotated_root_password_blocks_changing_the_server(node, tree):
+async def test_server_url_cannot_be_changed_after_root_rotation(node, tree):
     await node.request("update", "ldap/rotate-root")
     for fields in ({}, {"bindpass": "guess"}):
         error = await node.expect_error("update", "ldap/config", url=tree.slapd.url, **fields)
@@ -189,7 +189,7 @@ async def test_rotated_root_password_blocks_changing_the_server(node, tree):
     await write_role(node)
 
 
-async def test_pending_root_password_blocks_changing_the_server(node, tree):
+async def test_server_url_cannot_be_changed_while_a_root_rotation_is_incomplete(node, tree):
     with interrupt("set_password", 1, "after"):
         await node.expect_error("update", "ldap/rotate-root")
     error = await node.expect_error("update", "ldap/config", url=tree.slapd.url, bindpass=MANAGER_PASSWORD)

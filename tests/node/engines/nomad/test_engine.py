@@ -91,7 +91,7 @@ class TestFakeNomad(NomadSuite):
         ):
             assert message in str(await node.expect_error("update", f"nomad/{path}", "root", fields))
 
-    async def test_connection_is_rejected_while_an_older_node_is_in_the_cluster(self, node, fake, monkeypatch):
+    async def test_access_config_write_is_rejected_until_all_nodes_are_upgraded(self, node, fake, monkeypatch):
         monkeypatch.setattr(StorageView, "is_format_readable", lambda _view, number: number <= 3)
         error = await node.expect_error("update", "nomad/config/access", "root", {"address": fake.address})
         assert "upgrade" in str(error)

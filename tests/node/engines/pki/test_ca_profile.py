@@ -71,7 +71,7 @@ async def test_use_csr_values_copies_the_constraints_of_a_csr_to_the_certificate
     assert any("were not copied" in warning for warning in (await sign(ca_mount, csr)).warnings)
 
 
-async def test_constraints_of_the_request_and_of_the_csr_both_apply(ca_mount):
+async def test_name_constraints_of_the_request_and_of_the_csr_both_apply(ca_mount):
     csr = build_csr(extensions=[CONSTRAINTS])
     fields = {"permitted_dns_domains": "a.shop.test,test.example,b.test", "permitted_ip_ranges": "0.0.0.0/0"}
     fields |= {"permitted_email_addresses": "ann@shop.test,ann@a.shop.test", "excluded_dns_domains": "x.b.test"}
@@ -165,7 +165,7 @@ async def test_cross_sign_always_uses_the_existing_key(ca_mount, exported):
     assert (await ca_mount.body("list", "keys"))["keys"] == keys
 
 
-async def test_a_role_in_the_body_of_sign_verbatim_needs_the_policy_of_its_path():
+async def test_sign_verbatim_with_a_role_in_the_body_needs_permission_on_the_path_with_that_role():
     async with running_node() as node:
         await node.request("update", "sys/mounts/pki", type="pki")
         await node.request("update", "pki/root/generate/internal", **CA)

@@ -118,7 +118,7 @@ async def test_openssl_verifies_a_hierarchy_with_external_keys(node, hsm, tmp_pa
     await hierarchy.check()
 
 
-async def test_external_mldsa_key_signs_certificates_and_crls_on_request(ca, hsm):
+async def test_external_mldsa_key_signs_crls_including_through_sign_revocation_list(ca, hsm):
     key = mldsa.MLDSA44PrivateKey.generate()
     reference = await hsm.register(ca.node, "quantum", key, ["pki"])
     await ca.write("root/generate/kms", common_name="Q", external_key_ref=reference, issuer_name="q")

@@ -57,7 +57,7 @@ async def test_user_is_deleted_if_creation_is_interrupted_at_any_call(node, rabb
         assert not rabbitmq.users
 
 
-async def test_rejected_permissions_leave_no_user(node, rabbitmq):
+async def test_no_user_remains_if_rabbitmq_rejects_its_permissions(node, rabbitmq):
     for vhosts, reason in (
         ('{"other": {"read": ".*"}}', "vhost_or_user_not_found"),
         ('{"/": {"read": "("}}', "invalid_regexp"),

@@ -89,7 +89,7 @@ async def test_only_one_of_two_concurrent_issuer_creations_succeeds(ssh, path):
     assert len((await ssh.body("list", "issuers"))["keys"]) == 1
 
 
-async def test_unknown_reference_does_not_change_the_default(ssh):
+async def test_unknown_issuer_reference_does_not_change_the_default_issuer(ssh):
     first = await add_issuer(ssh, "first")
     with pytest.raises(BadRequest, match="unable to find issuer"):  # OpenBao returns 500
         await ssh.request("update", "config/issuers", {"default": "none"})
@@ -102,7 +102,7 @@ async def test_name_cannot_be_the_id_of_another_issuer(ssh):
         await add_issuer(ssh, first["issuer_id"])
 
 
-async def test_issuers_are_limited_and_listed_in_pages(ssh, monkeypatch):
+async def test_number_of_issuers_is_limited_and_their_list_is_paginated(ssh, monkeypatch):
     monkeypatch.setattr(issuer_store, "ISSUERS_MAX", 3)
     ids = sorted([(await add_issuer(ssh, name))["issuer_id"] for name in "abc"])
     with pytest.raises(BadRequest, match="at most 3 issuers"):

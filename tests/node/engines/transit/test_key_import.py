@@ -173,7 +173,7 @@ async def test_rsa_key_with_an_invalid_or_huge_public_exponent_is_rejected(trans
         assert "exponent" in error
 
 
-async def test_malformed_wrapping_is_rejected(transit, wrap):
+async def test_malformed_wrapped_key_is_rejected(transit, wrap):
     good = base64.b64decode(wrap(bytes(32)))
     for blob, error in (
         (b"", "too short"),

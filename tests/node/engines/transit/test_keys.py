@@ -266,7 +266,7 @@ async def test_soft_delete_of_a_missing_key_is_a_no_op(transit):
 # --- the mount
 
 
-async def test_mount_and_cache_config_are_read_back(transit):
+async def test_config_keys_and_cache_config_return_the_written_settings(transit):
     assert await transit.get("config/keys") == {"disable_upsert": False}
     assert await transit.post("config/keys", disable_upsert=True) == {"disable_upsert": True}
     assert await transit.post("config/keys") == {"disable_upsert": True}

@@ -56,7 +56,7 @@ async def test_invalid_request_is_rejected(transit, path, fields, message):
     assert message in await transit.expect_error("update", path, **fields)
 
 
-async def test_key_created_with_the_type_name_of_vault_is_read_back_with_that_name(transit):
+async def test_key_created_with_vaults_name_for_ml_dsa_is_read_back_with_that_type_name(transit):
     await transit.key(type="ml-dsa", parameter_set="65")
     await transit.post("keys/k/rotate")
     key = await transit.get("keys/k")
@@ -71,7 +71,9 @@ async def test_parameter_set_is_ignored_with_a_warning_for_a_non_mldsa_key(trans
 @pytest.mark.parametrize(
     ("public_key", "message"), [("", "unsupported key type"), (b64(bytes(1952)), "parts do not match")]
 )
-async def test_backup_of_a_vault_cmac_key_or_with_another_public_key_is_rejected(transit, public_key, message):
+async def test_restore_rejects_a_backup_of_a_vault_cmac_key_or_with_a_mismatched_public_key(
+    transit, public_key, message
+):
     await transit.key(type="mldsa-65", **OPEN)
     backup = json.loads(base64.b64decode((await transit.get("backup/k"))["backup"]))
     backup["policy"]["keys"]["1"]["public_key"] = public_key

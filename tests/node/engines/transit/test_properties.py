@@ -102,7 +102,7 @@ def test_batch_results_equal_single_results(kind, items):
 
 @EXAMPLES
 @given(st.lists(st.text(max_size=12), min_size=1, max_size=6))
-def test_batch_errors_equal_single_errors(texts):
+def test_batch_item_fails_with_the_same_error_as_a_single_request(texts):
     async def test(transit):
         await transit.key()
         _, results = await transit.batch("encrypt/k", [{"plaintext": text} for text in texts])

@@ -13,7 +13,7 @@ KEY = record.TransitKey(id="k", type="aes256-gcm96", creation_times=(1, 2, 3, 4,
     "select", [record.select_encryption_version, record.select_signing_version, record.select_hmac_version]
 )
 @pytest.mark.parametrize("minimum", ["min_encryption_version", "min_decryption_version"])
-def test_key_version_below_either_minimum_or_above_the_latest_is_rejected(select, minimum):
+def test_key_version_below_min_encryption_or_min_decryption_version_or_above_the_latest_is_rejected(select, minimum):
     key = replace(KEY, **{minimum: 3})
     assert [select(key, number) for number in (0, 3, 5)] == [5, 3, 5]
     for number in (-1, 2, 6):

@@ -81,7 +81,7 @@ async def test_soft_deleted_and_deleted_keys_do_not_rotate(transit, clock):
 
 
 @pytest.mark.parametrize("count", [1, rotation.PAGE_SIZE, 2 * rotation.PAGE_SIZE + 3])
-async def test_all_due_keys_rotate_across_pages(transit, clock, count):
+async def test_all_due_keys_are_rotated_even_if_the_key_list_has_several_pages(transit, clock, count):
     for number in range(count):
         await transit.key(f"k{number}", auto_rotate_period=HOUR)
     clock.advance(HOUR)

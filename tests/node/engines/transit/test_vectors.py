@@ -102,7 +102,7 @@ def test_ecdh_matches_the_vector(vector):
 
 
 @parametrize_vectors("rsa")
-def test_rsa_verifies_the_vector(vector):
+def test_rsa_signature_of_the_test_vector_verifies_unless_modified(vector):
     numbers = rsa.RSAPublicNumbers(int(vector["e"], 16), int(vector["n"], 16))
     version = RSAVersion(
         versions.build_public_key_record(KEY_TYPES["rsa-2048"], encode_public_der(numbers.public_key()))

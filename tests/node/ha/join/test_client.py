@@ -53,7 +53,7 @@ async def test_join_retries_are_limited_and_report_the_last_rejection(reasons):
         await ScriptedClient(*reasons).join()
 
 
-def test_new_challenge_advice_keeps_the_wording_of_release_0_4():
+def test_error_text_that_triggers_a_join_retry_is_unchanged_since_release_0_4():
     """Members of that release send only this text, so rewording it would disable the retry during an upgrade."""
     assert NEW_CHALLENGE_ADVICE == "request a new one"
 
@@ -79,7 +79,7 @@ async def test_join_is_retried_after_each_rejection_that_a_new_challenge_resolve
     assert await ScriptedClient(RESTORING, provoke_rejection(cause)).join() == "grant"
 
 
-async def test_wrong_proof_gets_no_additional_retry():
+async def test_join_gets_no_additional_retry_after_a_wrong_proof_for_the_challenge():
     with pytest.raises(JoinUnavailable, match="different seal"):
         await ScriptedClient(RESTORING, provoke_rejection("wrong proof")).join()
 

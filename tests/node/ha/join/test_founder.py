@@ -69,7 +69,7 @@ def test_node_that_has_started_to_join_is_never_founder():
     assert "started to join" in decide_twice(create_election(), build_poll_results(), MEMBER).reason
 
 
-def test_node_with_a_higher_id_is_not_founder_unless_its_own_log_has_entries():
+def test_node_with_a_higher_id_does_not_initialize_the_cluster_unless_its_own_log_has_entries():
     assert "node a has the lowest ID" in decide_twice(create_election("b"), build_poll_results()).reason
     assert decide_twice(create_election("b"), build_poll_results(), CLAIMED).is_founder
 
@@ -80,6 +80,6 @@ def test_non_voter_is_not_founder():
 
 
 @pytest.mark.parametrize("report", [build_report("a", peers=("a",)), build_report("b", peers=("a", "b"))])
-def test_single_join_address_blocks_the_election_because_it_may_be_a_load_balancer(report):
+def test_single_join_address_blocks_the_founder_election_because_it_may_be_a_load_balancer(report):
     address = f"http://{report.node_id}"
     assert "may be a load balancer" in decide_twice(create_election(), {address: report}).reason

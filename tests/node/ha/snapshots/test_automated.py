@@ -314,7 +314,7 @@ async def test_number_of_schedules_is_bounded(node, monkeypatch):
     await configure(node, "a", retain=1)
 
 
-async def test_schedule_paths_require_sudo(node):
+async def test_automated_snapshot_endpoints_require_sudo(node):
     policy = f'path "{AUTO}/*" {{ capabilities = ["create", "read", "update", "delete", "list"] }}'
     await node.request("update", "sys/policies/acl/p", policy=policy)
     token = (await node.request("update", "auth/token/create", policies=["p"])).auth.client_token

@@ -182,7 +182,7 @@ async def test_corrupt_archive_changes_nothing(node, archive):
 @pytest.mark.parametrize(("failure", "message"), [
     (ProposalRejected("no majority"), "nothing has changed: no majority"), (ProposalTimedOut("too late"), "is unknown"),
 ])  # fmt: skip
-async def test_error_message_distinguishes_a_rejected_from_an_unknown_outcome(
+async def test_error_message_distinguishes_a_rejected_restore_from_one_with_an_unknown_outcome(
     node, archive, monkeypatch, failure, message
 ):
     async def restore(_stage):

@@ -105,7 +105,7 @@ async def test_archive_is_built_on_a_thread(node, monkeypatch):
     assert all(name.startswith("snapshot") for name in thread_names)
 
 
-async def test_store_replacement_aborts_the_stream(node):
+async def test_snapshot_restore_aborts_a_snapshot_download_in_progress(node):
     for number in range(3000):
         await node.request("update", f"cubbyhole/{number}", value="x" * 300)
     archive = await read_all(await open_stream(node))

@@ -57,7 +57,9 @@ async def upload(node, archive, **options):
     return (await node.request("update", VERIFY, upload=Body(archive, **options))).data
 
 
-async def test_an_upload_is_verified_without_disclosing_a_key_name_or_value(node, tmp_path, processes, monkeypatch):
+async def test_uploaded_snapshot_is_verified_without_disclosing_keys_or_secret_names_or_values(
+    node, tmp_path, processes, monkeypatch
+):
     monkeypatch.setenv("SEAL_KEY", SEAL_KEY)
     sample = await create_sample(tmp_path / "other")  # the same seal, but another root key
     with structlog.testing.capture_logs() as logs:
@@ -76,7 +78,7 @@ async def test_verifier_reads_the_whole_body_even_if_its_result_is_known_early(n
     assert (verdict["result"], verdict["reason"], body.read) == ("bad", "corrupt", 64)
 
 
-async def test_a_shamir_node_verifies_its_own_snapshots_and_is_inconclusive_for_others(tmp_path):
+async def test_shamir_node_verifies_its_own_snapshots_and_reports_another_clusters_as_not_verified(tmp_path):
     async with running_raft_node(tmp_path / "a") as first, running_raft_node(tmp_path / "b") as second:
         archive = await save_snapshot(first)
         assert (await upload(first, archive))["result"] == "good"
@@ -103,7 +105,7 @@ async def test_cancelled_request_terminates_the_verifier_process(node, processes
     assert processes[0].returncode is not None
 
 
-async def test_verify_endpoint_requires_a_policy_and_a_body(node, processes):
+async def test_verify_endpoint_requires_permission_and_a_request_body(node, processes):
     token = (await node.request("update", "auth/token/create", policies=["default"])).auth.client_token
     assert isinstance(await node.expect_error("update", VERIFY, upload=Body(b"x"), token=token), PolicyDenied)
     assert isinstance(await node.expect_error("update", VERIFY), BadRequest)

@@ -324,7 +324,7 @@ async def test_pipelined_flood_is_bounded_in_memory():
         assert await client.is_alive()
 
 
-async def test_pipelined_flood_yields_to_the_event_loop():
+async def test_connection_yields_to_the_event_loop_during_a_flood_of_pipelined_requests():
     async with edge() as node:
         await node.connect()
         connection = await node.connection()
@@ -333,7 +333,7 @@ async def test_pipelined_flood_yields_to_the_event_loop():
         assert connection.buffered_bytes > len(flood) * 9 // 10
 
 
-async def test_tiny_chunks_yield_to_the_event_loop():
+async def test_parsing_a_body_of_many_tiny_chunks_yields_to_the_event_loop():
     async with edge() as node:
         client = await node.connect()
         connection = await node.connection()
@@ -344,7 +344,7 @@ async def test_tiny_chunks_yield_to_the_event_loop():
         assert (await client.reply()).data["path"] == "next"
 
 
-async def test_client_that_does_not_read_is_paused_and_disconnected():
+async def test_client_that_does_not_read_its_responses_gets_backpressure_and_is_disconnected():
     async def handle(_request):
         return Response(raw=EncodedResponse(200, b"x" * (1 << 20), "text/plain"))
 
@@ -451,7 +451,7 @@ async def test_body_budget_is_released_on_disconnect():
         assert node.listener.body_bytes == 0
 
 
-async def test_a_body_counts_against_the_budget_until_its_request_is_handled_and_is_then_released():
+async def test_request_body_counts_against_the_listeners_memory_limit_until_the_request_is_handled():
     is_handling, may_finish = asyncio.Event(), asyncio.Event()
 
     async def wait(_request):

@@ -16,7 +16,7 @@ async def wait_for_closed(clients):
     return closed_indexes
 
 
-async def test_silent_connections_are_evicted_for_new_clients():
+async def test_connections_that_never_sent_a_request_are_evicted_for_new_clients():
     async with edge(connections_max=3, timeouts=Timeouts(head=1000, idle=2000)) as node:
         idle = await node.connect()
         assert await idle.is_alive()
@@ -28,7 +28,7 @@ async def test_silent_connections_are_evicted_for_new_clients():
         assert await idle.is_alive()
 
 
-async def test_oldest_silent_connection_is_evicted_first():
+async def test_oldest_connection_that_has_sent_nothing_is_evicted_first():
     async with edge(connections_max=3, timeouts=Timeouts(head=1000)) as node:
         silent = []
         for count in range(1, 4):

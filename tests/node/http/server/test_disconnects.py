@@ -67,7 +67,7 @@ async def test_queued_logins_of_disconnected_clients_are_dropped(monkeypatch, tm
             release.set()
 
 
-async def test_running_login_responds_to_a_half_closed_client(monkeypatch):
+async def test_login_in_progress_still_responds_after_the_client_half_closes(monkeypatch):
     started, release = threading.Event(), threading.Event()
 
     def check_password(_password, _hashed):
@@ -90,7 +90,7 @@ async def test_running_login_responds_to_a_half_closed_client(monkeypatch):
             release.set()
 
 
-async def test_head_timeout_starts_at_connect_and_after_an_empty_line():
+async def test_request_head_timeout_starts_on_connect_and_after_an_empty_line():
     async with edge(timeouts=Timeouts(head=5, idle=1000)) as node:
         client = await node.connect()
         connection = await node.connection()
@@ -104,7 +104,7 @@ async def test_head_timeout_starts_at_connect_and_after_an_empty_line():
         assert await client.is_alive()
 
 
-async def test_silent_connection_is_closed_after_the_head_timeout():
+async def test_connection_that_sends_nothing_is_closed_after_the_header_read_timeout():
     async with edge(timeouts=Timeouts(head=0.05, idle=1000, check_interval=0.05)) as node:
         async with asyncio.timeout(60):
             assert await (await node.connect()).reader.read() == b""

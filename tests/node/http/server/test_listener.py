@@ -167,7 +167,7 @@ async def test_metrics_only_listener_serves_no_other_path():
         assert (await client.get("/v1/sys/init")).status == 404
 
 
-async def test_metrics_can_be_disallowed_unauthenticated_or_authenticated():
+async def test_listener_disables_metrics_or_serves_them_with_or_without_authentication():
     async with edge(metrics_disallowed=True, metrics_unauthenticated=True) as node:
         assert (await (await node.connect()).get("/v1/sys/metrics")).status == 404
     async with edge(metrics_unauthenticated=True) as node:

@@ -42,7 +42,7 @@ def test_responses_of_one_loop_iteration_are_flushed_together():
         assert [connection.sent for connection in connections] == [sent + 1 for sent in before]
 
 
-def test_single_responses_are_flushed_immediately():
+def test_response_is_flushed_immediately_if_it_is_the_only_one_in_its_event_loop_iteration():
     loop, one, other = Loop(), Connection(), Connection()
     outbox = Outbox(loop)
     outbox.add(one)

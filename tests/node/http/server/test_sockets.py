@@ -56,7 +56,7 @@ async def test_close_does_not_remove_a_socket_file_that_another_server_has_rebou
 
 
 @pytest.mark.parametrize("settings", [{"socket_user": "nobody-of-that-name"}, {"socket_group": "no-such-group"}])
-async def test_unknown_owner_or_existing_file_prevents_binding(tmp_path, settings):
+async def test_unix_socket_is_not_bound_if_its_user_or_group_is_unknown_or_its_path_is_a_file(tmp_path, settings):
     path = tmp_path / "s"
     with pytest.raises(OSError, match="unknown"):
         await build_listener(path=path, **settings).start()
@@ -89,7 +89,7 @@ def has_ipv6_loopback():
     return False
 
 
-def test_port_in_use_on_one_address_family_binds_neither():
+def test_dual_stack_bind_fails_and_leaves_no_socket_bound_if_the_ipv4_port_is_in_use():
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         with pytest.raises(OSError, match="in use") as raised:

@@ -18,7 +18,7 @@ def apply_events(*events):
     return state
 
 
-def test_completed_request_returns_to_the_head_state():
+def test_connection_waits_for_the_next_request_head_after_a_completed_request():
     assert apply_events(states.RESPONSE_SENT) is states.HEAD
     assert apply_events(states.REQUEST_STARTED, states.RESPONSE_SENT, states.TASK_ENDED) is states.HEAD
     assert (

@@ -9,7 +9,7 @@ def test_idle_deadline_is_reset_by_activity():
     assert rate.deadline(125.0) == 155.0
 
 
-def test_minimum_average_rate_is_measured_from_the_start():
+def test_deadline_enforces_a_minimum_average_rate_since_the_transfer_started():
     rate = TransferRate(100.0, 30.0)
     assert rate.deadline(150.0) == 100.0 + GRACE_SECONDS  # one byte per minute barely extends it
     rate.record_bytes(1)
@@ -30,5 +30,5 @@ def test_paused_time_does_not_count_toward_the_transfer_deadline():
     assert rate.deadline(550.0) == 100.0 + 400.0 + GRACE_SECONDS
 
 
-def test_average_rate_applies_without_an_idle_timeout():
+def test_minimum_transfer_rate_is_enforced_even_without_an_idle_timeout():
     assert TransferRate(100.0, 0.0).deadline(100.0) == 100.0 + GRACE_SECONDS

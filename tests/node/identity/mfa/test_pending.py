@@ -72,7 +72,7 @@ async def test_pending_logins_expire_and_are_deleted(mfa, clock):
     assert mfa.view.list_page("login") == [new]
 
 
-def test_invalid_request_id_finds_no_login(mfa):
+def test_pending_login_lookup_returns_none_for_an_invalid_request_id(mfa):
     logins = PendingLogins(mfa)
     assert logins.get("") is None
     assert logins.get("../enforcement/all") is None

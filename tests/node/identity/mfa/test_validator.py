@@ -130,7 +130,7 @@ async def test_service_outage_does_not_count_as_a_failed_attempt(validator, user
     await validator.validate([build_enforcement(push)], user, {push: ()})
 
 
-async def test_username_format_selects_the_user_at_the_service(validator, mfa, user, duo):
+async def test_username_format_determines_the_username_sent_to_duo(validator, mfa, user, duo):
     for template, username in (("{{identity.entity.name}}@x", "ann@x"), ("{{identity.entity.metadata.none}}", "")):
         settings = DuoSettings(
             secret_key=FakeDuo.skey, integration_key=FakeDuo.ikey, api_hostname=FakeDuo.host, username_format=template

@@ -140,7 +140,7 @@ async def test_pagination_follows_page_tokens_and_both_forms_of_next_link(cloud,
 
 
 @pytest.mark.parametrize("link", ["https://evil.cloud.test/x", "http://api.cloud.test/x", f"{API}:8443/x", "https://["])
-async def test_a_page_on_another_origin_is_not_requested(cloud, client, link):
+async def test_pagination_link_to_another_origin_is_not_followed(cloud, client, link):
     cloud.pages = {"/list": {"value": [], "nextLink": link}}
     with pytest.raises(UpstreamFailed, match="a different host"):
         await client.list_items(f"{API}/list", "value", operation="list")

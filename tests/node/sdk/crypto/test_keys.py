@@ -33,7 +33,7 @@ from strongroom_node.sdk.crypto.keys import (
     ],
     ids=["DH", "DSA", "oversized"],
 )
-def test_an_expensive_private_key_is_rejected_before_it_is_loaded(der, reason):
+def test_private_key_that_could_be_slow_to_load_is_rejected_before_loading(der, reason):
     with pytest.raises(ValueError, match=reason):
         load_private_key(der)
 
@@ -50,7 +50,7 @@ def test_an_expensive_public_key_is_rejected_before_it_is_loaded():
         assert "support" in str(raised.value.__cause__)
 
 
-def test_expensive_tls_client_key_is_rejected_before_openssl_loads_it():
+def test_dsa_tls_client_key_is_rejected_before_openssl_loads_it():
     with pytest.raises(ValueError, match="not a valid certificate and private key pair") as raised:
         load_certificate(
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), SampleCA().pem, encode_pem("PRIVATE KEY", keys.DSA_PRIVATE)
@@ -81,7 +81,7 @@ def test_a_public_key_in_lax_pem_is_loaded_and_checked(variant):
         load_public_key(LAX_PEM[variant](encode_pem("PUBLIC KEY", keys.DH_PUBLIC)))
 
 
-def test_a_public_key_may_be_in_pkcs1():
+def test_public_key_in_pkcs1_format_is_parsed():
     key = rsa.RSAPublicNumbers(65537, (1 << 2047) + 1).public_key()
     assert read_public_key(key.public_bytes(Encoding.PEM, PublicFormat.PKCS1).decode()) == key
 

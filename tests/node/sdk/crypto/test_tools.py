@@ -110,6 +110,6 @@ async def test_large_input_is_hashed_off_the_event_loop():
     assert engine.blocking_calls == 1
 
 
-async def test_random_has_no_read_handler():
+async def test_random_bytes_endpoint_has_no_read_handler():
     declaration, _ = TABLE.match("tools/random", Operation.READ)
     assert declaration.handler(Operation.READ) is None

@@ -19,7 +19,7 @@ def test_expected_claim_that_is_missing_empty_or_only_similar_is_rejected(name):
             check_registered_claims(others | change, EXPECTED, NOW)
 
 
-def test_audience_list_with_one_value_of_another_type_is_rejected():
+def test_audience_list_with_a_non_string_value_is_rejected():
     with pytest.raises(BadRequest, match="aud"):
         check_registered_claims(CLAIMS | {"aud": ["vault", 1]}, EXPECTED, NOW)
 

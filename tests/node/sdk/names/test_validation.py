@@ -18,10 +18,10 @@ def test_name_with_traversal_or_glob_characters_is_rejected(name):
 
 
 @pytest.mark.parametrize("name", ["ann", "Ann Lee", "jos\u00e9", "\u5c71\u7530"])
-def test_is_plain_accepts_ordinary_personal_names(name):
+def test_is_normalized_username_accepts_ordinary_personal_names(name):
     assert is_normalized_username(name)
 
 
 @pytest.mark.parametrize("character", ["\u034f", "\u1806", "\u180b", "\u200b", "\ufe0f", "\ufffc", " ", "\0"])
-def test_is_plain_rejects_characters_that_ldap_directories_ignore(character):
+def test_username_with_a_character_that_ldap_directories_ignore_is_not_normalized(character):
     assert not is_normalized_username(f"ann{character}")

@@ -70,7 +70,7 @@ def test_ipv6_zone_is_ignored():
     assert is_address_allowed("fe80::1%eth1", parse_cidrs(["fe80::1%eth0"]))
 
 
-def test_the_number_of_blocks_is_bounded():
+def test_the_number_of_cidr_blocks_is_limited():
     with pytest.raises(BadRequest, match="more than"):
         parse_cidrs([f"10.0.{number // 256}.{number % 256}" for number in range(CIDRS_MAX + 1)])
 

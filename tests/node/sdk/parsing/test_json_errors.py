@@ -53,7 +53,7 @@ def test_malformed_consul_session_fails_the_request(fault):
         lock._decode_response(build_malformed_json(fault, "ID"), lock._Session)
 
 
-def test_malformed_error_of_another_site_is_reported_by_its_status(fault):
+def test_malformed_error_response_from_a_replication_peer_is_reported_by_its_http_status(fault):
     response = WebResponse(502, {}, build_malformed_json(fault, "errors", is_list=True))
     assert link_client._read_reason(response) == "HTTP status 502"
 

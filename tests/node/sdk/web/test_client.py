@@ -73,7 +73,7 @@ async def test_concurrent_requests_per_server_are_limited(server, monkeypatch):
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:{port}/secret", "not a url", "file:///etc/passwd", "http://["])
-async def test_errors_do_not_name_the_address(url):
+async def test_error_messages_do_not_reveal_the_url(url):
     with pytest.raises(web.WebRequestFailed) as failed:
         await web.send_request("GET", url.format(port=free_port()))
     assert not any(word in str(failed.value) for word in ("127.0.0.1", "secret", "passwd"))
@@ -106,7 +106,7 @@ def test_tls_context_accepts_only_pem_certificates():
         "",
     ],
 )
-async def test_url_from_a_document_cannot_reach_internal_addresses(server, url, monkeypatch):
+async def test_url_supplied_by_a_remote_server_cannot_reach_internal_addresses(server, url, monkeypatch):
     restrict_connections(monkeypatch)
     with pytest.raises(web.WebRequestFailed) as failed:
         await web.send_request("GET", url, named_by=f"{server.address}/v1/x")
@@ -127,7 +127,9 @@ async def test_requests_use_the_proxy_from_the_environment(server, monkeypatch):
 
 
 @pytest.mark.parametrize("url", ["https://10.0.0.1/", "https://localhost/", "http://issuer.example/"])
-async def test_url_from_a_document_cannot_reach_internal_addresses_through_a_proxy(server, monkeypatch, url):
+async def test_url_supplied_by_a_remote_server_cannot_reach_internal_addresses_through_a_proxy(
+    server, monkeypatch, url
+):
     monkeypatch.setenv("HTTPS_PROXY", server.address)
     with pytest.raises(web.WebRequestFailed, match=web.INTERNAL_ADDRESS_MESSAGE):
         await web.send_request("GET", url, named_by="https://issuer.example/x")

@@ -78,7 +78,7 @@ async def test_ciphertext_without_our_encryption_context_is_rejected(moto, setti
 
 
 @pytest.mark.parametrize("key_id", ["", "alias/unseal", "00000000-0000-0000-0000-000000000000", FOREIGN, "a:b:c:d::f"])
-async def test_stored_key_of_another_account_is_rejected(settings, key_id):
+async def test_stored_kms_key_id_of_another_aws_account_is_rejected(settings, key_id):
     with pytest.raises(UnwrapFailed, match="another AWS account"):
         await create_service(settings).decrypt(WrappedKey(key_id, b"x"))
 

@@ -128,7 +128,7 @@ def test_invalid_stanza_is_rejected_with_the_setting_name(change, message):
         create_seal(KIND, {"vault_name": "unseal", "key_name": "root"} | change)
 
 
-async def test_health_reason_of_an_outage_omits_the_host_name(azure, seal):
+async def test_health_check_reports_an_outage_without_the_host_name(azure, seal):
     azure.inject("unseal.vault", times=math.inf)
     assert (await seal.health()).reason == "Azure is unreachable, or responds with server errors"
 

@@ -9,7 +9,7 @@ from strongroom_node.system.audit.deny_filter import AuditFilter
 
 @pytest.mark.parametrize("namespace", ["", "team/"])
 @pytest.mark.parametrize("path", ["sys/move", "sys/undo/", "sys/undo/snapshot", "sys/mounts"])
-def test_error_of_a_recursive_kv_operation_is_withheld(namespace, path):
+def test_error_message_of_a_recursive_kv_operation_is_redacted(namespace, path):
     access = SimpleNamespace(path=namespace + path, namespace=namespace, error="cannot read kv/hidden")
     assert ("kv/hidden" in AuditFilter(None, None, ()).redact_error(access)) == (path == "sys/mounts")
 

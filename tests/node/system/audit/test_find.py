@@ -54,7 +54,9 @@ async def test_audit_paths_are_matched_and_returned_relative_to_the_root_namespa
 @pytest.mark.parametrize("rule", ["secret/+/board/*", "secret/metadata/board/", "secret/metadata/board/pay"])
 @pytest.mark.parametrize("namespace", ["", "a/"])
 @pytest.mark.parametrize("is_disabled", [False, True])
-async def test_denied_entries_are_skipped_and_counted(node, rule, namespace, is_disabled):
+async def test_entries_for_paths_denied_to_the_caller_are_omitted_and_counted_as_hidden(
+    node, rule, namespace, is_disabled
+):
     token = await create_token(node, AUDITOR | {namespace + rule: "deny"})
     if is_disabled:
         await node.request("delete", f"{namespace}sys/mounts/secret")
@@ -63,7 +65,7 @@ async def test_denied_entries_are_skipped_and_counted(node, rule, namespace, is_
 
 
 @pytest.mark.parametrize("namespace", ["", "a/"])
-async def test_audit_find_hides_a_denied_name_in_mount_lookups_and_sys_move_errors(node, tmp_path, namespace):
+async def test_audit_find_hides_a_denied_secret_path_in_mount_lookups_and_sys_move_errors(node, tmp_path, namespace):
     for name in ("board/pay", "db"):
         await node.request("read", f"{namespace}sys/internal/ui/mounts/secret/{name}")
     await node.expect_error("update", f"{namespace}sys/move", to="secret/board/pay", **{"from": "secret/db"})
@@ -76,7 +78,7 @@ async def test_audit_find_hides_a_denied_name_in_mount_lookups_and_sys_move_erro
     assert isinstance(await node.expect_error("update", "sys/audit-find", token, path=lookup), PermissionDenied)
 
 
-async def test_response_does_not_reveal_whether_a_denied_name_exists(node):
+async def test_response_does_not_reveal_whether_a_denied_path_exists(node):
     token = await create_token(node, AUDITOR | {"secret/data/+/pay": "deny", "secret/data/board/x*": "deny"})
     right, wrong = [await find(node, f"secret/data/board/{guess}*", token, limit=1) for guess in "pq"]
     assert right == wrong
@@ -93,7 +95,7 @@ async def test_deny_from_a_group_in_a_namespace_hides_the_entries_of_that_namesp
     assert list_paths(await find(node, "a/secret/*", auth.client_token)) == ["a/secret/data/db"]
 
 
-async def test_caller_names_match_the_names_of_lease_owners(tmp_path):
+async def test_audit_find_and_the_lease_owner_list_use_the_same_caller_names(tmp_path):
     async with run_audited_node(tmp_path) as node:
         await node.request("update", "sys/auth/ci/up", type="userpass")
         await node.request("update", "auth/ci/up/users/ann-b", password="pw")

@@ -212,7 +212,7 @@ def test_silence_drill_stops_when_another_node_fails(stage: Stage):
 
 
 @pytest.mark.slow
-def test_sigint_to_the_cli_removes_the_drill_mount_and_a_silenced_node_can_be_stopped(stage: Stage):
+def test_sigint_to_the_cli_removes_the_drill_mount_and_a_node_can_be_stopped_during_a_silence_drill(stage: Stage):
     leader, standbys = stage.cluster.leader(), stage.cluster.standbys()
     with stage.start_cli(stage.address(standbys[0]), "silence", "-seconds=30", "-yes") as process:
         stage.wait_for_silence(leader)

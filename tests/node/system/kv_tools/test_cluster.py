@@ -192,7 +192,7 @@ def test_the_mount_flag_applies_to_each_path(cluster, strongroom):
         ("secrets restore none", 2, "the trash has no mount from none/"),
     ],
 )
-def test_invalid_command_exits_with_its_code_and_cause(strongroom, words, code, message):
+def test_invalid_command_fails_with_the_expected_exit_code_and_error_message(strongroom, words, code, message):
     result = strongroom(*words.split())
     assert (result[0], message in result[1]) == (code, True), result
 
@@ -257,7 +257,7 @@ def find_folder(cluster):
     return min(statuses, key=statuses.get)
 
 
-def test_readers_see_the_complete_old_or_new_folder_even_if_the_leader_is_killed(tmp_path):
+def test_folder_move_is_atomic_for_readers_even_if_the_leader_is_killed(tmp_path):
     with start_cluster(tmp_path) as cluster, ThreadPoolExecutor(5) as threads:
         leader = cluster.leader()
         for mount in ("secret", "other"):

@@ -185,7 +185,7 @@ async def test_import_rejects_an_identity_id_that_the_parent_namespace_uses(node
 
 
 @pytest.mark.parametrize("prefix", ["", "a/"])
-async def test_enforced_policy_keys_are_reported_only_while_all_nodes_run_this_version(node, prefix):
+async def test_sys_import_lists_enforced_policy_keys_only_while_all_nodes_run_the_same_version(node, prefix):
     await node.request("update", "sys/namespaces/a")
     roster = Roster(node.core.components.barrier, node.now)
     await roster.store_record("first", NodeRecord(version=PRODUCT_VERSION))

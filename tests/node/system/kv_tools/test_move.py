@@ -137,7 +137,9 @@ async def test_dry_run_lists_the_policies_that_gain_or_lose_access(node, team, s
     assert {one["name"]: (one["gains"], one["losses"]) for one in policies} == expected
 
 
-async def test_policy_comparison_needs_sudo_on_sys_who_and_is_skipped_above_its_limit(node, team, monkeypatch):
+async def test_policy_comparison_needs_sudo_on_sys_who_and_is_skipped_if_it_needs_too_many_comparisons(
+    node, team, monkeypatch
+):
     for rules, expected in (({"sys/who": "update"}, True), ({"sys/who": "update sudo"}, False)):
         plan = await move(node, token=await create_token(node, MOVER | rules), dry_run=True)
         assert (plan["policies"] is None) == expected
@@ -300,7 +302,7 @@ async def test_error_does_not_reveal_the_sort_position_of_a_hidden_name(node, te
 
 
 @pytest.mark.parametrize("guess", ["a", "z"])
-async def test_cursor_does_not_reveal_the_sort_position_of_a_hidden_name(node, team, small_limits, guess):
+async def test_cursor_does_not_reveal_the_sort_position_of_a_denied_path(node, team, small_limits, guess):
     token = await create_token(node, MOVER | {"secret/metadata/team/e/+/private": "deny"})
     cursor = (await move(node, token=token, batched=True))["next"]
     for name in ("m/private", f"{guess}/x", f"{guess}/y"):

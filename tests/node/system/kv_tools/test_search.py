@@ -70,7 +70,7 @@ async def test_search_finds_secrets_during_an_unfinished_kv_upgrade(node):
     assert await find_paths(node, path="v1") == ["v1/a", "v1/b"]
 
 
-async def test_metadata_is_neither_shown_nor_matched_without_read(node):
+async def test_metadata_is_neither_shown_nor_matched_without_the_read_capability(node):
     await node.request("update", "secret/data/a", data={"k": "v"})
     await node.request("update", "secret/metadata/a", custom_metadata={"owner": "payments"})
     await node.policy("list", 'path "secret/metadata/*" { capabilities = ["list"] }')
@@ -130,7 +130,7 @@ def is_visible(rules, read_prefixes, list_prefix, name):
 
 
 @pytest.mark.integration
-async def test_search_returns_exactly_the_visible_names_under_random_policies(node, monkeypatch):
+async def test_search_returns_exactly_the_paths_that_the_token_may_see_under_random_policies(node, monkeypatch):
     monkeypatch.setattr(search_module, "NAMES_PER_PAGE", 3)  # so that hidden folders are skipped
     names = sorted("/".join(components) for depth in (1, 2, 3) for components in itertools.product("ab", repeat=depth))
     await write_v1_secrets(node, names)
@@ -199,7 +199,7 @@ async def test_large_search_yields_to_the_event_loop_stops_at_its_deadline_and_r
 
 @pytest.mark.usefixtures("ticks")
 @pytest.mark.integration
-async def test_cursor_at_a_hidden_name_is_opaque_and_bound_to_its_search(node):
+async def test_cursor_does_not_reveal_an_unlistable_path_and_is_valid_only_for_the_same_token_and_query(node):
     await write_v1_secrets(node, [*(f"hidden{'x' * (number // 500)}{number}" for number in range(8000)), "z/open/x"])
     await node.policy("app", 'path "v1/+/open/" { capabilities = ["list"] }')
     token = await node.token("app")

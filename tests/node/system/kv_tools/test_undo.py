@@ -215,7 +215,7 @@ async def test_a_secret_that_was_created_before_a_clock_step_back_is_rolled_back
     assert summarize(await undo(node, unknown, dry_run=True)) == ({}, {"db": "out_of_order"})
 
 
-async def test_the_result_does_not_depend_on_the_names_or_changes_of_hidden_secrets(node, mistake):
+async def test_undo_does_not_reveal_the_names_or_changes_of_secrets_that_the_token_cannot_read(node, mistake):
     token = await create_token(node, OPERATOR | {"secret/data/team/hr/*": "deny"})
     await put(node, "secret/team/hr/first", 1)
     recently = mark(node)
@@ -295,7 +295,7 @@ async def test_undo_target_must_be_an_rfc_3339_timestamp_in_the_past(node, mista
     assert (await reject(node, BadRequest, to)).startswith('"to" must be')
 
 
-async def test_without_trash_retention_the_response_reports_that_removed_secrets_are_missing():
+async def test_undo_reports_that_undo_window_is_not_set():
     async with running_node() as node:
         await put(node, "secret/team/db", 1)
         before = mark(node)

@@ -68,7 +68,7 @@ async def test_invalid_registration_is_rejected(node):
     assert "shop" not in (await node.request("list", CATALOG)).data["keys"]
 
 
-async def test_registration_needs_sudo_the_root_namespace_and_format_4(node, monkeypatch):
+async def test_plugin_registration_needs_sudo_the_root_namespace_and_storage_format_4(node, monkeypatch):
     await node.policy("plain", 'path "sys/plugins/*" { capabilities = ["create", "update"] }')
     error = await node.expect_error("update", f"{CATALOG}/shop", await node.token("plain"), **ENTRY)
     assert isinstance(error, PermissionDenied)
@@ -135,7 +135,7 @@ async def test_plugin_registered_under_the_wrong_type_gets_a_warning_and_cannot_
     assert 'has the type "secret"' in str(await node.expect_error("update", "sys/auth/shop", type="shop"))
 
 
-async def test_revocation_for_a_deregistered_plugin_counts_as_an_outage(node):
+async def test_revocation_for_a_deregistered_plugin_raises_system_unreachable(node):
     await node.request("update", f"{CATALOG}/shop", **ENTRY)
     await node.request("update", "sys/mounts/a", type="shop")
     await node.request("delete", f"{CATALOG}/shop")

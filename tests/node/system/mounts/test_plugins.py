@@ -41,7 +41,7 @@ async def test_a_plugin_is_reloaded_by_type_and_name():
         assert router.find("secret/").engine is not engine
 
 
-async def test_an_unknown_type_is_rejected_with_the_types_that_exist():
+async def test_error_for_an_unknown_mount_type_lists_the_available_types():
     async with running_node() as node:
         error = await node.expect_error("update", "sys/mounts/a", type="alicloud")
         assert (

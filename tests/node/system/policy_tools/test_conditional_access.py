@@ -36,19 +36,19 @@ async def test_explanation_names_the_rule_that_requires_approval_even_if_another
     assert (data["reason"], data["mfa_methods"]) == ("needs_mfa", ["phone"])
 
 
-async def test_no_rule_is_suggested_that_would_lift_a_condition(node):
+async def test_explain_suggests_no_rule_that_would_bypass_a_control_group(node):
     data = await explain(node, "approved", operation="delete")
     assert (data["reason"], data["suggested_rule"]) == ("missing_capability", "")
 
 
-async def test_explanation_in_a_child_namespace_has_the_conditions_of_the_parent(node):
+async def test_policy_explanation_for_a_child_namespace_path_includes_conditions_of_parent_policies(node):
     await node.request("update", "sys/namespaces/team")
     await node.policy("parent", APPROVED.replace("secret/", "team/secret/"))
     data = await explain(node, "parent", path=f"team/{PATH}")
     assert (data["reason"], data["condition_rules"][0]["policy"]) == ("needs_approval", "parent")
 
 
-async def test_sys_who_shows_the_condition_of_each_policy_and_holder(node):
+async def test_sys_who_shows_whether_access_needs_approval_or_mfa_for_each_policy_and_entity(node):
     await node.request("update", "identity/entity", name="ann", policies=["plain", "approved"])
     data = (await node.request("update", "sys/who", "root", {"path": PATH})).data
     accesses = {policy["name"]: policy["access"] for policy in data["policies"]}

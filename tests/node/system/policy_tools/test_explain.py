@@ -52,7 +52,7 @@ async def test_explain_of_a_write_evaluates_both_create_and_update(node, app):
         ("delete", "secret/metadata/team/db"),
     ],
 )
-async def test_pipeline_allows_the_request_after_the_suggestion_is_added(node, app, operation, path):
+async def test_denied_request_is_allowed_after_the_suggested_rule_is_added_to_the_policy(node, app, operation, path):
     real_operation = "update" if operation == "write" else operation
     assert isinstance(await node.expect_error(real_operation, path, app), PolicyDenied)
     result = await explain(node, app, operation, path)
@@ -108,7 +108,7 @@ async def test_caller_with_sudo_can_explain_other_tokens_entities_and_policies(n
 
 
 @pytest.mark.parametrize("padding", [0, 20_000])
-async def test_preview_replaces_a_policy_and_stores_nothing(node, app, padding):
+async def test_explain_evaluates_a_proposed_policy_without_storing_it(node, app, padding):
     proposed = {"app": " " * padding + 'path "secret/data/x" { capabilities = ["read"] }'}
     assert (await explain(node, "root", "read", "secret/data/x", token=app, proposed_policies=proposed))["allowed"]
     assert not (await explain(node, app, "read", "secret/data/x"))["allowed"]

@@ -131,7 +131,7 @@ async def test_requests_beyond_the_usage_counter_limit_are_reported_as_unknown(n
 
 
 @pytest.mark.parametrize("mount", ["secret/data/hr", "transit/keys", "hidden-mount"])
-async def test_neither_a_proposed_policy_nor_a_denial_reveals_hidden_names(mount):
+async def test_policy_try_and_denial_reports_do_not_reveal_paths_that_are_hidden_from_the_caller(mount):
     async def observe(name):
         async with running_node() as node:
             await node.request("update", "sys/mounts/transit", type="transit")
@@ -183,7 +183,7 @@ async def test_invalid_input_is_rejected_with_its_cause(node, text, fields, mess
         await try_policy(node, text, **fields)
 
 
-async def test_denials_are_explained_by_caller_under_the_current_policies(node):
+async def test_denials_are_grouped_by_caller_and_explained_under_the_current_policies(node):
     await node.policy("app", READ_TEAM)
     token = await log_in(node, "web", "app")
     await send(node, "read", "secret/data/old", token)

@@ -17,7 +17,7 @@ def index_holders(data):
     return {holder["path"]: (holder["access"], holder["requests"]) for holder in data["holders"]}
 
 
-async def test_policies_are_listed_with_their_lines_and_kinds_of_access(node):
+async def test_policies_that_grant_access_are_listed_with_the_line_number_and_kind_of_access(node):
     await node.policy("plain", rule("sys/x", "read") + rule("secret/data/team/*", "read"))
     await node.policy("narrowed", rule("secret/*", "read") + rule(PATH, "list"))
     await node.policy("wrapped", rule(PATH, "read", extra='min_wrapping_ttl = "1s"'))

@@ -15,7 +15,7 @@ async def node():
         yield running
 
 
-async def test_rotation_adds_a_term_and_old_secrets_stay_readable(node):
+async def test_rotation_increments_the_key_term_and_old_secrets_stay_readable(node):
     await node.request("update", "secret/data/x", data={"a": 1})
     before = (await node.request("read", "sys/key-status")).data["term"]
     await node.request("update", "sys/rotate")
@@ -57,7 +57,7 @@ async def test_raw_endpoint_is_disabled_by_default(node):
     assert isinstance(await node.expect_error("read", "sys/raw/core/mounts"), errors.UnsupportedPath)
 
 
-async def test_raw_reads_entries_but_no_key_material():
+async def test_sys_raw_reads_storage_entries_but_not_key_material():
     async with running_node(raw_endpoint=True) as node:
         listed = await node.request("list", "sys/raw/core/")
         assert "mounts/" in listed.data["keys"]
@@ -80,7 +80,7 @@ async def test_raw_reads_entries_but_no_key_material():
         assert base64.b64decode(value.data["value"])
 
 
-async def test_raw_ignores_a_path_in_the_query():
+async def test_sys_raw_ignores_a_path_query_parameter():
     async with running_node(raw_endpoint=True) as node:
         await node.request("update", "sys/raw/core/mine", value="hidden")
         rules = 'path "sys/raw*" { capabilities = ["read", "list", "sudo"] }\npath "sys/raw/core/*" { capabilities = ["deny"] }'
@@ -100,7 +100,7 @@ async def test_decode_token_rejects_oversized_input(node):
     assert (type(error), "longer than" in error.messages[0]) == (errors.BadRequest, True)
 
 
-async def test_raw_rejects_every_operation_on_recovery_raft_site_and_backup_keys():
+async def test_sys_raw_rejects_every_operation_on_protected_core_paths():
     names = ("recovery-config", "recovery-key", "raft/x", "config/site", "site/x", "shamir-kek", "backup/x")
     async with running_node(raw_endpoint=True) as node:
         for name in names:

@@ -101,7 +101,7 @@ async def test_leases_under_a_deny_rule_are_skipped_and_counted_as_hidden(node):
     assert node.core.components.tokens.lookup(login) is not None
 
 
-async def test_a_page_of_only_hidden_leases_has_its_count_and_an_opaque_cursor(node, monkeypatch):
+async def test_page_of_only_denied_leases_reports_their_count_and_an_opaque_cursor(node, monkeypatch):
     monkeypatch.setattr(lease_owners, "SCAN_BATCH_SIZE", 1)
     monkeypatch.setattr(lease_owners, "SCAN_TIMEOUT_SECONDS", 0)
     token = await create_token(node, {"sys/leases/*": "list sudo", "sys/leases/lookup/*": "deny"})

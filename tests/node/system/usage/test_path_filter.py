@@ -24,7 +24,7 @@ async def build_filter(node, rules):
     ],
 )
 @pytest.mark.parametrize("name", ["alice", "Alice"])
-async def test_denial_of_a_path_or_its_listing_hides_every_spelling_of_the_path(node, rules, is_visible, name):
+async def test_deny_on_a_path_or_on_listing_it_hides_every_equivalent_form_of_the_path(node, rules, is_visible, name):
     await node.request("update", "sys/auth/userpass", type="userpass")
     path_filter = await build_filter(node, rules)
     assert path_filter.is_supplied_path_visible(USERS + name) == is_visible
@@ -37,7 +37,7 @@ async def test_prefix_of_a_disabled_mount_is_visible_only_with_access_to_it(node
     assert not path_filter.is_mount_visible("forme/")
 
 
-async def test_wildcard_read_makes_a_path_visible_only_if_the_caller_supplied_the_path(node):
+async def test_read_capability_on_a_glob_makes_a_path_visible_only_if_the_caller_supplied_the_path(node):
     await node.request("update", "sys/auth/userpass", type="userpass")
     path_filter = await build_filter(node, {f"{USERS}*": "read"})
     assert path_filter.is_supplied_path_visible(f"{USERS}alice")

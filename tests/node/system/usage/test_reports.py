@@ -41,7 +41,9 @@ async def test_callers_report_counts_requests_logins_and_tokens(node):
 
 
 @pytest.mark.parametrize(("interval", "step", "points"), [("minute", MINUTE, 60), ("hour", HOUR, 24), ("day", DAY, 30)])
-async def test_request_series_is_exact_for_its_whole_period_while_counters_are_merged(node, interval, step, points):
+async def test_request_time_series_has_exact_counts_for_every_interval_despite_counter_merging(
+    node, interval, step, points
+):
     await node.policy("app", rule("secret/*", "read"))
     await log_in(node, "other", "app")
     for operations, steps in ((["read"], 1), (["read", "delete"], points - 2), (["delete"] * 3, 1), (["read"], 0)):
@@ -133,7 +135,7 @@ async def test_stale_report_lists_only_secrets_that_were_neither_read_nor_writte
     assert "Counting began at 2023-11-14" in (await report(node, "stale", days=500)).warnings[0]
 
 
-async def test_stale_report_pages_show_only_visible_names_and_survive_a_remount(node):
+async def test_stale_secrets_report_is_paginated_hides_denied_paths_and_survives_a_remount(node):
     await node.request("update", "sys/mounts/old", type="kv")
     for name in ("a/1", "a/2", "a/denied", "a/read", "b/1"):
         await node.request("update", f"old/{name}", value="marked")
@@ -146,7 +148,7 @@ async def test_stale_report_pages_show_only_visible_names_and_survive_a_remount(
     assert list(await list_stale(node, operator, after=first["next"])) == ["new/a/2"]
 
 
-async def test_stale_report_warns_if_reads_were_counted_without_their_paths(node, monkeypatch):
+async def test_stale_secrets_report_warns_if_reads_were_counted_without_their_paths(node, monkeypatch):
     await write_secrets(node, "db")
     monkeypatch.setattr(counting, "COUNTERS_MAX", 0)
     await node.request("read", "secret/data/db")

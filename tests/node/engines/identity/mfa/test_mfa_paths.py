@@ -60,7 +60,7 @@ async def test_totp_method_can_be_created_read_updated_and_deleted(identity):
         ("pingid", build_pingid_settings(), {"org_alias": "o", "idp_url": "https://idp.example/pingid"}),
     ],
 )
-async def test_provider_method_read_omits_its_keys(identity, kind, fields, expected):
+async def test_reading_a_third_party_mfa_method_omits_its_credentials(identity, kind, fields, expected):
     method = await create_method(identity, kind, **fields)
     data = await identity.body("read", f"mfa/method/{kind}/{method}")
     assert expected.items() <= data.items()

@@ -253,7 +253,7 @@ async def test_scope_that_the_provider_does_not_support_adds_no_claims(app):
     assert await app.claims(access_token) == (200, {"sub": app.harness.ann_id})
 
 
-async def test_code_is_not_exchanged_under_another_grant_type(app):
+async def test_authorization_code_is_rejected_with_another_grant_type(app):
     assert (await app.tokens(await app.code(), grant_type="refresh_token"))[1]["error"] == "unsupported_grant_type"
 
 

@@ -387,7 +387,7 @@ async def test_tidy_does_not_move_an_account_without_a_certificate_to_the_renewa
     assert (await established.order("a.test"))[0] == 201
 
 
-async def test_first_certificate_releases_the_account_quota_after_a_tidy(acme, monkeypatch):
+async def test_first_certificate_frees_a_slot_in_the_new_account_quota_even_after_a_tidy(acme, monkeypatch):
     monkeypatch.setitem(
         quotas.QUOTAS, quotas.NEW_ACCOUNTS_QUOTA, quotas.QUOTAS[quotas.NEW_ACCOUNTS_QUOTA]._replace(limit=1)
     )
@@ -505,7 +505,7 @@ async def test_jws_is_single_use_and_bound_to_its_url_and_account(acme, client):
         assert (await client.send(url, body))[0] == 400
 
 
-async def test_list_in_place_of_a_scalar_is_an_acme_problem(acme, client):
+async def test_list_in_place_of_a_scalar_returns_an_acme_problem_document(acme, client):
     raw = b64((await obtain_certificate(client, "a.test")).public_bytes(Encoding.DER))
     for path, payload, kind in (
         ("new-order", {"identifiers": [{"type": ["dns"], "value": "a.test"}]}, "unsupportedIdentifier"),

@@ -47,7 +47,7 @@ async def test_imported_issuer_with_a_private_key_becomes_the_default_in_any_imp
     assert (await issue(pki))["ca_chain"] == [issuing.pem.strip(), root.pem.strip()]
 
 
-async def test_default_issuer_with_a_key_changes_only_with_default_follows_latest_issuer(pki):
+async def test_import_replaces_the_default_issuer_only_if_default_follows_latest_issuer_is_set(pki):
     first, second, third = (SampleCA(name) for name in "ABC")
     await import_bundle(pki, SampleCA("Keyless").pem, first.pem, first.key_pem, first.pem, first.key_pem)
     await import_bundle(pki, second.pem, second.key_pem)

@@ -184,7 +184,7 @@ async def test_issuance_error_names_the_violated_role_rule(ca_mount, role):
     await expect_rejection(ca_mount, "unknown role: none", "issue/none", common_name="a.example.com")
 
 
-async def test_dry_run_reports_the_decision_and_stores_nothing(ca_mount, role):
+async def test_dry_run_reports_whether_the_certificate_would_be_issued_and_stores_nothing(ca_mount, role):
     before = await ca_mount.body("list", "certs")
     data = await ca_mount.body(
         "update", "issue/r", {"common_name": "evil.com", "ip_sans": "x", "ttl": "9000h", "dry_run": True}
@@ -319,7 +319,7 @@ async def test_rsa_issuer_rejects_unsupported_signature_bits(pki):
     await expect_rejection(pki, "unsupported hash", common_name="a.example.com")
 
 
-async def test_role_in_the_body_of_sign_verbatim_needs_a_policy_for_its_path():
+async def test_role_in_the_body_of_sign_verbatim_needs_permission_on_the_sign_verbatim_path_of_that_role():
     builder = x509.CertificateSigningRequestBuilder(x509.Name.from_rfc4514_string("CN=a.test"))
     csr = builder.sign(ec.generate_private_key(ec.SECP256R1()), SHA256()).public_bytes(Encoding.PEM).decode()
     async with running_node() as node:
@@ -347,7 +347,7 @@ async def test_sign_self_issued_rejects_a_leaf_and_an_intermediate(ca_mount):
             )
 
 
-def test_verbatim_role_keeps_the_ttl_limit_and_issuer_of_the_named_role():
+def test_sign_verbatim_uses_the_max_ttl_and_issuer_of_the_role_in_its_path():
     request = Request(Operation.UPDATE, "pki/sign-verbatim/r")
     role = issue.build_verbatim_role(request, Role(max_ttl=60, issuer_ref="second", generate_lease=True))
     assert (role.max_ttl, role.issuer_ref, role.generate_lease) == (60, "second", True)
@@ -357,7 +357,7 @@ def test_verbatim_role_keeps_the_ttl_limit_and_issuer_of_the_named_role():
     ("allow_backdating", "bound", "expected"),
     [(True, "permit", True), (False, "permit", False), (True, "duration", False), (True, "forbid", False)],
 )
-def test_verbatim_role_backdates_only_if_the_named_role_does(allow_backdating, bound, expected):
+def test_sign_verbatim_allows_backdating_only_if_the_role_in_the_path_allows_it(allow_backdating, bound, expected):
     role = Role(allow_backdating=allow_backdating, not_before_bound=bound)
     request = Request(Operation.UPDATE, "pki/sign-verbatim/r")
     assert issue.build_verbatim_role(request, role).allow_backdating is expected

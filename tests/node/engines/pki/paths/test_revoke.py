@@ -233,7 +233,7 @@ async def test_revoked_entry_stays_on_one_more_crl_after_the_certificate_expires
     assert not ca_mount.view.walk(f"list/{get_ca_id(ca_mount)}/part")
 
 
-async def test_expired_certificate_is_revoked_only_if_configured(ca_mount, issue):
+async def test_expired_certificate_is_revoked_only_with_allow_expired_cert_revocation(ca_mount, issue):
     data = await issue()
     ca_mount.clock.advance(DAY + 60)
     response = await ca_mount.request("update", "revoke", {"serial_number": data["serial_number"]})

@@ -156,7 +156,7 @@ async def test_tidy_resumes_in_the_background_and_can_be_cancelled(ca_mount, iss
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
-async def test_auto_tidy_runs_periodically_and_requires_an_operation(ca_mount, issue):
+async def test_auto_tidy_runs_periodically_and_needs_at_least_one_tidy_operation_enabled(ca_mount, issue):
     await issue("a.example.com", 1)
     await ca_mount.request("update", "config/auto-tidy", {"enabled": True, "tidy_cert_store": True})
     await tidy.run_periodic_tidy(ca_mount.engine)

@@ -26,7 +26,7 @@ async def test_setting_without_effect_is_stored_with_a_warning(pki, path, name, 
     assert await pki.body("read", path) == {**defaults, name: stored}
 
 
-async def test_zero_leaves_max_crl_entries_unchanged(pki):
+async def test_writing_zero_to_max_crl_entries_keeps_the_stored_value(pki):
     for written, stored in ((7, 7), (0, 7), (-2, 7), (-1, -1)):
         assert (await pki.body("update", "config/crl", {"max_crl_entries": written}))["max_crl_entries"] == stored
 

@@ -15,7 +15,7 @@ def has_country_warning(response):
 
 
 @pytest.mark.parametrize("country", ["United States", "Österreich"])
-async def test_country_longer_than_two_letters_gets_a_warning_and_its_ca_issues_and_revokes(pki, country):
+async def test_country_longer_than_two_letters_causes_a_warning_but_issuance_and_revocation_work(pki, country):
     assert has_country_warning(await pki.request("update", "root/generate/internal", {**ROOT, "country": country}))
     role = {"allow_any_name": True, "key_type": "ec", "ttl": "1h"}
     assert not has_country_warning(await pki.request("update", "roles/web", {**role, "country": "DE"}))

@@ -140,7 +140,7 @@ def mutate(data, mutations):
 @pytest.mark.integration
 @settings(max_examples=300, deadline=None)
 @given(MUTATIONS)
-def test_a_corrupt_certificate_raises_only_the_declared_error_and_never_verifies(mutations):
+def test_corrupt_certificate_raises_only_der_invalid_and_modified_signed_data_never_verifies(mutations):
     original = ParsedCertificate(PLAIN_CA)
     try:
         certificate = parse_certificate(mutate(PLAIN_CA, mutations))

@@ -148,7 +148,7 @@ def test_csr_with_an_unsupported_curve_is_rejected(curve):
 
 @pytest.mark.integration
 @given(st.lists(st.sampled_from([0, 1, 127, 128, 255, 256, 65_535, 65_536]), min_size=1, max_size=5))
-def test_get_member_returns_each_member_of_a_sequence(lengths):
+def test_get_member_returns_each_element_of_a_der_sequence(lengths):
     members = [encode_element(OCTET_STRING, bytes([0x80 + number]) * length) for number, length in enumerate(lengths)]
     encoded = encode_element(SEQUENCE, b"".join(members))
     assert [get_member(encoded, number) for number in range(len(members))] == members

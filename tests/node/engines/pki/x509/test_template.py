@@ -45,7 +45,7 @@ async def test_subject_rdns_are_ordered_and_grouped_as_in_vault(issue):
     assert b"\x0c\x02" + "é".encode() in encoded
 
 
-async def test_sans_and_extended_key_usages_have_the_order_of_vault(issue):
+async def test_sans_and_extended_key_usages_are_ordered_as_in_vault(issue):
     names = {"alt_names": "z@x.org,Z.org,b@x.org,b.org", "ip_sans": "10.0.0.2,::ffff:10.0.0.1", "uri_sans": "b:x,a:y"}
     response = await issue({"ext_key_usage": "OCSPSigning,Any"}, other_sans="1.2.3;UTF8:x", **names)
     assert list_sans(response) == [
@@ -80,7 +80,7 @@ async def test_an_invalid_email_address_is_rejected(issue, role, address):
             await issue(role, path, csr=csr)
 
 
-async def test_valid_email_addresses_and_free_text_with_an_at_sign_are_issued(issue):
+async def test_common_name_can_be_a_valid_email_address_or_free_text_with_an_at_sign(issue):
     for address in ("o'neil+tag@example.com", '"a b"@example.com'):
         assert list_sans(await issue(common_name=address)) == [address]
     assert list_sans(await issue({"cn_validations": "disabled"}, common_name="Ann <ann@example.com>")) == []
@@ -101,7 +101,7 @@ async def test_partial_wildcard_name_is_issued_as_a_san(issue):
 
 
 @pytest.mark.parametrize("name", ["Иванов Иван Иванович отдел разработки ПО", "山 " * 32, "O\u2019Brien"])
-async def test_the_common_name_limit_counts_characters(ca_mount, issue, name):
+async def test_common_name_length_limit_counts_characters_not_bytes(ca_mount, issue, name):
     response = await issue(FREE_TEXT, common_name=name)
     assert (
         ParsedCertificate(parse_pem_blocks(response.data["certificate"])[0].der).subject.get(NameOID.COMMON_NAME)

@@ -51,7 +51,7 @@ async def test_error_response_has_its_reason_but_omits_the_signed_request(server
         (400, ERROR.format("<b/>", ""), False),
     ],
 )
-async def test_throttling_server_errors_and_malformed_responses_count_as_unavailable(
+async def test_throttling_and_server_errors_and_malformed_responses_raise_aws_unavailable(
     server, status, body, is_throttled
 ):
     server.add_response("POST", "/", body.encode(), status)
@@ -60,6 +60,6 @@ async def test_throttling_server_errors_and_malformed_responses_count_as_unavail
     assert raised.value.is_throttled is is_throttled
 
 
-async def test_unreachable_endpoint_is_unavailable():
+async def test_unreachable_endpoint_raises_aws_unavailable():
     with pytest.raises(AWSUnavailable, match="AWS is unreachable: cannot connect"):
         await call_assume_role(f"http://127.0.0.1:{free_port()}")

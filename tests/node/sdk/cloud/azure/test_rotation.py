@@ -133,7 +133,7 @@ async def test_disabling_the_mount_abandons_a_pending_rotation(mount, azure):
     assert [password.name for password in mount.passwords] == ["initial", "of the seal"]
 
 
-async def test_disabling_the_mount_during_an_outage_logs_the_replaced_secret(mount, azure):
+async def test_disabling_the_mount_during_an_outage_logs_the_id_of_the_undeleted_old_secret(mount, azure):
     await mount.rotate()
     azure.is_down = True
     with capture_logs() as logs:

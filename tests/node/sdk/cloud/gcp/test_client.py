@@ -159,7 +159,7 @@ def test_the_fake_rejects_what_the_discovery_documents_do_not_allow(target, body
         match_call(CloudRequest("POST", "iam.googleapis.com", target, headers, json.dumps(body).encode()))
 
 
-def test_startup_imports_no_gcp_module_and_the_plugins_need_no_extra():
+def test_startup_imports_no_gcp_module_and_the_gcp_plugins_import_no_optional_dependency():
     program = """
 import sys, strongroom_node.server.node
 assert not [name for name in sys.modules if "gcp" in name], "the server imports them"

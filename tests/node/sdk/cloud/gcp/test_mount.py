@@ -68,7 +68,7 @@ async def test_mount_still_works_after_a_rotation_is_interrupted_at_any_call(nod
         account.keys = {configured: account.keys[configured]}
 
 
-async def test_the_new_key_is_deleted_if_an_operator_configures_another_account(node, gcp, account):
+async def test_pending_root_rotation_deletes_its_new_key_if_an_operator_configures_another_account(node, gcp, account):
     gcp.lag_seconds, old = 60, await read_key_id(node)
     await node.request("update", f"{CONFIG}/rotate-root")
     other_key = gcp.iam.add_key(gcp.iam.add_account("other"))
@@ -78,7 +78,9 @@ async def test_the_new_key_is_deleted_if_an_operator_configures_another_account(
 
 
 @pytest.mark.parametrize(("mount", "path"), [("sys/auth/other", "auth/other"), ("sys/mounts/other", "other")])
-async def test_disabling_the_mount_deletes_the_replaced_key_immediately(node, gcp, account, mount, path):
+async def test_disabling_the_mount_immediately_deletes_the_key_that_rotate_root_replaced(
+    node, gcp, account, mount, path
+):
     foreign = await read_key_id(node)
     await node.request("update", mount, type="gcp")
     await node.request("update", f"{path}/config", credentials=gcp.iam.add_key(account).file)
@@ -172,7 +174,7 @@ async def test_placeholder_credentials_must_name_a_google_service_account(node, 
         await node.request("update", CONFIG, credentials=json.dumps(PLACEHOLDER | {name: "other"}))
 
 
-async def test_syntax_error_in_a_key_file_is_located_without_its_content(node):
+async def test_key_file_syntax_error_reports_line_and_column_but_no_file_content(node):
     error = await node.expect_error("update", CONFIG, credentials='{\n  "private_key": "marked" // a comment\n}')
     assert error.messages == ("invalid credentials: the key file is not valid JSON at line 2, column 27",)
 

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.integration
 HASH = base64.b64encode(bcrypt.hashpw(b"secret", bcrypt.gensalt(4))).decode()
 
 
-async def test_userpass_user_keeps_its_legacy_token_settings_or_is_omitted(tmp_path):
+async def test_userpass_user_keeps_its_legacy_token_settings_and_unsupported_users_are_reported(tmp_path):
     storage = SourceStorage()
     mount = storage.mount("auth/people/", "userpass")
     legacy = {"Policies": ["old"], "TTL": 60 * SECOND, "MaxTTL": 90 * SECOND, "BoundCIDRs": ["10.0.0.0/8"]}

@@ -43,7 +43,7 @@ OMITTED_MOUNTS = [
 ]
 
 
-def test_unsupported_role_is_omitted_and_an_unsupported_restriction_omits_the_whole_mount(tmp_path):
+def test_unsupported_role_is_omitted_and_an_unsupported_mount_restriction_omits_the_whole_mount(tmp_path):
     storage = SourceStorage()
     expected = set()
     for number, (mount_type, key, value) in enumerate(OMITTED_ITEMS + OMITTED_MOUNTS):

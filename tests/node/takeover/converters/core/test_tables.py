@@ -8,7 +8,7 @@ from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied
 pytestmark = pytest.mark.integration
 
 
-async def test_omitted_policy_denies_everything_even_over_more_specific_grants(tmp_path):
+async def test_policy_that_cannot_be_converted_denies_everything_and_overrides_more_specific_grants(tmp_path):
     storage = SourceStorage()
     storage.mount("kv/", "kv").put("a", {"x": 1})
     storage.put("sys/policy/reader", {"Raw": 'path "kv/a" { capabilities = ["read"] }'})

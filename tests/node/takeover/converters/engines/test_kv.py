@@ -27,7 +27,7 @@ def put_secret(mount, name, bodies, fields=()):
             mount.put(f"b/versions/{digest[:3]}/{digest[3:]}", encode_protobuf({1: body}))
 
 
-async def test_secret_is_carried_completely_or_reported_as_omitted(tmp_path):
+async def test_secret_is_converted_completely_or_reported_as_omitted(tmp_path):
     storage = SourceStorage()
     mount = mount_versioned(storage.namespace("team"))
     put_secret(mount, "large", [f'{{"a":"{"x" * 900_000}"}}'] * 10)
@@ -45,7 +45,7 @@ async def test_secret_is_carried_completely_or_reported_as_omitted(tmp_path):
     assert "s3cret" not in str(node.report)
 
 
-async def test_mount_with_an_unsupported_restriction_is_omitted_with_a_single_report_entry(tmp_path):
+async def test_mount_with_an_unknown_setting_is_omitted_with_a_single_report_entry(tmp_path):
     storage = SourceStorage()
     mount = mount_versioned(storage)
     mount.put("b/config", encode_protobuf({400: 1}))

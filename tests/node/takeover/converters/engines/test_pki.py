@@ -127,7 +127,7 @@ async def test_crl_never_loses_an_entry_or_reuses_a_number(tmp_path, monkeypatch
         assert await read_crl(node, "missing/crl") == (10, [*range(2, 11)])
 
 
-async def test_revocations_are_carried_without_a_revocation_record_or_without_their_issuer(tmp_path):
+async def test_certificate_stays_revoked_even_if_its_revocation_record_or_issuer_is_missing(tmp_path):
     storage, root, deleted = SourceStorage(), CA("root"), CA("deleted", serial=60)
     mount = mount_pki(storage, root)
     mount.put("config/ca_bundle", {"certificate": deleted.pem, "private_key": deleted.key_pem})
@@ -169,7 +169,7 @@ async def test_issuer_keeps_its_usage_and_is_not_linked_to_a_mismatched_key(tmp_
     assert (described[0]["usage"], described[1]["key_id"]) == ("crl-signing,read-only", "")
 
 
-def test_invalid_names_incomplete_acme_records_and_surplus_issuers_are_omitted(tmp_path, monkeypatch):
+def test_invalid_names_incomplete_acme_records_and_issuers_over_the_limit_are_omitted(tmp_path, monkeypatch):
     monkeypatch.setattr(issuers, "ISSUERS_MAX", 1)
     storage = SourceStorage()
     mount = mount_pki(storage, CA("root"))
@@ -221,7 +221,7 @@ def test_mount_is_omitted_if_it_would_lose_a_revocation_or_its_urls_default_issu
     assert list_reasons(plan(storage, tmp_path)).keys() == {"revocation/", "urls/", "issuer/", "default/", "number/"}
 
 
-async def test_external_key_is_carried_and_its_missing_crl_is_signed_after_the_start(tmp_path, monkeypatch):
+async def test_external_key_is_converted_and_its_missing_crl_is_signed_after_startup(tmp_path, monkeypatch):
     storage, root = SourceStorage(), CA("root")
     mount = mount_pki(storage, root)
     public = root.key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()

@@ -23,7 +23,7 @@ def put_key(mount, name, count=1, version=(), **fields):
     mount.put(f"archive/{name}", {"keys": [{"key": None}, *[entry] * count]})
 
 
-async def test_key_is_carried_with_all_versions_or_reported_as_omitted(tmp_path):
+async def test_transit_key_is_converted_with_all_versions_or_reported_as_omitted(tmp_path):
     storage = SourceStorage()
     mount = storage.mount("transit/", "transit")
     mount.put("config/keys", {"disable_upsert": True})

@@ -60,7 +60,7 @@ def test_packed_id_and_name_round_trip_with_or_without_a_namespace_suffix(suffix
     assert keys.unpack_pair(keys.pack_pair(make_id(1) + suffix, name)) == (make_id(1) + suffix, name)
 
 
-async def test_omitted_entities_are_disabled_including_both_entities_with_a_duplicate_alias(tmp_path):
+async def test_omitted_entities_are_disabled_and_a_duplicate_alias_omits_both_of_its_entities(tmp_path):
     storage = SourceStorage()
     entities = [
         {2: make_id(1), 3: "plain", 1: build_alias(1, "plain"), 7: make_id(9), 8: ["Own", " ROOT"]},
@@ -134,7 +134,7 @@ def test_corrupt_record_that_may_restrict_access_stops_the_takeover(tmp_path, ke
         plan(storage, tmp_path)
 
 
-async def test_mfa_enforcement_is_kept_if_its_method_is_omitted_and_applies_in_descendants(tmp_path):
+async def test_mfa_enforcement_applies_in_child_namespaces_and_even_if_its_method_is_not_converted(tmp_path):
     storage = SourceStorage()
     team = storage.namespace("team")
     for namespace in (storage, team):
@@ -164,7 +164,7 @@ async def test_mfa_enforcement_is_kept_if_its_method_is_omitted_and_applies_in_d
     assert list(list_reasons(node.report)) == omitted
 
 
-async def test_oidc_issuer_is_carried_from_file_storage_which_drops_the_trailing_slash(tmp_path):
+async def test_oidc_issuer_is_converted_although_file_storage_drops_the_trailing_slash_of_its_storage_key(tmp_path):
     storage = SourceStorage()
     mount = put_identity(storage)
     mount.put("oidc_tokens/config/", {"issuer": "https://a.example.com"})
@@ -201,7 +201,7 @@ async def test_oidc_records_keep_their_restrictions(tmp_path):
     assert list(list_reasons(node.report)) == ["identity/oidc/client/machine", "identity/oidc/provider/default"]
 
 
-async def test_disabled_entity_stays_disabled_and_an_enforcement_keeps_its_groups(tmp_path):
+async def test_disabled_entity_stays_disabled_and_an_mfa_enforcement_keeps_its_groups(tmp_path):
     storage = SourceStorage()
     put_identity(storage, [{2: make_id(1), 3: "ann", 11: 1}], [{1: make_id(2), 2: "admins"}])
     storage.put("sys/login-mfa/enforcement/a", encode_protobuf({1: "admins", 6: make_id(2), 8: "a"}))

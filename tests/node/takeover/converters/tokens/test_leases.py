@@ -17,7 +17,7 @@ def put_user(namespace, token="", **fields):
     return put_lease(namespace, "db/creds/app", USER, token, **fields)
 
 
-async def test_lease_keeps_its_times_and_expires_early_only_if_its_token_is_invalid(tmp_path):
+async def test_lease_keeps_its_timestamps_and_expires_early_only_if_its_token_is_invalid(tmp_path):
     storage = SourceStorage()
     storage.mount("db/", "database")
     token = put_token(storage)
@@ -38,7 +38,7 @@ async def test_lease_keeps_its_times_and_expires_early_only_if_its_token_is_inva
     assert node.report["due"]["expired_leases"] == {"db/": 3}
 
 
-async def test_lease_in_a_namespace_is_scheduled_and_revoked_with_its_service_or_batch_token_from_an_ancestor_namespace(
+async def test_lease_in_a_namespace_is_scheduled_to_expire_and_is_revoked_with_its_token_from_an_ancestor(
     tmp_path,
 ):
     storage = SourceStorage()

@@ -121,7 +121,7 @@ async def test_legacy_fields_of_tokens_and_roles_apply(tmp_path):
     assert list(list_reasons(node.report)) == ["auth/token/roles/contradictory"]
 
 
-async def test_server_side_consistent_token_is_echoed_and_accepted_only_for_a_carried_token(tmp_path):
+async def test_server_side_consistent_token_is_returned_unchanged_and_valid_only_if_taken_over(tmp_path):
     storage = SourceStorage()
     signed = sign_token(put_token(storage))
     async with taken_over(storage, tmp_path) as node:

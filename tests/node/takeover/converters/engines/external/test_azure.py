@@ -36,7 +36,7 @@ def create_principal(azure, *role_names):
     return application, {"sp_object_id": application.principal_id, "role_assignment_ids": list(own)}, grants
 
 
-async def test_carried_leases_renew_until_their_password_expires_and_are_revoked_in_azure(azure, storage, tmp_path):
+async def test_taken_over_leases_renew_until_their_password_expires_and_are_revoked_in_azure(azure, storage, tmp_path):
     leased, ids, grants = create_principal(azure, "Reader")
     group = azure.graph.add_group("ops")
     group.members.add(leased.principal_id)
