@@ -72,6 +72,6 @@ def test_snapshot_bomb_is_rejected_early_in_bounded_memory(name):
 )
 def test_record_that_expands_beyond_the_limit_is_rejected(record, monkeypatch):
     assert len(compression.decompress(record)) > 4096
-    monkeypatch.setattr(compression, "PLAIN_BYTES_MAX", 4096)
+    monkeypatch.setattr(compression, "DECOMPRESSED_BYTES_MAX", 4096)
     with pytest.raises(FormatInvalid):
         compression.decompress(record)

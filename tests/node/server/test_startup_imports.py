@@ -11,7 +11,7 @@ IN_USE = {
     "engines": {"registry", "cubbyhole", "identity", "kv"},  # two are always mounted, and tools below sys/ build on KV
     "auth": {"registry"},
     "seals": {"registry", "metered", "stanza", "shamir", "static"},
-    "storages": {"registry", "membership", "raft"},
+    "storages": {"registry", "raft_settings", "raft"},
 }
 UNUSED = (
     *("strongroom_cluster.database", "strongroom_node.agent", "strongroom_node.verification.checks"),

@@ -87,7 +87,7 @@ async def test_replayed_request_is_not_executed_again(pair):
         return msgspec.msgpack.decode(keys.open(link.peer_keys, RESPONSE, response.body), type=LinkResponse)
 
     recorded = seal((await send(seal(b""))).replay_nonce)
-    assert (await send(recorded)).view is not None
+    assert (await send(recorded)).site_status is not None
     assert (await send(recorded)).body.needs_replay_nonce
     for message in (b"", recorded[:-1] + bytes([recorded[-1] ^ 1])):
         with pytest.raises(BadRequest):
