@@ -109,8 +109,8 @@ def _disable_failure_detection() -> None:
         RaftTimings.scaled = lambda timings, _multiplier: replace(
             timings,
             quorum_timeout_seconds=DAY_SECONDS,
-            election_seconds_min=DAY_SECONDS,
-            election_seconds_max=DAY_SECONDS + 1,
+            election_timeout_seconds_min=DAY_SECONDS,
+            election_timeout_seconds_max=DAY_SECONDS + 1,
             commit_timeout_seconds=DAY_SECONDS + 1,
             read_timeout_seconds=DAY_SECONDS + 1,
         )

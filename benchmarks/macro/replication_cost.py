@@ -23,7 +23,7 @@ from benchmarks.figures import Figure, report_figures
 from benchmarks.macro.callgrind import BURST_REQUESTS, WINDOW_REQUESTS, CountedNode, run_counted_node
 from benchmarks.macro.peers import TIMEOUT_SECONDS, Peer
 from strongroom_cluster.formats import LATEST_FORMAT
-from strongroom_cluster.shipping.envelope import KEYS_BYTES, REQUEST, RESPONSE, LinkKeys
+from strongroom_cluster.shipping.envelope import LINK_KEYS_BYTES, REQUEST, RESPONSE, LinkKeys
 from strongroom_cluster.shipping.session import KeyAgreement, LinkSession
 from strongroom_node.sites import messages
 from strongroom_node.sites.context import hash_keyring
@@ -45,7 +45,7 @@ class ScriptedSecondary:
         wrapped = primary.request("POST", DR + "primary/secondary-token", {"id": "bench"})
         self._token = messages.decode_token(wrapped["wrap_info"]["token"])
         self._connection = HTTPConnection(*primary.targets("leader")[0], timeout=TIMEOUT_SECONDS)
-        self._keys = LinkKeys(os.urandom(KEYS_BYTES))
+        self._keys = LinkKeys(os.urandom(LINK_KEYS_BYTES))
         self._site_status = messages.SiteStatus("bench", "stream-wals", (self._token.timeline,), (), LATEST_FORMAT)
         self._position, self._keyring_hash, self._replay_nonce = self._token.timeline.start, b"", b""
         self._session: LinkSession | None = None
@@ -57,12 +57,14 @@ class ScriptedSecondary:
 
     def pull(self) -> None:
         """Pull the commands since the previous call. Exits unless there are some, and they reach the log's end."""
-        shipment = self._call(messages.Pull(self._position, self._keyring_hash, may_wait=True)).body
-        if not (isinstance(shipment, messages.Shipment) and shipment.commands and shipment.is_complete):
-            raise SystemExit(f"the primary did not ship its writes: {getattr(shipment, 'reason', shipment)}")
-        self._position = shipment.position
-        if shipment.keyring:
-            self._keyring_hash = hash_keyring(Keyring.decode(shipment.keyring))
+        pull_response = self._call(messages.Pull(self._position, self._keyring_hash, may_wait=True)).body
+        if not (
+            isinstance(pull_response, messages.PullResponse) and pull_response.commands and pull_response.is_complete
+        ):
+            raise SystemExit(f"the primary did not ship its writes: {getattr(pull_response, 'reason', pull_response)}")
+        self._position = pull_response.position
+        if pull_response.keyring:
+            self._keyring_hash = hash_keyring(Keyring.decode(pull_response.keyring))
 
     def close(self) -> None:
         self._connection.close()

@@ -28,7 +28,7 @@ async def start(folder: Path) -> list[RaftStore]:
         store = open_raft_store(folder / name, settings)
         store.log.core.bootstrap(Members(addresses))
         await store.start()
-        await store.enter(issue_node_certificate(ca, name, time.time()))
+        await store.start_raft(issue_node_certificate(ca, name, time.time()))
         stores.append(store)
     while not any(store.log.is_active for store in stores):
         await asyncio.sleep(0.02)

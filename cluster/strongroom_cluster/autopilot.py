@@ -24,7 +24,7 @@ class AutopilotConfig:
     min_quorum: int = 0
     trailing_entries_max: int = 1000
 
-    def find_error(self) -> str:
+    def find_validation_error(self) -> str:
         """Return Vault's validation error for this configuration, or an empty string if it is valid."""
         if self.cleanup_dead_servers and self.min_quorum < MIN_QUORUM_FOR_CLEANUP:
             return "min_quorum must be set when cleanup_dead_servers is set and it should at least be 3"

@@ -90,7 +90,7 @@ class GroupCommit:
             raise LogFull(self._describe_disk_shortage())
         request_writes = CURRENT_WRITES.get()
         if request_writes is not None:
-            if request_writes.era != self._log.era:
+            if request_writes.store_generation != self._log.store_generation:
                 raise LogBusy("a snapshot was restored concurrently; nothing was written")
             request_writes.record_visible_writes(self._last_future)
         if len(self._queue) >= QUEUE_WRITES_MAX or self._queued_bytes >= QUEUE_BYTES_MAX:

@@ -33,7 +33,7 @@ class _Proposal(NamedTuple):
 class LocalLog:
     """An `OrderedLog` without peers. If a write or an apply fails, it stops and calls `on_failure` once."""
 
-    era = 0  # this log never restores snapshots
+    store_generation = 0  # this log never restores snapshots
 
     def __init__(self, journal: Journal, machine: StateMachine, on_failure: Callable[[BaseException], None]) -> None:
         self._journal = journal

@@ -53,8 +53,8 @@ class OrderedLog(Protocol):
         ...
 
     @property
-    def era(self) -> int:
-        """Return how many times the entire state was replaced. Data read in one era must not be written in another."""
+    def store_generation(self) -> int:
+        """Return how often the whole store was replaced. Data read before a replacement must not be written later."""
         ...
 
     def propose(self, command: bytes) -> asyncio.Future[int]:

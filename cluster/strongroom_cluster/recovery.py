@@ -98,7 +98,7 @@ class StoreDirectory:
         self.live = path / "store"
         self.journal = path / "journal"
         self.format = FORMAT
-        """The format that `write_marker` records. `read_marker` sets it."""
+        """The format that `write_state_marker` records. `read_marker` sets it."""
         self._lock = os.open(path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -146,7 +146,7 @@ class StoreDirectory:
         self.format = marker.format
         return marker
 
-    def write_marker(self, *, is_clean: bool) -> None:
+    def write_state_marker(self, *, is_clean: bool) -> None:
         """Durably record whether the live store is synced and closed."""
         marker = StateMarker(read_boot_id(), is_clean, self.format)
         replace_file(self.path / "state", json.dumps(asdict(marker)).encode())

@@ -49,9 +49,9 @@ class StoreFiles:
         self.checkpointer = checkpointer
         self._timer: asyncio.TimerHandle | None = None
 
-    def start_memory_limit(self) -> None:
+    def start_trimming_memory_map(self) -> None:
         """Start limiting the resident size of the store's memory map."""
-        self._timer = asyncio.get_running_loop().call_later(self.backend.trim(), self.start_memory_limit)
+        self._timer = asyncio.get_running_loop().call_later(self.backend.trim(), self.start_trimming_memory_map)
 
     async def close(self, *, is_clean: bool) -> None:
         """Release all files. With `is_clean`, also sync the store and mark it as cleanly closed."""
@@ -66,7 +66,7 @@ class StoreFiles:
         self.backend.close()
         try:
             if is_clean:
-                self.store_directory.write_marker(is_clean=True)
+                self.store_directory.write_state_marker(is_clean=True)
         except OSError as error:
             _log.warning("cannot record a clean shutdown; the next start recovers the store", reason=str(error))
         finally:
@@ -111,7 +111,7 @@ class LocalStore:
         try:
             await self.log.start()
             if self._files is not None:
-                self._files.start_memory_limit()
+                self._files.start_trimming_memory_map()
         except JournalCorrupt as error:
             raise StoreCorrupt(str(error)) from error
 
@@ -183,6 +183,6 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:
                 f" {applied_index}: files are"
                 " missing; restore the storage directory from a backup, or restore a snapshot into an empty directory"
             )
-        directory.write_marker(is_clean=False)
+        directory.write_state_marker(is_clean=False)
         cleanup.pop_all()
     return backend, journal

@@ -73,7 +73,7 @@ def import_state_into_directory(path: Path, state: ExportedState, local_records:
             _delete_unfinished_import(path)
             _write_files(path, state, local_records)
             directory.format = IMPORTED_FORMAT
-            directory.write_marker(is_clean=True)
+            directory.write_state_marker(is_clean=True)
         except BaseException:
             (path / "state").unlink(missing_ok=True)
             _delete_unfinished_import(path)

@@ -22,11 +22,11 @@ from strongroom_storage.write_future import WriteFuture
 class RequestWrites(msgspec.Struct):
     """The writes of one request. `index` is the log index of its latest committed write, or 0.
 
-    `era` counts replacements of the whole store, such as snapshot restores, and is recorded when the request starts.
-    If the store's count changes later, everything that the request read is stale.
+    `store_generation` counts replacements of the whole store, such as snapshot restores. It is recorded when the
+    request starts. If the store's generation changes later, everything that the request read is stale.
     """
 
-    era: int = 0
+    store_generation: int = msgspec.field(name="era", default=0)
     index: int = 0
     pending: int = 0
     has_unknown_outcome: bool = msgspec.field(name="is_uncertain", default=False)

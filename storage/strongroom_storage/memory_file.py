@@ -40,7 +40,7 @@ def expose_as_file(content: bytes) -> Iterator[str]:
         os.close(descriptor)
 
 
-def check_memory_files() -> None:
+def check_memory_file_support() -> None:
     """Raise OSError with the cause if `expose_as_file` cannot work, as under a seccomp filter or without /proc."""
     with expose_as_file(b"") as path:
         if not os.access(path, os.F_OK):

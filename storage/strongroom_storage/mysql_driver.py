@@ -18,7 +18,7 @@ _PLUGINS: Final = (b"caching_sha2_password", b"sha256_password", b"mysql_native_
 _CLEARTEXT_PLUGINS: Final = frozenset({b"mysql_clear_password", b"mysql_old_password"})
 
 
-class GuardedConnection(aiomysql.Connection):  # type: ignore[misc]  # the driver has no types
+class TLSEnforcingConnection(aiomysql.Connection):  # type: ignore[misc]  # the driver has no types
     """A connection that enforces required TLS, and never sends a plaintext password without TLS.
 
     The driver would fall back to plaintext if the server lacks TLS, and use any authentication plugin that the server

@@ -88,7 +88,7 @@ def test_scale_benchmark_misses_its_targets_if_costs_grow_with_the_number_of_sec
 
 def test_profile_sample_is_attributed_to_the_innermost_request_step():
     outer = "run (asyncio/runners.py:118);Listener._ask (strongroom_node/http/server/listener.py:293)"
-    pipeline = f"{outer};Gateway._here (strongroom_node/ha/gateway.py:191);Pipeline.handle (strongroom_node/core/pipeline.py:50)"
+    pipeline = f"{outer};RequestForwarder._here (strongroom_node/ha/forwarder.py:191);Pipeline.handle (strongroom_node/core/pipeline.py:50)"
     read = (
         f"{pipeline};Pipeline._call_engine (strongroom_node/core/pipeline.py:159);get (strongroom_storage/view.py:34)"
     )

@@ -153,9 +153,9 @@ def test_any_removal_leaves_a_healthy_majority(others: list[PeerStatus], min_quo
     ],
 )
 def test_invalid_config_is_rejected(changes: dict[str, object], message: str) -> None:
-    assert message in AutopilotConfig(**changes).find_error()
-    assert not CONFIG.find_error()
-    assert not CLEANUP_CONFIG.find_error()
+    assert message in AutopilotConfig(**changes).find_validation_error()
+    assert not CONFIG.find_validation_error()
+    assert not CLEANUP_CONFIG.find_validation_error()
 
 
 def test_failure_tolerance_counts_healthy_voters_beyond_the_quorum() -> None:

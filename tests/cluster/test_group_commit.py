@@ -18,7 +18,7 @@ from strongroom_storage.errors import CommitUnknown, LogBusy, LogFailed, LogFull
 class SlowLog:
     """A log whose proposals the test resolves."""
 
-    era = 0
+    store_generation = 0
 
     def __init__(self) -> None:
         self.is_active = True
@@ -330,10 +330,10 @@ async def test_queued_writes_are_rejected_when_the_store_is_replaced() -> None:
 async def test_request_that_started_before_a_restore_cannot_open_a_transaction() -> None:
     log = SlowLog()
     commit = GroupCommit(log, FakeClock(1.0))
-    token = CURRENT_WRITES.set(RequestWrites(era=0))
+    token = CURRENT_WRITES.set(RequestWrites(store_generation=0))
     try:
         commit.admit()
-        log.era = 1
+        log.store_generation = 1
         with pytest.raises(LogBusy, match="restored"):
             commit.admit()
     finally:

@@ -34,7 +34,7 @@ def running_store(request, tmp_path):
             store = open_raft_store(tmp_path, RaftSettings("a", "127.0.0.1", free_port(), "127.0.0.1:1"))
             if not store.log.members.addresses:
                 store.bootstrap()
-            await store.enter(None)
+            await store.start_raft(None)
         elif url:
             name, settings = build_storage_settings(url, table)
             dialect = find_storage(name).build_dialect(settings)

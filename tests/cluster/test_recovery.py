@@ -74,7 +74,7 @@ def test_store_directory_is_locked_exclusively(tmp_path: Path) -> None:
 def test_state_marker_round_trips_and_a_corrupt_one_counts_as_unclean(tmp_path: Path) -> None:
     directory = StoreDirectory(tmp_path)
     assert directory.read_marker() is None
-    directory.write_marker(is_clean=True)
+    directory.write_state_marker(is_clean=True)
     assert directory.read_marker() == StateMarker(read_boot_id(), is_clean=True)
     for corrupt in (b"", b"{}", b"[]", b"\xff", b'{"boot": 1'):
         (tmp_path / "state").write_bytes(corrupt)

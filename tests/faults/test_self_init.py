@@ -86,8 +86,8 @@ def require_one_cluster(cluster):
 def test_nodes_that_start_together_form_one_cluster_and_audit_its_initialization(cluster):
     start_together(cluster, cluster)
     require_one_cluster(cluster)
-    (founder,) = [node for node in cluster if "running the initialize requests" in node.log]
-    entries = map(json.loads, (founder.folder / "audit.log").read_text().splitlines())
+    (bootstrap_node,) = [node for node in cluster if "running the initialize requests" in node.log]
+    entries = map(json.loads, (bootstrap_node.folder / "audit.log").read_text().splitlines())
     assert "auth/userpass/users/admin" in [entry["request"]["path"] for entry in entries]
 
 
@@ -116,49 +116,49 @@ def test_raft_nodes_wait_for_all_peers_before_they_initialize_a_cluster(cluster)
 @pytest.mark.parametrize("storage", ["raft", "postgresql", "mysql"])
 @pytest.mark.parametrize("step", STEPS)
 def test_nodes_form_exactly_one_cluster_if_the_initializing_node_is_killed(cluster, storage, step):
-    founder, *others = cluster
+    bootstrap_node, *others = cluster
     if storage == "raft":
         start_together(cluster, others)
-    start_interrupted(cluster, founder, step, "SIGKILL")
-    cluster.wait(lambda: not founder.is_running, "the founder is killed")
-    assert founder.process.returncode == -9
+    start_interrupted(cluster, bootstrap_node, step, "SIGKILL")
+    cluster.wait(lambda: not bootstrap_node.is_running, "the bootstrap node is killed")
+    assert bootstrap_node.process.returncode == -9
     start_together(cluster, [node for node in cluster if not node.is_running])
     require_one_cluster(cluster)
-    assert not (founder.data / "initialize").exists()
+    assert not (bootstrap_node.data / "initialize").exists()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("storage", ["postgresql", "mysql"])
 @pytest.mark.parametrize("step", ["requests done", "log acquired"])
 def test_initializing_node_that_resumes_after_a_pause_does_not_overwrite_the_new_cluster(cluster, step):
-    founder, *others = cluster
+    bootstrap_node, *others = cluster
     with ThreadPoolExecutor() as threads:
-        starting = threads.submit(start_interrupted, cluster, founder, step, "SIGSTOP")
-        cluster.wait(lambda: "running the initialize requests" in founder.log, "the founder leads")
+        starting = threads.submit(start_interrupted, cluster, bootstrap_node, step, "SIGSTOP")
+        cluster.wait(lambda: "running the initialize requests" in bootstrap_node.log, "the bootstrap node leads")
         start_together(cluster, others)
         cluster.wait(lambda: 200 in map(cluster.health, others), "another node has initialized")
         cluster_id = (
             others[0].request("GET", "sys/seal-status").body.get("cluster_id")
             or others[1].request("GET", "sys/seal-status").body["cluster_id"]
         )
-        cluster.resume(founder)
+        cluster.resume(bootstrap_node)
         starting.result()
     assert require_one_cluster(cluster) == cluster_id
 
 
 @pytest.mark.slow
 def test_initializing_node_that_lost_its_disk_waits_for_its_cluster_and_rejoins(cluster):
-    founder, *others = cluster
+    bootstrap_node, *others = cluster
     start_together(cluster, cluster)
     cluster_id = require_one_cluster(cluster)
     cluster.wait(lambda: len(cluster.voters()) == 3, "all nodes vote")
     for node in cluster:
         cluster.kill(node)
-    cluster.wipe(founder)
-    cluster.start(founder)
-    wait_for_reason(cluster, founder, "a cluster may already exist")
+    cluster.wipe(bootstrap_node)
+    cluster.start(bootstrap_node)
+    wait_for_reason(cluster, bootstrap_node, "a cluster may already exist")
     cluster.start(others[0])
-    wait_for_reason(cluster, founder, f"{others[0].address} belongs to a cluster")
+    wait_for_reason(cluster, bootstrap_node, f"{others[0].address} belongs to a cluster")
     cluster.start(others[1])
     assert require_one_cluster(cluster) == cluster_id
 
@@ -204,16 +204,16 @@ def test_restored_snapshot_replaces_the_initial_state_and_self_init_does_not_run
 
 @pytest.mark.slow
 def test_failed_initialize_request_stops_the_node_and_a_corrected_stanza_succeeds(cluster):
-    founder, *others = cluster
+    bootstrap_node, *others = cluster
     start_together(cluster, others)
-    stanzas = founder.extra
-    founder.extra = stanzas.replace('type = "userpass"', 'type = "odd"')
+    stanzas = bootstrap_node.extra
+    bootstrap_node.extra = stanzas.replace('type = "userpass"', 'type = "odd"')
     with suppress(ServerDidNotStart):
-        cluster.start(founder)
-    assert founder.process.wait(60) == 1
+        cluster.start(bootstrap_node)
+    assert bootstrap_node.process.wait(60) == 1
     assert re.search(
-        r'error initializing the server: \S+server.hcl:\d+:3: initialize "people", request "method"', founder.log
+        r'error initializing the server: \S+server.hcl:\d+:3: initialize "people", request "method"', bootstrap_node.log
     )
-    founder.extra = stanzas
-    cluster.start(founder)
+    bootstrap_node.extra = stanzas
+    cluster.start(bootstrap_node)
     require_one_cluster(cluster)

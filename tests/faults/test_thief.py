@@ -25,8 +25,8 @@ from strongroom_cluster.tls.certificates import ClusterCA, issue_node_certificat
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
 from strongroom_node.ha.cluster import ECHO
 from strongroom_node.ha.cluster_ca import StoredCA
+from strongroom_node.ha.node_records import NodeRecord
 from strongroom_node.ha.root_key_distribution import ROOT_KEY_REQUEST
-from strongroom_node.ha.roster import NodeRecord
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.seals.shamir import ShamirSeal
 from strongroom_node.tokens import batch

@@ -53,7 +53,7 @@ def read_every_field(decode, original, getters, names, data):
             for name in names:
                 with suppress(FormatInvalid):
                     getattr(fields, getter)(name)
-        list(fields.iter_unread())
+        list(fields.iter_unread_fields())
 
 
 def decompress_record(original, data):

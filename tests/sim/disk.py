@@ -137,7 +137,7 @@ class SimMachine:
         self.fails: Any = bool
         self.disk: SimDisk
         self.stages = SimStages(self)
-        self.era = 0
+        self.store_generation = 0
 
     def members(self) -> bytes | None:
         return self.config
@@ -166,7 +166,7 @@ class SimMachine:
         disk.restoring = index
         disk.crash_point("amid restore")
         self.registers = registers
-        self.era += 1
+        self.store_generation += 1
         disk.restoring = 0
         del disk.stages[stage]
 

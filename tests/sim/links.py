@@ -32,7 +32,7 @@ class Result:
 def simulate(nodes: int, round_trip_ms: float, multiplier: int = 1, seconds: float = SECONDS) -> Result:
     """Simulate a cluster whose links have a mean round trip of `round_trip_ms`."""
     default_timings = sim.TIMINGS
-    sim.TIMINGS = RaftTimings(tick_seconds=default_timings.tick_seconds).scaled(multiplier)
+    sim.TIMINGS = RaftTimings(tick_interval_seconds=default_timings.tick_interval_seconds).scaled(multiplier)
     try:
         world = build_fault_free_world(nodes, delay_mean=round_trip_ms / 2000, sync_mean=SYNC_SECONDS, registers=8)
         wait_for_leader(world)

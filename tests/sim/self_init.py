@@ -1,6 +1,6 @@
 """Simulate Raft nodes that start from one configuration: `python -m sim.self_init SEEDS [FIRST_SEED]`.
 
-The real `FounderElection` decides. Each query of a poll, each write and each step of a join is a separate event, and
+The real `BootstrapElection` decides. Each query of a poll, each write and each step of a join is a separate event, and
 between any two a node may be killed, lose its disk or be partitioned. A cluster is modelled as its ID on a disk.
 """
 
@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from sim.history import Violation
 
-from strongroom_node.ha.join.founder import FounderElection, NodeState
+from strongroom_node.ha.join.bootstrap_election import BootstrapElection, NodeState
 
 HOSTILE_STEPS = 600
 CALM_STEPS = 3000
@@ -55,7 +55,7 @@ class SimNode:
                     target.election.build_report(target.storage) if is_reachable else "timeout"
                 )
                 yield
-            if self.election.decide(self.storage, poll_results).is_founder:
+            if self.election.decide(self.storage, poll_results).is_bootstrap_node:
                 yield  # the requests run
                 self.has_log = True
                 yield
@@ -77,7 +77,7 @@ class SimNode:
 
 
 class SelfInitWorld:
-    def __init__(self, seed: int, election_type: type[FounderElection] = FounderElection) -> None:
+    def __init__(self, seed: int, election_type: type[BootstrapElection] = BootstrapElection) -> None:
         self.rng = rng = random.Random(seed)
         self.election_type = election_type
         self.generates_ids = rng.random() < 0.5
@@ -92,10 +92,10 @@ class SelfInitWorld:
     def can_reach(self, source: SimNode, target: SimNode) -> bool:
         return bool(target.tasks) and (source.address, target.address) not in self.cut_links
 
-    def create_cluster(self, founder: SimNode) -> int:
+    def create_cluster(self, bootstrap_node: SimNode) -> int:
         holders = [node.address for node in self.nodes if node.cluster is not None]
         if holders:
-            raise Violation(f"{founder.address} initialized a second cluster; the first is on {holders}")
+            raise Violation(f"{bootstrap_node.address} initialized a second cluster; the first is on {holders}")
         self.counts["clusters"] += 1
         return self.counts["clusters"]
 

@@ -315,7 +315,7 @@ class SiteWorld:
             patch.dict(FileJournal.__init__.__kwdefaults__, segment_bytes=16 << 10),
             patch.object(replication, "KEEP_LOG_BYTES_MIN", 1),
             patch.object(history, "TAIL_BYTES_MAX", rng.choice([1, 8 << 10, 1 << 20])),
-            patch.object(sender, "SHIPMENT_BYTES_MAX", rng.choice([2 << 10, 8 << 10, 1 << 20])),
+            patch.object(sender, "PULL_BYTES_MAX", rng.choice([2 << 10, 8 << 10, 1 << 20])),
             patch.object(sender, "COPY_PART_BYTES", rng.choice([1, 1 << 20])),
         ]
 
@@ -371,4 +371,4 @@ class SiteWorld:
             await self._attempt(self._repair)
             await asyncio.sleep(0.5)
         self._raise_violation()
-        self.counts["full copies"] += sum(site.state.copies for site in self.sites)
+        self.counts["full copies"] += sum(site.state.full_copy_count for site in self.sites)

@@ -2,10 +2,10 @@ import pytest
 from sim.history import Violation
 from sim.self_init import SelfInitWorld
 
-from strongroom_node.ha.join.founder import FounderElection
+from strongroom_node.ha.join.bootstrap_election import BootstrapElection
 
 
-def run_schedules(seeds, election_type=FounderElection):
+def run_schedules(seeds, election_type=BootstrapElection):
     for seed in seeds:
         try:
             SelfInitWorld(seed, election_type).run()
@@ -18,12 +18,12 @@ def test_nodes_form_exactly_one_cluster_despite_kills_partitions_and_lost_disks(
     run_schedules(range(count))
 
 
-class IgnoresOtherCandidates(FounderElection):
+class IgnoresOtherCandidates(BootstrapElection):
     def _find_reason_to_defer(self, _storage, _others):
         return ""
 
 
-class IgnoresUnreachableNodes(FounderElection):
+class IgnoresUnreachableNodes(BootstrapElection):
     def decide(self, storage, poll_results):
         return super().decide(
             storage, {address: report for address, report in poll_results.items() if report != "timeout"}
@@ -32,6 +32,6 @@ class IgnoresUnreachableNodes(FounderElection):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("election_type", [IgnoresOtherCandidates, IgnoresUnreachableNodes])
-def test_simulator_detects_a_second_cluster_if_the_founder_election_is_weakened(election_type):
+def test_simulator_detects_a_second_cluster_if_the_bootstrap_election_is_weakened(election_type):
     with pytest.raises(Violation, match="second cluster"):
         run_schedules(range(20_000), election_type)

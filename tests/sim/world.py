@@ -29,7 +29,7 @@ from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.record import KIND_COMMAND, KIND_RESTORE
 from strongroom_cluster.stalls.notices import HEARTBEAT_INTERVAL_SECONDS, STALL_SECONDS_MAX, is_tolerated_stall
 
-TIMINGS = RaftTimings(tick_seconds=0.025)
+TIMINGS = RaftTimings(tick_interval_seconds=0.025)
 NEVER = 1e9
 
 
@@ -310,7 +310,7 @@ class SimNode:
         assert self.core is not None
         self.core.record_free_space(0 if "low" in self.full else 1 << 40)
         self._run_iteration()
-        self.later(TIMINGS.tick_seconds, self._tick)
+        self.later(TIMINGS.tick_interval_seconds, self._tick)
 
     def _run_iteration(self) -> None:
         self._is_wake_scheduled = False

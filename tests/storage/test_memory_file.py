@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from strongroom_storage.memory_file import check_memory_files, create_memory_file, expose_as_file
+from strongroom_storage.memory_file import check_memory_file_support, create_memory_file, expose_as_file
 
 
 def test_memory_file_is_readable_only_inside_the_with_block(monkeypatch):
@@ -28,4 +28,4 @@ def test_child_processes_do_not_inherit_the_file():
 def test_missing_memfd_create_in_libc_is_reported(monkeypatch):
     monkeypatch.setattr(ctypes, "CDLL", lambda *_arguments, **_options: object())
     with pytest.raises(OSError, match="the C library has no memfd_create"):
-        check_memory_files()
+        check_memory_file_support()

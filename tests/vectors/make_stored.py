@@ -95,11 +95,11 @@ def encode_cluster_records():
     from strongroom_cluster.autopilot import AutopilotConfig
     from strongroom_node.audit.anchors import Anchor
     from strongroom_node.audit.table import Device
-    from strongroom_node.ha.roster import NodeRecord
+    from strongroom_node.ha import roster  # the module's name in the first release
 
     device = Device(uuid="u", path="file/", type="file", options={"file_path": "/var/log/a"}, salt=b"s")
     records = {
-        "core/raft/nodes/n1": NodeRecord(api_address="https://n1:8200", cluster_address="n1:8201", version="1"),
+        "core/raft/nodes/n1": roster.NodeRecord(api_address="https://n1:8200", cluster_address="n1:8201", version="1"),
         "core/raft/authorities": [StoredAuthority(certificate=b"c", key=b"k", made=NOW)],
         "core/raft/autopilot": AutopilotConfig(min_quorum=3),
         "core/raft/snapshot-auto/daily": Schedule(interval=86400, storage_type="local", local_max_space=1 << 30),

@@ -19,7 +19,7 @@ from strongroom_cluster.archive.tar import ArchiveInvalid
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 from strongroom_cluster.membership import Members
 from strongroom_storage.crypto.entropy import random_bytes
-from strongroom_storage.entry import GENERATION_PREFIX, RESERVED
+from strongroom_storage.entry import GENERATION_PREFIX, RESERVED_PREFIX
 
 META_FILE: Final = "meta.json"
 STATE_FILE: Final = "state.bin"
@@ -87,7 +87,7 @@ def is_archived(key: bytes) -> bool:
     The log position and the membership are specific to one cluster, and are excluded. Generation counters are included,
     because a restore must set each counter above its archived value.
     """
-    return not key.startswith(RESERVED) or key.startswith(GENERATION_PREFIX)
+    return not key.startswith(RESERVED_PREFIX) or key.startswith(GENERATION_PREFIX)
 
 
 def encode_meta(
@@ -155,7 +155,7 @@ def verify_sums(sums: bytes, digests: Mapping[str, str]) -> None:
         raise ArchiveInvalid(f"the snapshot is corrupt: its content does not match {SUMS_FILE}")
 
 
-class SumsSealer:
+class ChecksumAuthenticator:
     """Creates one `SHA256SUMS.sealed`, which proves possession of the root key. Holds only a derived key."""
 
     def __init__(self, root_key: bytes) -> None:
@@ -168,7 +168,7 @@ class SumsSealer:
 
     def __repr__(self) -> str:
         """Return a placeholder that hides the key."""
-        return "<SumsSealer>"
+        return "<ChecksumAuthenticator>"
 
 
 def is_authenticated_by(root_key: bytes, sums: bytes, sealed_sums: bytes) -> bool:

@@ -29,7 +29,7 @@ from strongroom_storage.entry import (
     INDEX,
     KEY_BYTES_MAX,
     KEYRING_KEY,
-    RESERVED,
+    RESERVED_PREFIX,
     VALUE_BYTES_MAX,
 )
 from strongroom_storage.errors import FrameInvalid, StoreCorrupt
@@ -150,7 +150,7 @@ def read_archive_records(
 
 def _validate_records(records: list[tuple[bytes, bytes]], snapshot_index: int) -> None:
     for key, record in records:
-        if key.startswith(RESERVED):
+        if key.startswith(RESERVED_PREFIX):
             if key not in _GENERATION_KEYS or len(record) != INDEX.size or INDEX.unpack(record)[0] > _GENERATION_MAX:
                 raise ArchiveInvalid("the snapshot has unsupported records: it was created by a newer version")
         elif len(key) > KEY_BYTES_MAX or not BODY_OFFSET < len(record) <= _RECORD_BYTES_MAX:
@@ -165,7 +165,7 @@ def _stage_records(draft: StageDraft, context: RestoreContext, records: list[tup
     for key, record in records:
         if key.startswith(context.local_prefixes):
             continue
-        is_newer = not key.startswith(RESERVED) and INDEX.unpack_from(record)[0] > context.index
+        is_newer = not key.startswith(RESERVED_PREFIX) and INDEX.unpack_from(record)[0] > context.index
         staged.append((key, INDEX.pack(context.index) + record[FLAGS_OFFSET:] if is_newer else record))
     if staged:
         draft.append(staged)

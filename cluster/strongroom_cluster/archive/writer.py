@@ -7,10 +7,10 @@ from struct import Struct
 from typing import Final
 
 from strongroom_cluster.archive import layout, tar
-from strongroom_cluster.archive.layout import ArchiveOrigin, RecordCount, SumsSealer
+from strongroom_cluster.archive.layout import ArchiveOrigin, ChecksumAuthenticator, RecordCount
 from strongroom_cluster.membership import Members
 from strongroom_cluster.snapshots.stream import ReadView, StreamSizeCounter, stream_snapshot
-from strongroom_storage.entry import RESERVED
+from strongroom_storage.entry import RESERVED_PREFIX
 
 # Keys compress, but ciphertext does not. Measured: with 1,000-byte records compression saves 7 % at 40 MB/s, and with
 # 100-byte records 50 % at 100 MB/s. The state is therefore compressed only if its mean record size is below this limit.
@@ -41,13 +41,13 @@ class ArchiveWriter:
         position: tuple[int, int],
         members: Members,
         origin: ArchiveOrigin,
-        sealer: SumsSealer,
+        authenticator: ChecksumAuthenticator,
     ) -> None:
         self._read_view = read_view
         self._position = position
         self._members = members
         self._origin = origin
-        self._sealer = sealer
+        self._authenticator = authenticator
         self._counts: dict[str, RecordCount] = {}
         self._size_counter = StreamSizeCounter()
         self.state_bytes = 0
@@ -82,7 +82,7 @@ class ArchiveWriter:
         size_counter = self._size_counter
         add = size_counter.add
         bytes_at_last_keepalive = records = size = 0
-        prefix = RESERVED
+        prefix = RESERVED_PREFIX
         for key, record in self._iter_records():
             add(key, record)
             if not key.startswith(prefix):
@@ -97,7 +97,7 @@ class ArchiveWriter:
 
     def _add_prefix_totals(self, prefix: bytes, records: int, size: int) -> None:
         """Add the count and size of consecutive records with one key prefix to that prefix's totals."""
-        if prefix == RESERVED:
+        if prefix == RESERVED_PREFIX:
             return
         counts, name = self._counts, prefix.decode("utf-8", "replace")
         if name not in counts and len(counts) >= _PREFIXES_MAX:
@@ -123,7 +123,7 @@ class ArchiveWriter:
             {layout.META_FILE: hashlib.sha256(meta).hexdigest(), layout.STATE_FILE: digest.hexdigest()}
         )
         yield from self._encode_file(layout.SUMS_FILE, sums)
-        yield from self._encode_file(layout.SEALED_SUMS_FILE, self._sealer.seal(sums))
+        yield from self._encode_file(layout.SEALED_SUMS_FILE, self._authenticator.seal(sums))
         yield tar.END_MARKER
 
     def _encode_file(self, name: str, content: bytes) -> Iterator[bytes]:

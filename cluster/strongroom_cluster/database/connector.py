@@ -10,7 +10,7 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.database.decision import CopyPosition, describe_divergence
+from strongroom_cluster.database.decision import LocalCopyPosition, describe_divergence
 from strongroom_cluster.database.port import (
     DatabaseDialect,
     DatabaseRejected,
@@ -41,7 +41,7 @@ class DatabaseConnector:
     """Opens sessions for the node `node_id`, and checks each against the position of the node's local copy."""
 
     def __init__(
-        self, dialect: DatabaseDialect, get_position: Callable[[], CopyPosition], directory: Path, node_id: str
+        self, dialect: DatabaseDialect, get_position: Callable[[], LocalCopyPosition], directory: Path, node_id: str
     ) -> None:
         self.format = OLDEST_FORMAT
         """The latest storage format that all nodes support, as last read from the database. It never decreases."""
@@ -172,7 +172,7 @@ class DatabaseConnector:
             raise LocalCopyDiverged(reason)
         self.history_id = extent.history_id
         self.is_position_verified = not copy_position.index or extent.term is not None
-        for risk in session.risks:
+        for risk in session.durability_risks:
             if risk not in self._logged_risks:
                 self._logged_risks.add(risk)
                 _log.warning(risk)

@@ -56,7 +56,7 @@ def is_leadership_free(leader_row: LeaderRow, disconnected_seconds: float) -> bo
 
 
 @dataclass(frozen=True, slots=True)
-class CopyPosition:
+class LocalCopyPosition:
     """The position of a local copy: the index and term of its last entry, and the history ID of its log."""
 
     index: int
@@ -74,7 +74,7 @@ class LogExtent:
     format: int = OLDEST_FORMAT
 
 
-def describe_divergence(position: CopyPosition, extent: LogExtent, directory: str) -> str:
+def describe_divergence(position: LocalCopyPosition, extent: LogExtent, directory: str) -> str:
     """Explain how a copy diverges from the database and how to fix it, or return an empty string if it matches.
 
     A diverged copy must not serve requests.

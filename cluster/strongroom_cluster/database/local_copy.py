@@ -7,17 +7,17 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.database.decision import CopyPosition
+from strongroom_cluster.database.decision import LocalCopyPosition
 from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.record import KIND_COMMAND, KIND_NOOP
 from strongroom_cluster.recovery import StoreDirectory, read_boot_id
 from strongroom_storage.backends.lmdb import LMDBBackend
-from strongroom_storage.entry import RESERVED
+from strongroom_storage.entry import RESERVED_PREFIX
 
 _log = structlog.get_logger("strongroom.database")
 
-HISTORY_KEY: Final = RESERVED + b"history"
+HISTORY_KEY: Final = RESERVED_PREFIX + b"history"
 NOOP_ENTRY: Final = bytes([KIND_NOOP])
 """The no-op entry that starts a term."""
 
@@ -32,29 +32,29 @@ def open_backend(directory: StoreDirectory) -> LMDBBackend:
         _log.warning("local copy discarded after an unclean reboot; reloading it from the database")
         shutil.rmtree(directory.live, ignore_errors=True)
     directory.live.mkdir(mode=0o700, exist_ok=True)
-    directory.write_marker(is_clean=False)
+    directory.write_state_marker(is_clean=False)
     return LMDBBackend(directory.live)
 
 
 class LocalCopy:
     """Applies entries to the local copy.
 
-    `era` counts how often the entire copy was replaced. The `on_replaced` callbacks run after each replacement.
+    `store_generation` counts replacements of the entire copy. The `on_replaced` callbacks run after each one.
     """
 
     def __init__(self, backend: LMDBBackend) -> None:
         self.machine = StateMachine(backend)
         self.backend = backend
-        self.era = 0
+        self.store_generation = 0
         self.applied_bytes = 0  # since startup
         self.is_restored = False
         self.on_replaced: list[Callable[[], None]] = []
 
     @property
-    def position(self) -> CopyPosition:
+    def position(self) -> LocalCopyPosition:
         """Return the position of the last applied entry."""
         history_id = self.backend.get(HISTORY_KEY) or b""
-        return CopyPosition(self.machine.applied_index, self.machine.applied_term, history_id.decode())
+        return LocalCopyPosition(self.machine.applied_index, self.machine.applied_term, history_id.decode())
 
     def record_history_id(self, history_id: str) -> None:
         """Record the history ID, the random ID of the database's log, unless the copy already has one."""
@@ -77,7 +77,7 @@ class LocalCopy:
         old_file = self.backend.replace_with(file)
         old_file.unlink(missing_ok=True)
         self.machine.reload()
-        self.era += 1
+        self.store_generation += 1
         self.is_restored = is_restored
         for listener in self.on_replaced:
             listener()

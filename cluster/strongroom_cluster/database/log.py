@@ -70,7 +70,7 @@ class DatabaseLog(NotifyingLog):
         self.leader: str | None = None
         """The leader's ID, as known to this node."""
         self.leader_address = ""
-        self.traceable_term = 0
+        self.term_if_leader_tags_writes = 0
         """The known leader's term, or 0. A standby needs it to recognize its forwarded writes in the log."""
         self.addresses: Mapping[str, str] = {}
         """The members and their addresses. The node layer sets them, because only it can decrypt the store."""
@@ -145,9 +145,9 @@ class DatabaseLog(NotifyingLog):
         return self._copy.is_restored
 
     @property
-    def era(self) -> int:
+    def store_generation(self) -> int:
         """Return how many times the entire state was replaced on this node."""
-        return self._copy.era
+        return self._copy.store_generation
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
         """Append a command; see `OrderedLog`."""
@@ -206,7 +206,7 @@ class DatabaseLog(NotifyingLog):
     # The StallParticipant interface
 
     @property
-    def stall_term(self) -> int:
+    def term_for_stall_notices(self) -> int:
         """Return the term in which this node leads, or 0 if it is a standby or is disconnected from the database."""
         return self._leader_lease.term if self._leader_lease.is_connected else 0
 
@@ -395,7 +395,7 @@ class DatabaseLog(NotifyingLog):
         self.leader_address = leader_row.address
         self._lease_holder = leader_row.holder
         has_leader = leader_row.is_connected and abs(leader_row.seconds_since_renewal) <= LEASE_SECONDS
-        self.traceable_term = leader_row.term if has_leader else 0
+        self.term_if_leader_tags_writes = leader_row.term if has_leader else 0
         self._set_leader(leader_row.holder if has_leader and leader_row.holder else None)
 
     def _set_leader(self, leader: str | None) -> None:

@@ -79,7 +79,7 @@ class DatabaseSession(Protocol):
         """Return whether the connection is open."""
 
     @property
-    def risks(self) -> Sequence[str]:
+    def durability_risks(self) -> Sequence[str]:
         """Return a warning for each setting of the server that can lose acknowledged writes."""
 
     @property

@@ -141,7 +141,7 @@ class DatabaseStore:
             raise StoreCorrupt(str(error)) from error
         except ClusterError as error:
             raise StorageError(f"the database cannot be used: {error}") from error
-        self._files.start_memory_limit()
+        self._files.start_trimming_memory_map()
 
     def connect(self, credentials: NodeCredentials) -> None:
         """Open the cluster port, or renew its certificate if it is open. Raises OSError if the address is in use."""
@@ -227,9 +227,9 @@ def open_database_store(
         If the node loses leadership while it loads a restored snapshot, it calls this function again as a follower.
         Only the first call loads the snapshot.
         """
-        era = copy.era
+        initial_generation = copy.store_generation
         async with load_lock:
-            if copy.era != era:
+            if copy.store_generation != initial_generation:
                 return
             load_session = session or await database.open()
             try:

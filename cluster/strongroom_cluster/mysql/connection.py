@@ -19,7 +19,7 @@ from strongroom_cluster.mysql.address import MySQLAddress
 from strongroom_cluster.mysql.schema import quote_text
 from strongroom_cluster.mysql.server import VARIABLES, ServerProfile, assess_server, is_off
 from strongroom_cluster.stalls.timer import SteppedTimer
-from strongroom_storage.mysql_driver import NO_TLS, UNSUPPORTED_PLUGIN, GuardedConnection
+from strongroom_storage.mysql_driver import NO_TLS, UNSUPPORTED_PLUGIN, TLSEnforcingConnection
 
 TRANSFER_BYTES_PER_SECOND_MIN: Final = 2 << 20
 """The transfer rate from which a statement's timeout is computed. We measured 8 MiB per second on a busy server."""
@@ -61,7 +61,7 @@ class StatementFailed(DatabaseRejected):
         self.code = code
 
 
-class _Driver(GuardedConnection):
+class _Driver(TLSEnforcingConnection):
     """The driver's connection, with the access to its internals that the storage needs."""
 
     _reader: Any

@@ -57,7 +57,7 @@ class ServerProfile:
     """Whether a commit is on disk before other sessions can read it. If not, they can read it during the fsync."""
     is_synchronous: bool
     """Whether a commit waits for another server. A former primary then cannot commit, but still serves queries."""
-    risks: tuple[str, ...]
+    durability_risks: tuple[str, ...]
 
 
 def assess_server(variables: Mapping[str, str]) -> ServerProfile:
@@ -71,7 +71,7 @@ def assess_server(variables: Mapping[str, str]) -> ServerProfile:
         packet_bytes_max=int(variables["max_allowed_packet"]),
         are_reads_durable=variables.get("log_bin") == "ON" and variables.get("sync_binlog") == "1",
         is_synchronous=is_semisync or bool(variables.get("group_replication_group_name")),
-        risks=tuple(_list_risks(variables)),
+        durability_risks=tuple(_list_risks(variables)),
     )
 
 

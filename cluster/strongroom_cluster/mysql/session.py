@@ -70,9 +70,9 @@ class MySQLSession:
         return self._connection.is_open
 
     @property
-    def risks(self) -> Sequence[str]:
+    def durability_risks(self) -> Sequence[str]:
         """Return the warnings about the server's variables."""
-        return self._connection.profile.risks
+        return self._connection.profile.durability_risks
 
     @property
     def batch_bytes_max(self) -> int:

@@ -14,12 +14,12 @@ class PostgresqlDialect:
 
     name = "postgresql"
 
-    def __init__(self, address: DatabaseAddress, table: str, *, may_create: bool = True) -> None:
+    def __init__(self, address: DatabaseAddress, table: str, *, may_create_tables: bool = True) -> None:
         """Use `table` as the prefix of the table names. Raises TablePrefixInvalid."""
         self.server_count = len(address.servers)
         self._address = address
         process_id = int.from_bytes(random_bytes(4), "big") >> 1
-        self._context = SessionContext(table, may_create, process_id, build_statements(table))
+        self._context = SessionContext(table, may_create_tables, process_id, build_statements(table))
         self._session_mode_servers: set[int] = set()  # indexes of the servers that passed `require_session_mode`
 
     async def connect(self, server: int, node_id: str) -> DatabaseSession:
@@ -29,8 +29,8 @@ class PostgresqlDialect:
             await require_session_mode(self._address, host_port, application_name)
             self._session_mode_servers.add(server)
         connection = await connect(self._address, host_port, application_name)
-        risks = list_durability_risks(connection.fsync, connection.standby_names, self.server_count)
-        return PostgresqlSession(connection, self._context, node_id, risks)
+        durability_risks = list_durability_risks(connection.fsync, connection.standby_names, self.server_count)
+        return PostgresqlSession(connection, self._context, node_id, durability_risks)
 
     async def close(self) -> None:
         """Do nothing, because each lock belongs to a session and is released when that session closes."""

@@ -24,7 +24,7 @@ class SessionContext:
     """The state that all sessions of a node share."""
 
     table: str
-    may_create: bool
+    may_create_tables: bool
     process_id: int  # a random ID of this process
     statements: Statements  # usable once `create_tables` has found the schema
     has_synchronous_standbys: bool = False
@@ -37,9 +37,9 @@ class PostgresqlSession:
     batch_bytes_max = BATCH_BYTES_MAX
 
     def __init__(
-        self, connection: PostgresqlConnection, context: SessionContext, node_id: str, risks: Sequence[str]
+        self, connection: PostgresqlConnection, context: SessionContext, node_id: str, durability_risks: Sequence[str]
     ) -> None:
-        self.risks = risks
+        self.durability_risks = durability_risks
         self._connection = connection
         self._query = connection.query
         self._context = context
@@ -63,7 +63,7 @@ class PostgresqlSession:
         """Find the tables on the role's search path, or create them in its first schema."""
         find_schema, schemas, context = self._sql.find_schema, self._connection.schemas, self._context
         if not (rows := await self._query(find_schema, schemas)):
-            if not context.may_create:
+            if not context.may_create_tables:
                 raise DatabaseRejected("the tables do not exist, and skip_create_table prevents creating them")
             if not schemas:
                 raise DatabaseRejected("the search_path has no schema that this role may use for the tables")

@@ -137,7 +137,7 @@ class ClusterConfiguration:
         if self.members.format >= LATEST_FORMAT and self.quorum_recovery is None:
             return None
         common_format = find_common_format(self.members, self._context.name, self.connected)
-        is_committed = self._context.journal.members_index <= self._raft.commit_index
+        is_committed = self._context.journal.configuration_index <= self._raft.commit_index
         if is_committed and (self.is_recovering_quorum or common_format > self.members.format):
             return replace(self.members, format=common_format)
         return None
@@ -162,7 +162,7 @@ class ClusterConfiguration:
         progress = self.progress.get(peer)
         if progress is not None and progress.match_index:
             progress.restart(progress.match_index + 1)
-        self.update_cluster_disks()
+        self.update_cluster_disk_status()
 
     def disconnect(self, peer: str) -> None:
         """Record that a peer is unreachable."""
@@ -171,7 +171,7 @@ class ClusterConfiguration:
         progress = self.progress.get(peer)
         if progress is not None:
             progress.end_snapshot()
-        self.update_cluster_disks()
+        self.update_cluster_disk_status()
 
     def list_peers(self) -> list[PeerStatus]:
         """Return the status of the members. Only a leader reports nodes other than itself."""
@@ -215,7 +215,7 @@ class ClusterConfiguration:
             }
             self._update_peers()
 
-    def update_cluster_disks(self) -> None:
+    def update_cluster_disk_status(self) -> None:
         """Recompute whether disk space allows commands to be committed. Call whenever that may have changed."""
         voters, progress = self.members.voters, self.progress
         peer_statuses = [progress[name].disk_status for name in voters if name in self.connected and name in progress]
@@ -240,4 +240,4 @@ class ClusterConfiguration:
         voters = set(self.members.voters) - {self._context.name}
         self._raft.set_nodes(voters, set(addresses) - voters)
         self._context.network.set_peers(addresses)
-        self.update_cluster_disks()
+        self.update_cluster_disk_status()

@@ -104,12 +104,13 @@ class StagedStates(Protocol):
 class ReplicatedStateMachine(Protocol):
     """The state machine, which applies commands and supports snapshots.
 
-    `stages` holds the staged snapshots that a restore can install. `era` counts replacements of the entire state.
+    `stages` holds the staged snapshots that a restore can install.
+    `store_generation` counts replacements of the entire state.
     `is_restored` is true if the last replacement was a restore rather than a leader's snapshot.
     """
 
     stages: StagedStates
-    era: int
+    store_generation: int
     is_restored: bool
 
     @property

@@ -101,7 +101,7 @@ class RaftCore:
         return len(self.configuration.members.voters) == 1 and self.raft.is_established_leader and self.failure is None
 
     @property
-    def is_replicating(self) -> bool:
+    def needs_follower_acks(self) -> bool:
         """Return whether this node is the leader and needs acknowledgments from other voters to commit an entry."""
         return self.raft.is_leader and len(self.configuration.members.voters) > 1
 
@@ -138,7 +138,7 @@ class RaftCore:
         Raises MembershipChangeRejected or ProposalRejected.
         """
         self._require_proposable()
-        if self.journal.members_index > self.raft.commit_index:
+        if self.journal.configuration_index > self.raft.commit_index:
             raise ProposalRejected("another membership change is not committed yet")
         require_single_change(self.configuration.members, members)
         if self.name not in members.voters:
@@ -332,7 +332,7 @@ class RaftCore:
         commit_index = self.raft.commit_index
         if self.journal.is_dirty or self.raft.applied_index < commit_index:
             return False
-        if self.is_replicating:
+        if self.needs_follower_acks:
             return all(progress.match_index <= commit_index for progress in self.configuration.progress.values())
         return not self.raft.is_leader
 
@@ -352,7 +352,7 @@ class RaftCore:
         self.entries.pending.clear()
         self.configuration.end_quorum_recovery()
         self.configuration.force_adopt_latest()
-        self._follower_reads.complete_ready(index)
+        self._follower_reads.complete_ready_reads(index)
         self.restore_coordinator.delete_unreferenced_staged_states()
 
     # Messages
@@ -399,7 +399,7 @@ class RaftCore:
                 self.leader_replication.on_snapshot_ack(peer, message)
             case wire.NotMember():
                 self.configuration.record_not_member(peer)
-            case wire.StagePart() | wire.StageAck() | wire.StageEnd():
+            case wire.StagePart() | wire.StageAck() | wire.StageCancel():
                 self.restore_coordinator.receive(peer, message)
             case wire.ReadRequest() | wire.ReadReply():
                 raise AssertionError("read messages are handled on the fast path")
@@ -442,7 +442,7 @@ class _CallbackDispatcher:
         core.leader_replication.begin_term()
         core.entries.abandoned_index = 0
         core.restore_coordinator.reset_leader_state()
-        core.configuration.update_cluster_disks()
+        core.configuration.update_cluster_disk_status()
 
     def on_became_leader(self) -> None:
         """Record that this node became leader."""

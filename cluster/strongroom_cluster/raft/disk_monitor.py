@@ -28,7 +28,7 @@ class DiskMonitor:
                 self._transfer_not_before = now()
             else:
                 self._context.events.log(RaftEvent.DISK_RECOVERED, part=consumer.value)
-            self._configuration.update_cluster_disks()
+            self._configuration.update_cluster_disk_status()
 
     def record_free_space(self, free_bytes: int) -> bool:
         """Record the free space on this node and return whether its disk status changed."""
@@ -40,7 +40,7 @@ class DiskMonitor:
         else:
             self._context.events.log(RaftEvent.DISK_LOW, free_bytes=free_bytes, needed_bytes=space.needed_bytes)
             self._delay_transfer()
-        self._configuration.update_cluster_disks()
+        self._configuration.update_cluster_disk_status()
         return True
 
     def record_peer_status(self, peer: str, progress: FollowerProgress, disk_status: DiskStatus) -> None:
@@ -53,7 +53,7 @@ class DiskMonitor:
         if disk_status is DiskStatus.PLENTY:
             self._delay_transfer()  # this node's disk may have recovered too, but not been checked yet
         self._context.events.log(RaftEvent.PEER_DISK_STATUS, peer=peer, space=disk_status.name.lower())
-        self._configuration.update_cluster_disks()
+        self._configuration.update_cluster_disk_status()
 
     def should_transfer_leadership(self, current_time: float) -> bool:
         """Return whether to transfer leadership to voters that have space and form a quorum without this node.

@@ -88,16 +88,18 @@ class Elections:
             and not self._has_won_pre_vote
             and raft.leader is not None
         ):
-            raft.election_deadline = min(raft.election_deadline + stall_seconds, now() + timings.election_seconds_max)
+            raft.election_deadline = min(
+                raft.election_deadline + stall_seconds, now() + timings.election_timeout_seconds_max
+            )
 
     @property
-    def is_following(self) -> bool:
+    def has_recent_leader_contact(self) -> bool:
         """Return whether this node has recently heard from another node that is leader."""
         return self._has_live_leader and not self._raft.is_leader
 
     @property
     def _has_live_leader(self) -> bool:
-        is_recent = now() - self._leader_contact_at < self._context.timings.election_seconds_min
+        is_recent = now() - self._leader_contact_at < self._context.timings.election_timeout_seconds_min
         return self._raft.is_leader or (is_recent and not self._has_leader_disconnected)
 
     @property
@@ -300,7 +302,7 @@ class Elections:
         self._transfer.on_lost_leadership()
         self._lost_leadership_at = now()
         stats = self._context.stats
-        stats.leadership_seconds.observe(self._lost_leadership_at - self._became_leader_at)
+        stats.leadership_duration_seconds.observe(self._lost_leadership_at - self._became_leader_at)
         stats.quorums_lost += self._step_down_reason is REASON_NO_QUORUM
         self._context.events.log(RaftEvent.STEPPED_DOWN, term=self._raft.term, reason=self._step_down_reason)
         self._step_down_reason = REASON_NO_QUORUM

@@ -88,7 +88,7 @@ class EntryPipeline:
             self._record_apply_stats(raft.applied_index + 1 - first_index, time.perf_counter() - started_at)
         if space.is_full and raft.applied_index == min(raft.commit_index, journal.durable_index):
             self._disks.record_write_result(DiskConsumer.STORE, is_full=False)
-        self._reads.complete_ready(raft.applied_index)
+        self._reads.complete_ready_reads(raft.applied_index)
         journal.trim(raft.applied_index)
         if self.pending and raft.is_established_leader:
             self._reject_overwritten()

@@ -65,4 +65,4 @@ class LeadershipTransfer:
     def on_lost_leadership(self) -> None:
         """Record the duration of the transfer when this node loses leadership."""
         if self.successor is not None:
-            self._context.stats.transfer_seconds.observe(now() - self._started_at)
+            self._context.stats.leadership_transfer_seconds.observe(now() - self._started_at)

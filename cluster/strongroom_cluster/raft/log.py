@@ -70,7 +70,7 @@ class RaftLog(NotifyingLog):
         return self.core.raft.term if self.is_active else 0
 
     @property
-    def traceable_term(self) -> int:
+    def term_if_leader_tags_writes(self) -> int:
         """Return the current term if a leader is known and it tags the writes of forwarded requests, else 0.
 
         The tag lets the forwarding standby recognize those writes in the log (see `traces.py`).
@@ -108,9 +108,9 @@ class RaftLog(NotifyingLog):
         return self._journal.ack_watermark.has_missing_entries
 
     @property
-    def members_index(self) -> int:
+    def configuration_index(self) -> int:
         """Return the index of the current configuration entry, or 0 if it is no longer in the log."""
-        return self._journal.members_index
+        return self._journal.configuration_index
 
     @property
     def last_index(self) -> int:
@@ -123,9 +123,9 @@ class RaftLog(NotifyingLog):
         return self._machine.is_restored
 
     @property
-    def era(self) -> int:
+    def store_generation(self) -> int:
         """Return the number of times that this node's entire state was replaced."""
-        return self._machine.era
+        return self._machine.store_generation
 
     def list_peers(self) -> list[PeerStatus]:
         """Return the status of the members. Only a leader reports nodes other than itself."""
@@ -139,7 +139,7 @@ class RaftLog(NotifyingLog):
     @property
     def is_membership_current(self) -> bool:
         """Return whether this node is leader or follows one. If not, its member list may lack a new member."""
-        return self.core.raft.is_leader or self.core.elections.is_following
+        return self.core.raft.is_leader or self.core.elections.has_recent_leader_contact
 
     async def start(self) -> None:
         """Start participating. Entries are applied once a leader reports them as committed. Idempotent."""
@@ -264,7 +264,7 @@ class RaftLog(NotifyingLog):
         self._publish_state()
         deadline = now() + self._timings.transfer_timeout_seconds
         while self.core.raft.is_leader and now() < deadline and self.core.failure is None:  # noqa: ASYNC110  -- polls once per tick
-            await asyncio.sleep(self._timings.tick_seconds)
+            await asyncio.sleep(self._timings.tick_interval_seconds)
         return not self.core.raft.is_leader
 
     # Called by the transport
@@ -290,7 +290,7 @@ class RaftLog(NotifyingLog):
     # The `StallParticipant` interface
 
     @property
-    def stall_term(self) -> int:
+    def term_for_stall_notices(self) -> int:
         """Return the term in which this node leads or follows a leader, or 0."""
         return self.core.stalls.term if self._is_running and self.core.failure is None else 0
 
@@ -328,7 +328,7 @@ class RaftLog(NotifyingLog):
                     self.core.leader_replication.record_last_contact()
             self._run_iteration()
             self._proposals.expire(current_time, is_disk_full=self._notifier.is_disk_full or self.core.space.is_full)
-            delay = self._timings.tick_seconds * (2 if self.core.elections.is_following else 1)
+            delay = self._timings.tick_interval_seconds * (2 if self.core.elections.has_recent_leader_contact else 1)
             self._tick_handle = self._loop.call_later(delay, self._tick)
 
     def _record_free_space(self) -> None:
@@ -349,7 +349,7 @@ class RaftLog(NotifyingLog):
         if not self._is_running:
             return
         self.core.run_iteration()
-        if self._journal.is_dirty and self.core.is_replicating:
+        if self._journal.is_dirty and self.core.needs_follower_acks:
             # The loop sends messages at the end of an iteration. Followers then sync the entries while this node does.
             self._loop.call_soon(self._write_journal)
         else:

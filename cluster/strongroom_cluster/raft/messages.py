@@ -148,7 +148,7 @@ class StageAck(_RaftMessage, frozen=True, tag=13):
     round: Number
 
 
-class StageEnd(_RaftMessage, frozen=True, tag=14):
+class StageCancel(_RaftMessage, frozen=True, tag=14):
     """Notice that a restore was canceled. The staged state may be deleted unless a log entry refers to it."""
 
     term: Number
@@ -189,7 +189,7 @@ Message = (
     | NotMember
     | StagePart
     | StageAck
-    | StageEnd
+    | StageCancel
 )
 
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Message))
@@ -197,7 +197,8 @@ _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Messag
 # The number of fields in each message of the first release. Never add to this table.
 _FIRST_RELEASE_FIELD_COUNTS: Final[Mapping[type[formats.WireMessage], int]] = {
     AppendEntries: 6, AppendResponse: 5, VoteRequest: 4, Vote: 1, PreVoteRequest: 3, PreVote: 3, TimeoutNow: 1,
-    SnapshotPart: 7, SnapshotAck: 5, ReadRequest: 2, ReadReply: 3, NotMember: 0, StagePart: 6, StageAck: 6, StageEnd: 2,
+    SnapshotPart: 7, SnapshotAck: 5, ReadRequest: 2, ReadReply: 3, NotMember: 0, StagePart: 6, StageAck: 6,
+    StageCancel: 2,
     }  # fmt: skip
 
 _decode = msgspec.msgpack.Decoder(Message).decode

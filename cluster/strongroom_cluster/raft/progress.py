@@ -53,9 +53,9 @@ class OutgoingSnapshot:
     def acknowledge(self, offset: int) -> bool:
         """Record the follower's next expected offset and return whether it advanced.
 
-        If it did not, either data was lost or the response is stale; `count_round` resends after a timeout. Nothing is
-        resent immediately, because each late response would then trigger a full window of duplicate chunks, and each
-        duplicate would trigger another response.
+        If it did not, either data was lost or the response is stale; `count_heartbeat_round` resends after a timeout.
+        Nothing is resent immediately, because each late response would then trigger a full window of duplicate chunks,
+        and each duplicate would trigger another response.
         """
         self.requested_offset = offset
         if not self.acked_bytes < offset <= self.sent_bytes:
@@ -64,7 +64,7 @@ class OutgoingSnapshot:
         self.idle_rounds = 0
         return True
 
-    def count_round(self) -> None:
+    def count_heartbeat_round(self) -> None:
         """Count a heartbeat round. After too many without progress, resend from the last requested offset."""
         self.idle_rounds += 1
         if self.idle_rounds > _SNAPSHOT_IDLE_ROUNDS_MAX:

@@ -54,7 +54,7 @@ class ReadIndexBatcher:
         if index is None:
             self._stats.reads_rejected += len(readers)
         else:
-            self._stats.read_seconds.observe(now() - started_at)
+            self._stats.read_duration_seconds.observe(now() - started_at)
         for future in readers:
             if not future.done():
                 future.set_result(index)

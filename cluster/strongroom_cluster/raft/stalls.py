@@ -33,7 +33,7 @@ class StallTolerance:
     @property
     def has_stalled_peer(self) -> bool:
         """Return whether this node's leader, or one of its followers, is stalled."""
-        return now() - self._last_notice_at < self._timings.election_seconds_min
+        return now() - self._last_notice_at < self._timings.election_timeout_seconds_min
 
     def on_notice(self, peer: str, term: int) -> None:
         """Count a peer's stall notice as a heartbeat from the leader, or as a follower's response for CheckQuorum."""
@@ -53,8 +53,11 @@ class StallTolerance:
         current_time = now()
         seconds_since_iteration = current_time - self._last_iteration_at
         self._last_iteration_at = current_time
-        if is_tolerated_stall(seconds_since_iteration) and seconds_since_iteration > self._timings.heartbeat_seconds:
-            stall_seconds = seconds_since_iteration - self._timings.heartbeat_seconds
+        if (
+            is_tolerated_stall(seconds_since_iteration)
+            and seconds_since_iteration > self._timings.heartbeat_interval_seconds
+        ):
+            stall_seconds = seconds_since_iteration - self._timings.heartbeat_interval_seconds
             self.own_stall_seconds += stall_seconds
             if self._raft.is_leader:
                 self._raft.extend_quorum_timeout(stall_seconds)

@@ -34,15 +34,16 @@ class InstallableStages(StagedStates, Protocol):
 class RaftStateMachine:
     """Applies commands and configurations to the store, and provides its snapshots.
 
-    The `on_replaced` callbacks run after a restore or a leader's snapshot has replaced the entire store. `era` counts
-    these replacements: data read in one era must not be written in another, or sent together with data read in another.
+    The `on_replaced` callbacks run after a restore or a leader's snapshot has replaced the entire store.
+    `store_generation` counts these replacements. Data read before a replacement must not be written after it, or sent
+    together with data read after it.
     `is_restored` is true if the last replacement was a restore.
     """
 
     def __init__(self, machine: StateMachine, snapshots: SnapshotStore, stages: InstallableStages) -> None:
         self.machine: Final = machine
         self.stages: StagedStates = stages
-        self.era = 0
+        self.store_generation = 0
         self.is_restored = False
         self.on_replaced: list[Callable[[], None]] = []
         self._stages = stages
@@ -95,6 +96,6 @@ class RaftStateMachine:
     def _on_installed(self, *, is_restored: bool) -> None:
         self.is_restored = is_restored
         self.machine.reload()
-        self.era += 1
+        self.store_generation += 1
         for listener in self.on_replaced:
             listener()

@@ -36,14 +36,14 @@ class RaftStats:
     elections_won: int = 0
     quorums_lost: int = 0  # step-downs because no majority responded
     leaders_followed: int = 0  # leader changes seen as a follower
-    leadership_seconds: ObservationRing = field(default_factory=ObservationRing)  # how long leadership lasted
-    transfer_seconds: ObservationRing = field(default_factory=ObservationRing)  # per leadership transfer
+    leadership_duration_seconds: ObservationRing = field(default_factory=ObservationRing)  # how long leadership lasted
+    leadership_transfer_seconds: ObservationRing = field(default_factory=ObservationRing)
     # Time since each voter responded, sampled every second.
-    contact_seconds: ObservationRing = field(default_factory=ObservationRing)
+    last_contact_seconds: ObservationRing = field(default_factory=ObservationRing)
     # Reads
     read_rounds: int = 0  # rounds of AppendEntries sent to confirm leadership for linearizable reads
     reads_rejected: int = 0
-    read_seconds: ObservationRing = field(default_factory=ObservationRing)
+    read_duration_seconds: ObservationRing = field(default_factory=ObservationRing)
     # Snapshots
     snapshots_sent: int = 0
     snapshots_received: int = 0

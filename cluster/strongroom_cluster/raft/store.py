@@ -37,7 +37,7 @@ from strongroom_cluster.raft.disk.quorum_recovery import (
     end_quorum_recovery,
     load_quorum_recovery,
 )
-from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserve, describe_disk_shortage
+from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserved_disk_bytes, describe_disk_shortage
 from strongroom_cluster.raft.disk.vote_store import VOTE_FILE, FileVoteStore
 from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark
 from strongroom_cluster.raft.log import RaftLog
@@ -104,8 +104,8 @@ class StateComponents(NamedTuple):
 class RaftStore:
     """A node's interface to the cluster and storage layers. Create one with `open_raft_store`.
 
-    An open store can be read. It participates in its cluster between `enter` and `leave`, which are called on every
-    unseal and seal. `handle_forwarded` handles the requests that other nodes forward.
+    An open store can be read. It participates in its cluster between `start_raft` and `leave`, which are called on
+    every unseal and seal. `handle_forwarded` handles the requests that other nodes forward.
     """
 
     def __init__(
@@ -162,9 +162,9 @@ class RaftStore:
 
     async def start(self) -> None:
         """Start limiting the resident memory of the store's mapping."""
-        self._files.start_memory_limit()
+        self._files.start_trimming_memory_map()
 
-    async def enter(self, credentials: NodeCredentials | None) -> None:
+    async def start_raft(self, credentials: NodeCredentials | None) -> None:
         """Start participating in the cluster. Without credentials, the node runs alone until `connect`. Idempotent.
 
         Raises OSError if the cluster address is in use.
@@ -317,7 +317,11 @@ def _open_store(
             trailing_entries=settings.trailing_entries,
         )
         quorum_recovery = _prepare_recovery(path, settings.node_id, machine, raft_journal, clock())
-        reserve = compute_reserve(disk_usage(path).total) if settings.reserve_bytes is None else settings.reserve_bytes
+        reserve = (
+            compute_reserved_disk_bytes(disk_usage(path).total)
+            if settings.reserve_bytes is None
+            else settings.reserve_bytes
+        )
         context = RaftContext(
             name=settings.node_id,
             journal=raft_journal,
@@ -401,7 +405,7 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, RaftFileJournal
         trusted_index = applied_index if source is StoreSource.LIVE else 0
         journal = RaftFileJournal(directory, trusted_index=trusted_index, rewrite=not was_clean)
         cleanup.callback(journal.close)
-        directory.write_marker(is_clean=False)
+        directory.write_state_marker(is_clean=False)
         cleanup.pop_all()
     return backend, journal
 

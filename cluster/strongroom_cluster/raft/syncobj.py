@@ -190,11 +190,11 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         conf = SyncObjConf(
             autoTick=False,
             journalFile=context.journal,
-            raftMinTimeout=timings.election_seconds_min,
-            raftMaxTimeout=timings.election_seconds_max,
-            appendEntriesPeriod=timings.heartbeat_seconds,
+            raftMinTimeout=timings.election_timeout_seconds_min,
+            raftMaxTimeout=timings.election_timeout_seconds_max,
+            appendEntriesPeriod=timings.heartbeat_interval_seconds,
             leaderFallbackTimeout=timings.quorum_timeout_seconds,
-            connectionTimeout=timings.election_seconds_max,
+            connectionTimeout=timings.election_timeout_seconds_max,
             appendEntriesUseBatch=True,
             commandsWaitLeader=False,
             dynamicMembershipChange=False,
@@ -365,8 +365,8 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802
         timings = self._timings
         return (
-            timings.election_seconds_min
-            + (timings.election_seconds_max - timings.election_seconds_min) * self._random()
+            timings.election_timeout_seconds_min
+            + (timings.election_timeout_seconds_max - timings.election_timeout_seconds_min) * self._random()
         )
 
     def _SyncObj__getEntries(  # noqa: N802
@@ -385,7 +385,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         return False
 
     def _SyncObj__sendAppendEntries(self) -> None:  # noqa: N802
-        self._SyncObj__newAppendEntriesTime = now() + self._timings.heartbeat_seconds
+        self._SyncObj__newAppendEntriesTime = now() + self._timings.heartbeat_interval_seconds
         self._callbacks.send_round()
 
     def _SyncObj__onBecomeLeader(self) -> None:  # noqa: N802

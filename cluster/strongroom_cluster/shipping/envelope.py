@@ -23,10 +23,10 @@ SESSION_VERSION: Final = b"\x02"
 """The first byte of a message that `session.py` encrypted. Its header starts like that of a signed message."""
 
 _KEY_BYTES: Final = 32
-KEYS_BYTES: Final = 2 * _KEY_BYTES
+LINK_KEYS_BYTES: Final = 2 * _KEY_BYTES
 """The size of a site's private or public link keys: X25519, then Ed25519."""
 
-_HEADER_BYTES: Final = len(VERSION) + 2 * KEYS_BYTES
+_HEADER_BYTES: Final = len(VERSION) + 2 * LINK_KEYS_BYTES
 _SIGNATURE_BYTES: Final = 64
 _SUITE: Final = hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.AES_256_GCM)
 
@@ -50,11 +50,11 @@ def read_header(message: bytes) -> EnvelopeHeader:
     """Return the header of a signed message or a session message. Raises EnvelopeInvalid."""
     if len(message) <= _HEADER_BYTES or not message.startswith((VERSION, SESSION_VERSION)):
         raise EnvelopeInvalid("the replication message is malformed or has an unsupported version")
-    return EnvelopeHeader(message[1 : 1 + KEYS_BYTES], message[1 + KEYS_BYTES : _HEADER_BYTES])
+    return EnvelopeHeader(message[1 : 1 + LINK_KEYS_BYTES], message[1 + LINK_KEYS_BYTES : _HEADER_BYTES])
 
 
 class LinkKeys:
-    """One site's key pairs for one replication link, built from `KEYS_BYTES` random bytes. Thread-safe."""
+    """One site's key pairs for one replication link, built from `LINK_KEYS_BYTES` random bytes. Thread-safe."""
 
     def __init__(self, private: bytes) -> None:
         self._decryption_key = X25519PrivateKey.from_private_bytes(private[:_KEY_BYTES])

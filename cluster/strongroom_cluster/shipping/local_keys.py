@@ -9,7 +9,7 @@ from typing import Final
 
 from strongroom_cluster.command import decode_write
 from strongroom_cluster.traces import REQUEST_TAG_PREFIX
-from strongroom_storage.entry import RESERVED
+from strongroom_storage.entry import RESERVED_PREFIX
 from strongroom_storage.log import Operation
 
 SITE_STATE_KEY: Final = b"core/config/site"
@@ -35,7 +35,7 @@ LOCAL_PREFIXES: Final = (
 )
 """The records that describe one site's nodes, seal and key holders. A secondary itself writes only these records."""
 
-_UNREPLICATED_PREFIXES: Final = (*LOCAL_PREFIXES, RESERVED, REQUEST_TAG_PREFIX)
+_UNREPLICATED_PREFIXES: Final = (*LOCAL_PREFIXES, RESERVED_PREFIX, REQUEST_TAG_PREFIX)
 
 
 def is_shared_key(key: bytes) -> bool:

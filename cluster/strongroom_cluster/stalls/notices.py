@@ -10,7 +10,7 @@ from typing import Final
 PROTOCOL: Final = "strongroom-stalls/1"
 """The ALPN name on the cluster port. The dialer sends notices, and the other side sends nothing."""
 
-NOTICE: Final = struct.Struct(">Q")
+NOTICE_STRUCT: Final = struct.Struct(">Q")
 """A notice on the wire: the sender's term."""
 
 STALL_SECONDS_MAX: Final = 5.0

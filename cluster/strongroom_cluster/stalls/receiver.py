@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 from typing import cast
 
-from strongroom_cluster.stalls.notices import NOTICE, PROTOCOL
+from strongroom_cluster.stalls.notices import NOTICE_STRUCT, PROTOCOL
 from strongroom_cluster.tls.certificates import CertificateInvalid, identify_peer, is_trusted
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.tls.rejections import RejectionLog
@@ -81,10 +81,10 @@ class _NoticeLink(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Pass on the last complete notice, which supersedes earlier ones."""
         data = self._partial_notice + data
-        end = len(data) - len(data) % NOTICE.size
+        end = len(data) - len(data) % NOTICE_STRUCT.size
         self._partial_notice = data[end:]
         if end and self._peer:
-            self._owner.on_notice(self._peer, NOTICE.unpack_from(data, end - NOTICE.size)[0])
+            self._owner.on_notice(self._peer, NOTICE_STRUCT.unpack_from(data, end - NOTICE_STRUCT.size)[0])
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  -- the cause does not matter
         """Unregister from the receiver."""

@@ -24,7 +24,7 @@ from contextlib import suppress
 from typing import Final
 
 from strongroom_cluster.stalls.heartbeat import SharedHeartbeat
-from strongroom_cluster.stalls.notices import NOTICE, PROTOCOL, compute_check_delay, is_tolerated_stall
+from strongroom_cluster.stalls.notices import NOTICE_STRUCT, PROTOCOL, compute_check_delay, is_tolerated_stall
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_storage import process_memory
 from strongroom_storage.crypto.secret import SecretBytes
@@ -96,7 +96,7 @@ class StallReporter:
             seconds_since_heartbeat = self._heartbeat.seconds_since_heartbeat
             term = self._heartbeat.term
             if term and is_tolerated_stall(seconds_since_heartbeat) and not is_paused(self._stat_descriptor):
-                connection.sendall(NOTICE.pack(term))
+                connection.sendall(NOTICE_STRUCT.pack(term))
             if close_poller.poll(compute_check_delay(seconds_since_heartbeat) * 1000):
                 return
 

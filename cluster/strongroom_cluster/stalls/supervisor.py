@@ -32,7 +32,7 @@ class StallParticipant(Protocol):
     """The part of a node's replicated log that sending and receiving stall notices needs."""
 
     @property
-    def stall_term(self) -> int:
+    def term_for_stall_notices(self) -> int:
         """Return the term in which this node leads or follows a leader, or 0."""
         ...
 
@@ -77,7 +77,7 @@ class ReporterSupervisor:
     def record_heartbeat(self) -> None:
         """Send the reporter a heartbeat. Also call this when the role changes, since a stall may follow."""
         if self._heartbeat is not None:
-            self._heartbeat.record_heartbeat(0 if self.is_isolated else self._participant.stall_term)
+            self._heartbeat.record_heartbeat(0 if self.is_isolated else self._participant.term_for_stall_notices)
 
     def close(self) -> None:
         """Stop the reporter. Idempotent."""

@@ -16,7 +16,7 @@ from strongroom_node.agent.errors import AgentFailed, describe_error
 from strongroom_node.agent.outputs import write_outputs
 from strongroom_node.agent.runtime import Runtime
 from strongroom_node.agent.schedule import DEFAULT_WAIT, Burst, extend_burst
-from strongroom_node.agent.template import Dependency, Inputs, PluginOutput, Result, TemplateError
+from strongroom_node.agent.template import Dependency, EvaluationInputs, PluginOutput, Result, TemplateError
 from strongroom_node.agent.template_source import LoadedTemplate, describe_template_error
 
 DISCOVERY_ROUNDS_MAX: Final = 16
@@ -114,7 +114,7 @@ class Renderer:
 
     def _evaluate(self, job: _TemplateJob) -> None:
         job.needs_evaluation, job.result = False, None
-        inputs = Inputs(self._environ, self._runtime.clock.time(), secrets.randbelow)
+        inputs = EvaluationInputs(self._environ, self._runtime.clock.time(), secrets.randbelow)
         try:
             result = job.loaded_template.template.evaluate(self._store.values, inputs)
         except TemplateError as error:

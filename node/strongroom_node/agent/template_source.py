@@ -6,7 +6,7 @@ from typing import Final
 
 from strongroom_node.agent.config.schema import AgentConfig, TemplateConfig
 from strongroom_node.agent.errors import describe_error
-from strongroom_node.agent.template import Options, Template, TemplateError, parse_template
+from strongroom_node.agent.template import Template, TemplateError, TemplateOptions, parse_template
 
 SOURCE_BYTES_MAX: Final = 1 << 20
 _DASH_HINT: Final = '\nFor a key with a dash, use index, as in: index .Data.data "api-key"'
@@ -68,7 +68,7 @@ def _load_template(config: TemplateConfig) -> LoadedTemplate:
             source = file.read(SOURCE_BYTES_MAX + 1)  # one extra byte lets the parser reject an oversized file
     else:
         source = config.contents.encode(errors="replace")
-    options = Options(
+    options = TemplateOptions(
         name=config.source,
         certificate_destinations=(config.destination,) if config.destination else (),
         left_delimiter=config.left_delimiter,

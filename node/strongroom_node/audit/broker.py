@@ -16,7 +16,7 @@ from strongroom_node.audit.entry import EntryBuilder, SharedPart
 from strongroom_node.audit.hashing import Hasher
 from strongroom_node.audit.options import parse_entry_format
 from strongroom_node.audit.table import AuditDevice, DeviceTable
-from strongroom_node.audit.writer import RecordLost, RecordWriter
+from strongroom_node.audit.writer import AuditWriteFailed, RecordWriter
 from strongroom_node.sdk.errors import Internal, RequestError, TooManyRequests
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Request
@@ -107,7 +107,7 @@ class AuditBroker:
         if has_side_effects:
             try:
                 await _wait_until_durable(audit_state, future)
-            except RecordLost as lost_error:
+            except AuditWriteFailed as lost_error:
                 self.request_failures += 1
                 raise AuditFailed(REQUEST_NOT_AUDITED) from lost_error
 
@@ -129,7 +129,7 @@ class AuditBroker:
         future = self._queue_entries(audit_state, request)
         try:
             await _wait_until_durable(audit_state, future)
-        except RecordLost as lost_error:
+        except AuditWriteFailed as lost_error:
             self.response_failures += 1
             raise AuditFailed(RESPONSE_WITHHELD) from lost_error
 
@@ -142,7 +142,7 @@ class AuditBroker:
         return self._batch_time
 
     def _queue_entries(self, audit_state: _RequestAuditState, request: Request) -> WriteFuture:
-        """Queue a request's pending entries. The future resolves when they are durable, or fails with RecordLost."""
+        """Queue a request's pending entries. The future resolves once they are durable, or raises AuditWriteFailed."""
         if self._batch_future is not None and audit_state.future is self._batch_future:
             return self._batch_future  # the request is still queued, so both entries are written together
         if _is_device_request(request) and request.is_allowed:
@@ -226,12 +226,12 @@ def _is_device_request(request: Request) -> bool:
 
 
 async def _wait_until_durable(audit_state: _RequestAuditState, future: WriteFuture) -> None:
-    """Wait until the request entry and the entries of `future` are durable. Raises RecordLost."""
+    """Wait until the request entry and the entries of `future` are durable. Raises AuditWriteFailed."""
     if audit_state.future is not None and audit_state.future is not future:
         await audit_state.future
     await future
     if audit_state.is_lost:
-        raise RecordLost("failed to build the audit entry")
+        raise AuditWriteFailed("failed to build the audit entry")
 
 
 def _is_exempt_from_audit(error: BaseException) -> bool:

@@ -23,7 +23,7 @@ FAILURE_WINDOW_SECONDS: Final = 5.0
 """How long the node reports audit as failing after a failed write, unless a later write succeeds."""
 
 
-class RecordLost(Exception):
+class AuditWriteFailed(Exception):
     """A record was not stored, so the request must not be executed, or its response must not be sent."""
 
 
@@ -33,7 +33,8 @@ class RecordWriter(Protocol):
     def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> WriteFuture:
         """Store records, each a device ID and a JSON object. The future resolves when they are durable.
 
-        The future fails with RecordLost if they cannot be stored. Urgent records are stored even if the spool is full.
+        The future fails with AuditWriteFailed if they cannot be stored.
+        Urgent records are stored even if the spool is full.
         """
         ...
 
@@ -122,10 +123,10 @@ class SpoolWriter:
         future.resolve(0)
         self._on_written()
 
-    def _report_failure(self, reason: str) -> RecordLost:
+    def _report_failure(self, reason: str) -> AuditWriteFailed:
         """Record a failure, log it at most once per `FAILURE_WINDOW_SECONDS`, and return the error."""
         now = self._failed_at = monotonic()
         if now - self._logged_at >= FAILURE_WINDOW_SECONDS:
             self._logged_at = now
             _log.error("cannot write to the audit spool; rejecting requests", reason=reason[:200])
-        return RecordLost(reason)
+        return AuditWriteFailed(reason)

@@ -14,7 +14,7 @@ class KeyCounter:
         self._prefix = prefix
         # Loaded at run time, because the CLI imports no server code.
         self._stream_module = import_module("strongroom_cluster.snapshots.stream")
-        self._reserved_prefix = import_module("strongroom_storage.entry").RESERVED
+        self._reserved_prefix = import_module("strongroom_storage.entry").RESERVED_PREFIX
         self._parser = self._stream_module.SnapshotParser()
 
     def count_chunk(self, chunk: bytes) -> None:

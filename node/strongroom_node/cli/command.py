@@ -23,7 +23,7 @@ class Command(NamedTuple):
     arguments_max: int = 0
     needs_data: bool = False
     """Whether K=V data must follow the required arguments. It affects only the expected count in error messages."""
-    has_client: bool = True
+    uses_api_client: bool = True
     argument_completion: Literal["", "files", "paths"] = ""
     forwards_arguments: bool = False
     """Whether everything after the first argument is passed to another program."""
@@ -34,7 +34,7 @@ class Command(NamedTuple):
         A command without a client accepts the client's flags too, as in Vault, because wrapper scripts pass the same
         connection flags to every command. Its help omits them.
         """
-        http_flags = HTTP_FLAGS if self.has_client else (flag._replace(is_hidden=True) for flag in HTTP_FLAGS)
+        http_flags = HTTP_FLAGS if self.uses_api_client else (flag._replace(is_hidden=True) for flag in HTTP_FLAGS)
         return (*http_flags, *self.flags)
 
     def describe_argument_count(self) -> str:

@@ -91,7 +91,7 @@ class ProgressLine:
         """Show a fraction between 0 and 1 and the remaining time, for work that has no meaningful count."""
         self._update(phase, fraction, 1, "")
 
-    def show_wait(self, phase: str) -> None:
+    def show_elapsed_time(self, phase: str) -> None:
         """Show the elapsed time, for work whose progress is unknown."""
         self._update(phase, 0, 0, "")
 
@@ -155,7 +155,7 @@ def show_long_wait(stderr: TextIO, phase: str) -> Iterator[None]:
         yield
         return
     with ProgressLine(stderr, delay_seconds=LONG_WAIT_THRESHOLD_SECONDS) as progress:
-        progress.show_wait(phase)
+        progress.show_elapsed_time(phase)
         yield
 
 
@@ -211,7 +211,7 @@ def track_upload(file: BinaryIO, progress: ProgressLine, server_phase: str) -> C
         if sent_bytes < size:
             progress.show_bytes("Sending", sent_bytes, size)
         else:
-            progress.show_wait(server_phase)
+            progress.show_elapsed_time(server_phase)
 
     return CountingReader(file, show_sent)
 

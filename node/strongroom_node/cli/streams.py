@@ -13,7 +13,7 @@ INPUT_BYTES_MAX = 64 * 1024 * 1024
 STDIN_LABEL = "standard input"
 
 
-class NotTerminal(CommandFailed):
+class StdinNotTerminal(CommandFailed):
     """A secret must be prompted for, but standard input is not a terminal."""
 
 
@@ -85,12 +85,12 @@ class Streams(NamedTuple):
         return self.read_text().strip() if argument == "-" else argument
 
     def prompt_hidden(self, prompt: str) -> str:
-        """Prompt for input without echo. Raises NotTerminal if standard input is not a terminal."""
+        """Prompt for input without echo. Raises StdinNotTerminal if standard input is not a terminal."""
         self.stderr.write(prompt)
         self.stderr.flush()
         try:
             if not self.stdin.isatty():
-                raise NotTerminal("file descriptor 0 is not a terminal")
+                raise StdinNotTerminal("file descriptor 0 is not a terminal")
             return _read_hidden(self.stdin.fileno())
         finally:
             self.stderr.write("\n")

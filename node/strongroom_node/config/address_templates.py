@@ -7,7 +7,16 @@ import struct
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from strongroom_node.gotemplate import BUILTINS, Budget, Evaluator, Function, FunctionError, MissingKey, Syntax, parse
+from strongroom_node.gotemplate import (
+    BUILTINS,
+    EvaluationBudget,
+    Evaluator,
+    Function,
+    FunctionError,
+    MissingKey,
+    Syntax,
+    parse,
+)
 
 InterfaceLister = Callable[[], Mapping[str, str]]
 """A function that returns the IP address of each network interface, by interface name."""
@@ -53,7 +62,7 @@ def render_address(template: str, list_interfaces: InterfaceLister = list_local_
         "GetInterfaceIP": find_by_interface,
     }
     tree = parse(template, functions, syntax=Syntax(is_lenient=True))
-    return Evaluator(tree, functions, Budget(), MissingKey.ERROR).render()
+    return Evaluator(tree, functions, EvaluationBudget(), MissingKey.ERROR).render()
 
 
 def _is_private(address: str) -> bool | None:

@@ -8,7 +8,7 @@ from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.audit.devices import file, registry
 from strongroom_node.audit.table import DEVICES_MAX, PATH_CHARACTERS_MAX
 from strongroom_node.config import values
-from strongroom_node.config.decode import Parameter, Readers, build_readers, decode_block, iter_stanzas
+from strongroom_node.config.decode import Parameter, SettingReaders, build_parameter_readers, decode_block, iter_stanzas
 from strongroom_node.config.report import ConfigInvalid, NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 from strongroom_node.sdk.errors import BadRequest
@@ -23,7 +23,7 @@ _PARAMETERS: Final = {
         values.read_boolean, "Reported by `sys/audit` as in Vault. The device is replicated either way."
     ),
 }
-READERS: Final[Readers] = build_readers(_PARAMETERS)
+READERS: Final[SettingReaders] = build_parameter_readers(_PARAMETERS)
 
 
 def decode_audit_device(block: Block, collector: NoticeCollector) -> DeviceDeclaration:

@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ListValue, ObjectValue, Value, blocks
 
-Readers: TypeAlias = Mapping[str, tuple[str, Callable[[str, Value], Any]]]
+SettingReaders: TypeAlias = Mapping[str, tuple[str, Callable[[str, Value], Any]]]
 """Maps a setting's name to its field name and its reader, a function from `values.py` that parses the HCL value."""
 
 _READER_KEY: Final = "read"
@@ -43,7 +43,7 @@ def setting(
     return field(default=default, metadata=metadata, repr=not is_secret)
 
 
-def collect_readers(config_class: type[Any]) -> dict[str, tuple[str, Callable[[str, Value], Any]]]:
+def build_dataclass_readers(config_class: type[Any]) -> dict[str, tuple[str, Callable[[str, Value], Any]]]:
     """Return the field name and reader for every setting name and alias of a dataclass."""
     readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {}
     for declaration in fields(config_class):
@@ -54,7 +54,7 @@ def collect_readers(config_class: type[Any]) -> dict[str, tuple[str, Callable[[s
     return readers
 
 
-def build_readers(parameters: Mapping[str, Parameter]) -> Readers:
+def build_parameter_readers(parameters: Mapping[str, Parameter]) -> SettingReaders:
     """Return the readers for a block's parameters. Each value is decoded under its setting's own name."""
     return {name: (name, parameter.read) for name, parameter in parameters.items()}
 
@@ -70,7 +70,7 @@ def list_secret_fields(config_class: type[Any]) -> frozenset[str]:
 
 
 def decode_block(
-    readers: Readers,
+    readers: SettingReaders,
     block: ObjectValue,
     collector: NoticeCollector,
     nested_blocks: Collection[str] = (),

@@ -8,7 +8,13 @@ from typing import Any, Final
 from strongroom_node.config import values
 from strongroom_node.config.addresses import AddressInvalid, expand_template, split_address
 from strongroom_node.config.cipher_suites import RETIRED_SUITES, SUPPORTED_SUITES, TLS_13_SUITES
-from strongroom_node.config.decode import collect_readers, decode_block, iter_stanzas, list_secret_fields, setting
+from strongroom_node.config.decode import (
+    build_dataclass_readers,
+    decode_block,
+    iter_stanzas,
+    list_secret_fields,
+    setting,
+)
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.config.values import Network
 from strongroom_node.hcl import Block, HCLError, Position, to_plain
@@ -184,7 +190,7 @@ class ListenerConfig:
         return split_address(self.address)[1]
 
 
-_READERS: Final = collect_readers(ListenerConfig)
+_READERS: Final = build_dataclass_readers(ListenerConfig)
 _NESTED_BLOCKS: Final[dict[str, type[Any]]] = {
     "telemetry": ListenerTelemetry,
     "profiling": ListenerProfiling,
@@ -200,7 +206,9 @@ def decode_listener(block: Block, collector: NoticeCollector) -> ListenerConfig:
     settings = decode_block(_READERS, block.body, collector, _NESTED_BLOCKS)
     for name, config_class in _NESTED_BLOCKS.items():
         for nested_block in iter_stanzas(block.body, name, labels=0):
-            settings[name] = config_class(**decode_block(collect_readers(config_class), nested_block.body, collector))
+            settings[name] = config_class(
+                **decode_block(build_dataclass_readers(config_class), nested_block.body, collector)
+            )
     if block.labels:
         settings["type"] = block.labels[0]
     if "type" not in settings:

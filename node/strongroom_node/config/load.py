@@ -9,15 +9,15 @@ from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.config import availability, values
 from strongroom_node.config.addresses import AddressInvalid, expand_template
 from strongroom_node.config.audit import check_audit_devices, decode_audit_device
-from strongroom_node.config.decode import Parameter, build_readers, decode_block, iter_stanzas
+from strongroom_node.config.decode import Parameter, build_parameter_readers, decode_block, iter_stanzas
 from strongroom_node.config.default_directory import apply_default_storage_path
 from strongroom_node.config.environment import apply_environment
-from strongroom_node.config.initialize.stanza import InitialRequest, decode_initialize
+from strongroom_node.config.initialize.stanza import SelfInitRequest, decode_initialize
 from strongroom_node.config.listener import ListenerConfig, decode_listener
 from strongroom_node.config.notices import collect_notices
 from strongroom_node.config.registration import decode_registration
 from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector, SourceLocation
-from strongroom_node.config.schema import LEASE_TTL_SECONDS_DEFAULT, SCALARS, ServerConfig
+from strongroom_node.config.schema import LEASE_TTL_SECONDS_DEFAULT, TOP_LEVEL_SETTING_READERS, ServerConfig
 from strongroom_node.config.seal import SealConfig, decode_seal
 from strongroom_node.config.sources import ConfigSource, read_sources
 from strongroom_node.config.storage import StorageConfig, decode_storage, describe_missing_credentials
@@ -76,7 +76,7 @@ class _MergedSettings:
     listeners: list[tuple[ListenerConfig, SourceLocation]] = field(default_factory=list)
     seals: list[SealConfig] = field(default_factory=list)
     audit_devices: list[DeviceDeclaration] = field(default_factory=list)
-    initialize: list[InitialRequest] = field(default_factory=list)
+    initialize: list[SelfInitRequest] = field(default_factory=list)
     lockout: dict[str, dict[str, Any]] = field(default_factory=dict)
     registrations: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     locations: dict[str, SourceLocation] = field(default_factory=dict)
@@ -175,7 +175,7 @@ def _add_source(merged_settings: _MergedSettings, source: ConfigSource) -> None:
 
 def _merge_document(merged_settings: _MergedSettings, tree: ObjectValue, collector: NoticeCollector) -> None:
     """Merge the settings and stanzas of one document into `merged_settings`. Raises HCLError."""
-    merged_settings.scalars |= decode_block(SCALARS, tree, collector, _BLOCK_NAMES)
+    merged_settings.scalars |= decode_block(TOP_LEVEL_SETTING_READERS, tree, collector, _BLOCK_NAMES)
     _add_storage(merged_settings, tree, collector)
     for block in iter_stanzas(tree, "listener"):
         _add_listener(merged_settings, decode_listener(block, collector), collector.locate(block.position))
@@ -195,7 +195,7 @@ def _merge_document(merged_settings: _MergedSettings, tree: ObjectValue, collect
         _add_lockout(merged_settings, block, collector)
     for item in tree.items:
         name = item.name.lower()
-        scalar = SCALARS.get(name)
+        scalar = TOP_LEVEL_SETTING_READERS.get(name)
         merged_settings.locations[scalar[0] if scalar else _STORAGE_STANZA_ALIASES.get(name, name)] = collector.locate(
             item.position
         )
@@ -228,7 +228,7 @@ def _add_lockout(merged_settings: _MergedSettings, block: Block, collector: Noti
     if kind not in ("all", "userpass", "ldap", "approle"):
         raise HCLError(block.position, f'user_lockout "{kind}": the type must be all, userpass, ldap or approle')
     merged_settings.lockout.setdefault(kind, {}).update(
-        decode_block(build_readers(_LOCKOUT_PARAMETERS), block.body, collector)
+        decode_block(build_parameter_readers(_LOCKOUT_PARAMETERS), block.body, collector)
     )
 
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from strongroom_node.config import values
-from strongroom_node.config.decode import Parameter, build_readers, decode_block, list_ignored_settings
+from strongroom_node.config.decode import Parameter, build_parameter_readers, decode_block, list_ignored_settings
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.config.storage import CONSUL_PARAMETERS
 from strongroom_node.hcl import Block, HCLError
@@ -27,7 +27,7 @@ def decode_registration(block: Block, collector: NoticeCollector) -> dict[str, M
     if kind not in BUILTIN:
         collector.warn(f'service_registration "{kind}" is not available in this version', block.position)
         return {}
-    settings = decode_block(build_readers(_PARAMETERS[kind]), block.body, collector)
+    settings = decode_block(build_parameter_readers(_PARAMETERS[kind]), block.body, collector)
     for name in list_ignored_settings(_PARAMETERS[kind], settings):
         collector.warn(f'{name} of service_registration "{kind}" has no effect in this version', block.position)
     return {kind: settings}

@@ -7,8 +7,8 @@ from typing import Any, Final
 from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.config import values
 from strongroom_node.config.addresses import split_address
-from strongroom_node.config.decode import collect_readers, setting
-from strongroom_node.config.initialize.stanza import InitialRequest
+from strongroom_node.config.decode import build_dataclass_readers, setting
+from strongroom_node.config.initialize.stanza import SelfInitRequest
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.storage import StorageConfig
@@ -62,7 +62,7 @@ class ServerConfig:
     listeners: tuple[ListenerConfig, ...] = ()
     seals: tuple[SealConfig, ...] = ()
     audit_devices: tuple[DeviceDeclaration, ...] = ()
-    initialize: tuple[InitialRequest, ...] = ()
+    initialize: tuple[SelfInitRequest, ...] = ()
     """The requests of all `initialize` stanzas, in order."""
     telemetry: TelemetryConfig = field(default_factory=TelemetryConfig)
     user_lockout: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
@@ -171,7 +171,9 @@ class ServerConfig:
     seven, and none on two cores."""
 
 
-SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = collect_readers(ServerConfig)
+TOP_LEVEL_SETTING_READERS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = build_dataclass_readers(
+    ServerConfig
+)
 """Readers for the top-level keys that are not blocks."""
 
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from strongroom_node.config import values
-from strongroom_node.config.decode import Parameter, build_readers, decode_block, list_ignored_settings
+from strongroom_node.config.decode import Parameter, build_parameter_readers, decode_block, list_ignored_settings
 from strongroom_node.config.report import NoticeCollector, SourceLocation
 from strongroom_node.hcl import Block, HCLError, Literal, Value
 
@@ -68,7 +68,7 @@ def decode_seal(block: Block, collector: NoticeCollector) -> SealConfig:
     readers: dict[str, tuple[str, Callable[[str, Value], Any]]] = {
         name: (name, values.read_string) for name in valid_keys
     }
-    readers |= build_readers(_COMMON_PARAMETERS)
+    readers |= build_parameter_readers(_COMMON_PARAMETERS)
     settings = decode_block(readers, block.body, collector)
     for name in list_ignored_settings(_COMMON_PARAMETERS, settings):
         collector.warn(f'{name} of seal "{kind}" has no effect in this version', block.position)

@@ -7,8 +7,8 @@ from typing import Any, Final
 from strongroom_node.config import values
 from strongroom_node.config.decode import (
     Parameter,
-    build_readers,
-    collect_readers,
+    build_dataclass_readers,
+    build_parameter_readers,
     decode_block,
     find_case_variants,
     list_ignored_settings,
@@ -215,7 +215,7 @@ def decode_storage(name: str, block: Block, collector: NoticeCollector) -> Stora
     location = collector.locate(block.position)
     legacy_readers = {key: (key, read) for key, read in LEGACY_SETTINGS.items()}
     if kind == "raft":
-        raft_readers = collect_readers(RaftConfig)
+        raft_readers = build_dataclass_readers(RaftConfig)
         decoded_settings = decode_block({**raft_readers, **legacy_readers}, body, collector, {"retry_join", "type"})
         settings = {key: decoded_settings.pop(key) for key in list(decoded_settings) if key in legacy_readers}
         join_items = [item for variant in find_case_variants(body, "retry_join") for item in body.find_all(variant)]
@@ -227,7 +227,7 @@ def decode_storage(name: str, block: Block, collector: NoticeCollector) -> Stora
     parameters = _PARAMETERS.get(kind)
     if parameters is None:
         parameters = {item.name: Parameter(values.read_any, None) for item in body.items}
-    readers = {**legacy_readers, **build_readers(parameters)}
+    readers = {**legacy_readers, **build_parameter_readers(parameters)}
     return StorageConfig(kind, decode_block(readers, body, collector, {"type"}), None, location)
 
 
@@ -253,7 +253,7 @@ def parse_retry_join(text: str) -> tuple[RetryJoin, ...]:
 
 def _decode_retry_join(value: Value, collector: NoticeCollector) -> tuple[RetryJoin, ...]:
     join_targets = []
-    readers = collect_readers(RetryJoin)
+    readers = build_dataclass_readers(RetryJoin)
     for element in value.items if isinstance(value, ListValue) else (value,):
         if not isinstance(element, ObjectValue):
             raise HCLError(element.position, "retry_join must be a block")

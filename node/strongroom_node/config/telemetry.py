@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from strongroom_node.config import values
-from strongroom_node.config.decode import collect_readers, decode_block, setting
+from strongroom_node.config.decode import build_dataclass_readers, decode_block, setting
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import HCLError, Kind, Literal, ObjectValue, Value
 
@@ -66,7 +66,7 @@ class TelemetryConfig:
     stackdriver_debug_logs: bool = setting(values.read_boolean, default=False)
 
 
-_READERS: Final = collect_readers(TelemetryConfig)
+_READERS: Final = build_dataclass_readers(TelemetryConfig)
 
 
 def decode_telemetry(body: ObjectValue, collector: NoticeCollector) -> TelemetryConfig:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Any, Final, TypeAlias
 
-from strongroom_node.hcl import HCLError, Kind, ListValue, Literal, ObjectValue, Value, plain_value
+from strongroom_node.hcl import HCLError, Kind, ListValue, Literal, ObjectValue, Value, value_to_plain
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.parsing.sizes import parse_size
 
@@ -108,12 +108,12 @@ def read_mapping(name: str, value: Value) -> Mapping[str, Any]:
     """Read a block as a dict of plain values."""
     if not isinstance(value, ObjectValue):
         raise HCLError(value.position, f"{name} must be a block")
-    return {item.name: plain_value(item.value) for item in value.items}
+    return {item.name: value_to_plain(item.value) for item in value.items}
 
 
 def read_any(_name: str, value: Value) -> Any:
     """Read any value as plain Python values."""
-    return plain_value(value)
+    return value_to_plain(value)
 
 
 def read_response_headers(name: str, value: Value) -> Mapping[str, Mapping[str, str]]:

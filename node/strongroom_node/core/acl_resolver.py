@@ -93,7 +93,7 @@ class ACLResolver:
 
     async def load_canonical_acl(self, acl: ACL, canonicalizer: PathCanonicalizer) -> ACL:
         """Return `acl.with_canonical_names(canonicalizer)`, and run a slow compilation in a thread."""
-        for layer_acl, qualified_canonicalizer in acl.list_slow_compilations(canonicalizer):
+        for layer_acl, qualified_canonicalizer in acl.list_acls_slow_to_compile(canonicalizer):
             layer_acl.cache_canonical_acl(
                 qualified_canonicalizer,
                 await self._policies.offload(layer_acl.compile_canonical, qualified_canonicalizer),

@@ -33,7 +33,7 @@ from strongroom_node.expiration.tasks import TaskRunner, TaskStore
 from strongroom_node.expiration.worker import ExpirationWorker
 from strongroom_node.external_keys import records as external_key_records
 from strongroom_node.external_keys.service import ExternalKeyService
-from strongroom_node.identity.carried_lockouts import CarriedLockouts
+from strongroom_node.identity.imported_lockouts import ImportedLockouts
 from strongroom_node.identity.lockout import UserLockout
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.lease_index.index import LeaseIndex
@@ -71,7 +71,7 @@ class Components:
     identity: IdentityStore
     acl_resolver: ACLResolver
     lockout: UserLockout
-    carried_lockouts: CarriedLockouts
+    imported_lockouts: ImportedLockouts
     """The user lockouts that `operator takeover` converted from a Vault or OpenBao backup."""
     tokens: TokenStore
     secrets: LeasedSecrets
@@ -159,7 +159,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
         identity=identity,
         acl_resolver=acl_resolver,
         lockout=UserLockout(now, node.lockouts, namespace.id),
-        carried_lockouts=node.carried_lockouts,
+        imported_lockouts=node.imported_lockouts,
         tokens=tokens,
         secrets=secrets,
         leases=leases,
@@ -187,11 +187,11 @@ def _build_wrapping(
     """Construct the components that issue wrapping tokens, which can be unwrapped from any namespace."""
 
     def find_wrapper(token: str) -> ResponseWrapper | None:
-        issuer = deps.find_issuer_components(token)
+        issuer = deps.find_issuing_namespace_components(token)
         return None if issuer is None else issuer.wrapping
 
     def find_approvals(token: str) -> ApprovalStep | None:
-        issuer = deps.find_issuer_components(token)
+        issuer = deps.find_issuing_namespace_components(token)
         return None if issuer is None else issuer.approvals
 
     scope = deps.scope

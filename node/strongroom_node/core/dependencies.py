@@ -65,7 +65,7 @@ class NamespaceDependencies(Protocol):
     def create_acl_resolver(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> ACLResolver:
         """Create the resolver that builds the ACL of a caller's token."""
 
-    def find_issuer_components(self, token: str) -> "Components | None":
+    def find_issuing_namespace_components(self, token: str) -> "Components | None":
         """Return the components of the namespace that issued a wrapping token, or None if this namespace issued it.
 
         Raises NamespaceLocked.

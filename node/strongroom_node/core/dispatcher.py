@@ -1,4 +1,4 @@
-"""Passes requests to the gateway, which selects the node that handles them. Counts them and lists those in flight."""
+"""Passes requests to the forwarder, which selects the node to handle them. Counts them and lists those in flight."""
 
 import time
 from collections.abc import Callable, Coroutine
@@ -10,7 +10,7 @@ from strongroom_cluster.forwarding.outcome import ForwardRejected
 from strongroom_cluster.port import OrderedLog
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_node.core.components import Components
-from strongroom_node.ha.gateway import Gateway, RequestRunner
+from strongroom_node.ha.forwarder import RequestForwarder, RequestRunner
 from strongroom_node.sdk.errors import NotFound, RequestError
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Request
@@ -23,7 +23,7 @@ _log = structlog.get_logger("http")
 class RequestDispatcher:
     """The entry point for requests from clients and from other nodes.
 
-    `run` handles a request on this node. `gateway` selects the node that handles a request, and is None for a
+    `run` handles a request on this node. `forwarder` selects the node that handles a request, and is None for a
     standalone node. `translate_fencing_error` returns the error for a write that this site may not perform.
     `list_other_process_requests` returns the in-flight requests of this node's other processes.
     """
@@ -33,7 +33,7 @@ class RequestDispatcher:
         components: Components,
         log: OrderedLog,
         run: RequestRunner,
-        gateway: Gateway | None,
+        forwarder: RequestForwarder | None,
         translate_fencing_error: Callable[[Request, WriteFenced], Exception],
         list_other_process_requests: Callable[[], dict[str, Any]],
     ) -> None:
@@ -41,22 +41,22 @@ class RequestDispatcher:
         self._barrier = components.barrier
         self._log = log
         self._run = run
-        self.gateway = gateway
+        self.forwarder = forwarder
         self._translate_fencing_error = translate_fencing_error
         self._list_other_requests = list_other_process_requests
         self._in_flight: dict[str, tuple[float, Request]] = {}
 
     def handle(self, request: Request) -> Coroutine[Any, Any, Response | None]:
         """Handle a client's request, either in the local pipeline or by forwarding it to the active node."""
-        if self.gateway is None or self._barrier.is_sealed:
+        if self.forwarder is None or self._barrier.is_sealed:
             return self._track_request(request, self._handle_locally)
-        return self._track_request(request, self.gateway.handle)
+        return self._track_request(request, self.forwarder.handle)
 
     async def handle_forwarded(self, request: Request) -> Response | None:
         """Handle a forwarded request. Raises ForwardRejected, without any effect, if this node is not active."""
-        if self.gateway is None:
+        if self.forwarder is None:
             raise ForwardRejected("clustering is not configured on this node")
-        return await self._track_request(request, self.gateway.handle_forwarded)
+        return await self._track_request(request, self.forwarder.handle_forwarded)
 
     def list_in_flight(self) -> dict[str, Any]:
         """Return the in-flight requests by ID."""
@@ -72,8 +72,8 @@ class RequestDispatcher:
         } | self._list_other_requests()
 
     async def _handle_locally(self, request: Request) -> Response | None:
-        """Handle a request on this node, without the gateway."""
-        writes = RequestWrites(self._log.era)
+        """Handle a request on this node, without the forwarder."""
+        writes = RequestWrites(self._log.store_generation)
         reset_token = CURRENT_WRITES.set(writes)
         try:
             response = await self._run(request)

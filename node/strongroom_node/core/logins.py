@@ -165,7 +165,7 @@ class LoginProcessor:
     ) -> TokenEntry:
         components = self._components
         identity_policies = components.identity.get_policies(entity_id) if entity_id else ()
-        mount = components.mounts.require_live(mount, path)
+        mount = components.mounts.require_mounted(mount, path)
         token_type = "batch" if is_inline else mount.config.token_type
         context = LoginContext(path, token_type, components.mounts.get_mount_ttl_limits(mount))
         draft = draft_login_token(login, entity_id, identity_policies, context, components.now())

@@ -49,7 +49,7 @@ _NO_FIELDS: dict[str, Field] = {}
 _NO_MEDIA_TYPES: frozenset[str] = frozenset()
 
 
-class NamespaceBoundary(Protocol):
+class ForeignTokenChecker(Protocol):
     """The interface through which a pipeline gets information about other namespaces."""
 
     def is_foreign_token(self, token: str, namespace: Namespace) -> bool:
@@ -60,11 +60,11 @@ class Pipeline:
     """Runs the requests of one namespace: route, token, policy, quota, audit, approval, engine, wrap, audit."""
 
     def __init__(
-        self, node: NodeServices, components: Components, logins: LoginProcessor, boundary: NamespaceBoundary
+        self, node: NodeServices, components: Components, logins: LoginProcessor, token_checker: ForeignTokenChecker
     ) -> None:
         self._components = components
         self._logins = logins
-        self._boundary = boundary
+        self._token_checker = token_checker
         self._is_tenant = not components.namespace.is_root
         self._require_active = node.require_active
         self._conditions = ConditionChecker(components, node.require_active)
@@ -167,7 +167,11 @@ class Pipeline:
         """Return the error for a token that is not valid here. An agent logs in again only after InvalidToken."""
         if not token:
             return PermissionDenied()
-        return PolicyDenied() if self._boundary.is_foreign_token(token, self._components.namespace) else InvalidToken()
+        return (
+            PolicyDenied()
+            if self._token_checker.is_foreign_token(token, self._components.namespace)
+            else InvalidToken()
+        )
 
     def _resolve_identity(self, request: Request) -> None:
         entry = request.auth

@@ -14,10 +14,10 @@ from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, POLICY_THREADS, ThreadPool
 from strongroom_node.events.feed import EventFeed
 from strongroom_node.events.log import EventLog
-from strongroom_node.identity.carried_lockouts import CarriedLockouts
+from strongroom_node.identity.imported_lockouts import ImportedLockouts
 from strongroom_node.identity.lockout import LockoutTables
 from strongroom_node.identity.store import ENTITY_CACHE_BYTES_MAX
-from strongroom_node.lease_index.time_slices import Pacer
+from strongroom_node.lease_index.time_slices import SliceRateLimiter
 from strongroom_node.plugin_host.host import PluginHost
 from strongroom_node.policy.acl_cache import PolicyCacheBudgets
 from strongroom_node.quotas.bucket import RateLimitBuckets
@@ -76,9 +76,9 @@ class NodeServices:
         self.path_tables: PathTables = {}
         self.engine_close_tasks = BackgroundTasks()
         self.remount_statuses: OrderedDict[tuple[str, str], dict[str, Any]] = OrderedDict()
-        self.lease_pacer = Pacer()
+        self.lease_pacer = SliceRateLimiter()
         self.lockouts = LockoutTables(config.user_lockout)
-        self.carried_lockouts = CarriedLockouts(barrier)  # user lockouts migrated from a Vault or OpenBao backup
+        self.imported_lockouts = ImportedLockouts(barrier)  # user lockouts migrated from a Vault or OpenBao backup
         self.policy_budgets = PolicyCacheBudgets()
         self.entity_budget = CacheBudget(ENTITY_CACHE_BYTES_MAX)
         self.watchers = WatchRegistry()

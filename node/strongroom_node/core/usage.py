@@ -15,7 +15,7 @@ from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import OwnedLease
 from strongroom_node.usage.census import INTERVAL_SECONDS, CensusStore, Group, classify_lease
 from strongroom_node.usage.counting import ProcessCounters, RequestCounter
-from strongroom_node.usage.last_reads import LastReads, SecretID
+from strongroom_node.usage.last_reads import KVSecretRef, LastReads
 from strongroom_node.usage.rollup import DAY
 from strongroom_node.usage.store import CounterStore
 from strongroom_storage.view import StorageView
@@ -54,7 +54,7 @@ class NamespaceUsage:
 
     # --- KV secrets, for `LastReads`
 
-    def resolve_secret(self, path: str) -> SecretID | None:
+    def resolve_secret(self, path: str) -> KVSecretRef | None:
         """Return the KV secret whose value an API path serves, whether or not it exists."""
         mounts = self._mounts.all()
         prefix_end = 0
@@ -62,10 +62,10 @@ class NamespaceUsage:
             if (mount := mounts.get(path[:prefix_end])) is not None:
                 prefix = "data/" if is_versioned_mount(mount) else ""
                 is_secret = is_kv_mount(mount) and path.startswith(prefix, prefix_end)
-                return SecretID(mount.accessor, path[prefix_end + len(prefix) :]) if is_secret else None
+                return KVSecretRef(mount.accessor, path[prefix_end + len(prefix) :]) if is_secret else None
         return None
 
-    def exists(self, secret: SecretID) -> bool:
+    def exists(self, secret: KVSecretRef) -> bool:
         """Return whether a KV secret exists."""
         mount = self._mounts.get_by_accessor(secret.mount_accessor)
         return mount is not None and has_secret(self._open_view(mount.storage_prefix), secret.name)

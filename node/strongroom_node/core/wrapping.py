@@ -30,7 +30,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.tokens.policies import CONTROL_GROUP, WRAPPING
+from strongroom_node.tokens.policies import CONTROL_GROUP_POLICY, RESPONSE_WRAPPING_POLICY
 from strongroom_node.tokens.record import LAST_USE
 from strongroom_node.tokens.store import TokenStore
 from strongroom_node.tokens.vault_tokens import extract_stored_token
@@ -131,7 +131,11 @@ class ResponseWrapper:
 
     def _lookup_wrapping_entry(self, token: str) -> TokenEntry | None:
         entry = self._tokens.lookup(token) if token else None
-        return entry if entry is not None and entry.policies in ((WRAPPING,), (CONTROL_GROUP,)) else None
+        return (
+            entry
+            if entry is not None and entry.policies in ((RESPONSE_WRAPPING_POLICY,), (CONTROL_GROUP_POLICY,))
+            else None
+        )
 
     # --- wrapping
 
@@ -157,7 +161,7 @@ class ResponseWrapper:
         return info
 
     def _store_response(self, tx: Transaction, record: WrapRecord, body: bytes) -> tuple[WrapInfo, TokenEntry]:
-        info, entry = self.create_token_in_transaction(tx, record, WRAPPING)
+        info, entry = self.create_token_in_transaction(tx, record, RESPONSE_WRAPPING_POLICY)
         tx.at(self._cubbyholes).put(f"{entry.key}/response", msgspec.json.encode(_StoredResponse(body.decode())))
         return info, entry
 
@@ -169,7 +173,7 @@ class ResponseWrapper:
             key="",
             policies=(policy,),
             path=record.creation_path.rstrip("/"),
-            num_uses=1 if policy == WRAPPING else 0,
+            num_uses=1 if policy == RESPONSE_WRAPPING_POLICY else 0,
             creation_time=self._now(),
             creation_ttl=record.creation_ttl,
             explicit_max_ttl=record.creation_ttl,
@@ -231,7 +235,7 @@ class ResponseWrapper:
     def _get_callers_wrapping_entry(self, request: Request, token: str) -> TokenEntry | None:
         """Return the request's own token entry if that is the wrapping token to unwrap."""
         auth = request.auth
-        if auth is None or auth.policies != (WRAPPING,) or auth.num_uses != LAST_USE:
+        if auth is None or auth.policies != (RESPONSE_WRAPPING_POLICY,) or auth.num_uses != LAST_USE:
             return None
         stored_tokens = [extract_stored_token(form).encode() for form in (token, request.token)]
         is_same = not token or hmac.compare_digest(*stored_tokens)
@@ -242,7 +246,7 @@ class ResponseWrapper:
         entry = self._lookup_wrapping_entry(self.extract_token(token))
         if entry is None or not self._tokens.is_usable(tx, entry.key):
             raise BadRequest(INVALID_TOKEN)
-        if entry.policies != (WRAPPING,):
+        if entry.policies != (RESPONSE_WRAPPING_POLICY,):
             raise BadRequest("the token of a request that needs approval cannot be rewrapped")
         cubbyhole_tx = tx.at(self._cubbyholes)
         stored_response = cubbyhole_tx.get(f"{entry.key}/response")

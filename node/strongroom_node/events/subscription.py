@@ -17,7 +17,7 @@ from strongroom_node.events.selector import EventSelector
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied, RequestError
 from strongroom_node.sdk.internal.websocket import encode_close_frame, encode_message_frame, encode_ping_frame
-from strongroom_node.watch.protocol import LOCKED, STATE_UNREADABLE
+from strongroom_node.watch.protocol import NAMESPACE_LOCKED, STATE_UNREADABLE
 from strongroom_storage.errors import StorageError
 
 PING_INTERVAL_TICKS: Final = 15
@@ -90,7 +90,7 @@ class Subscription:
                 "permission denied: the token has expired, was revoked, or may no longer subscribe",
             )
         except NamespaceLocked:
-            code, reason = CLOSE_RETRY_LATER, LOCKED
+            code, reason = CLOSE_RETRY_LATER, NAMESPACE_LOCKED
         except SubscriptionTerminated as error:
             code, reason = CLOSE_RETRY_LATER, str(error)
         except (RequestError, StorageError):

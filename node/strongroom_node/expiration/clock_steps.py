@@ -22,7 +22,7 @@ def encode_write_time(now: float) -> bytes:
     return b"%d" % now
 
 
-async def iter_entries_from_future(view: StorageView, prefix: str, now: float) -> AsyncIterator[tuple[str, float]]:
+async def iter_future_dated_entries(view: StorageView, prefix: str, now: float) -> AsyncIterator[tuple[str, float]]:
     """Yield each index entry of scheduled work whose write time is in the future, and how many seconds ahead it is."""
     after = build_due_key(now, "").rstrip("/")
     while entries := view.walk(prefix.rstrip("/"), after, PAGE_SIZE):
@@ -45,12 +45,12 @@ class ClockStepDetector:
         self._largest_offset = math.inf
 
     def needs_correction(self) -> bool:
-        """Return whether the clock has stepped back since `mark_corrected`, or nothing was corrected yet."""
+        """Return whether the clock has stepped back since `mark_due_times_corrected`, or nothing was corrected yet."""
         offset = self._now() - self._monotonic()
         self._largest_offset = max(self._largest_offset, offset)
         return offset < self._largest_offset - CLOCK_STEP_SECONDS_MIN
 
-    def mark_corrected(self) -> None:
+    def mark_due_times_corrected(self) -> None:
         """Record that the stored due times agree with the current clock."""
         self._largest_offset = self._now() - self._monotonic()
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from strongroom_node.expiration.owners import GUEST_ORIGIN, describe_origin
+from strongroom_node.expiration.owners import GUEST_ORIGIN, get_token_origin
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.lease_index.lease import Lease, PendingCreation, encode_lease, generate_lease_id
 from strongroom_node.sdk.errors import BadRequest, Internal, PermissionDenied, Unavailable
@@ -73,7 +73,7 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
         expiry_limit=expiry_limit,
         renewable=secret.renewable,
         due=expire_time,
-        batch_origin=(GUEST_ORIGIN if is_ancestor_namespace_token else describe_origin(owner))
+        batch_token_origin=(GUEST_ORIGIN if is_ancestor_namespace_token else get_token_origin(owner))
         if owner.type == "batch"
         else None,
     )

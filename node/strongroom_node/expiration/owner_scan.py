@@ -2,7 +2,7 @@
 
 from collections.abc import Container
 
-from strongroom_node.expiration.owners import OwnedLease, Owner, derive_owner, describe_origin
+from strongroom_node.expiration.owners import OwnedLease, Owner, derive_owner, get_token_origin
 from strongroom_node.lease_index.lease import DECODE_ERRORS, decode_lease
 from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.view import StorageView
@@ -21,7 +21,7 @@ def read_owned_lease(
         entry = None if packed is None else decode_entry(packed)
     except DECODE_ERRORS:
         return None
-    origin = lease.batch_origin or (entry and describe_origin(entry))
+    origin = lease.batch_token_origin or (entry and get_token_origin(entry))
     owner = derive_owner(origin, mount_paths) if origin else Owner()
     if not lease.is_token:
         is_intent = lease.intent is not None

@@ -47,7 +47,7 @@ class Owner(NamedTuple):
         return hashlib.sha256(msgspec.json.encode(self)).hexdigest()[:16] if any(self) else UNKNOWN_ID
 
 
-def describe_origin(entry: TokenEntry) -> tuple[str, str, str, str]:
+def get_token_origin(entry: TokenEntry) -> tuple[str, str, str, str]:
     """Return the entity ID, creation path, role and label of a token.
 
     A role in the metadata of a token created through `auth/token/` is ignored, because the caller chose that metadata.
@@ -62,7 +62,7 @@ def describe_origin(entry: TokenEntry) -> tuple[str, str, str, str]:
 
 
 def derive_owner(origin: tuple[str, str, str, str], mount_paths: Container[str]) -> Owner:
-    """Return the owner for the result of `describe_origin`. All logins with one role or entity have the same owner."""
+    """Return the owner for the result of `get_token_origin`. All logins with one role or entity have the same owner."""
     entity_id, path, role, label = origin
     prefixes = [path[: index + 1] for index, character in enumerate(path) if character == "/"]
     auth_mount = next((prefix for prefix in prefixes if prefix in mount_paths), prefixes[1] if prefixes[1:] else path)

@@ -160,7 +160,7 @@ class LeaseRevoker:
             if lease is None or (unchanged_only and lease is not candidate and lease != candidate):
                 return
             if lease.intent is not None:
-                claimed_intent = replace(lease, intent=replace(lease.intent, is_claimed=True))
+                claimed_intent = replace(lease, intent=replace(lease.intent, is_revocation_started=True))
                 self._index.put(tx, claimed_intent, lease)
                 lease = claimed_intent
             elif not unchanged_only and lease.due > retry_at:
@@ -232,7 +232,9 @@ class LeaseRevoker:
                 if lease.intent is not None and lease.intent.second_revocation_seconds:
                     due = self._now() + lease.intent.second_revocation_seconds
                     pending_creation = replace(lease.intent, second_revocation_seconds=0.0)
-                    self._index.put(tx, replace(lease, intent=pending_creation, due=due, is_held=False), lease)
+                    self._index.put(
+                        tx, replace(lease, intent=pending_creation, due=due, is_revocation_postponed=False), lease
+                    )
                 else:
                     self._index.delete(tx, lease)
                     deleted_leases.append(lease)
@@ -256,7 +258,7 @@ class LeaseRevoker:
                 error=errors[lease_id][:ERROR_CHARACTERS_MAX],
                 due=due,
                 is_irrevocable=is_irrevocable,
-                is_held=False,
+                is_revocation_postponed=False,
             )
             self._index.put(tx, failed_lease, lease)
 
@@ -269,8 +271,8 @@ class LeaseRevoker:
 
         def mark_lease(tx: Transaction, candidate: Lease) -> None:
             lease = self._index.get_in_transaction(tx, candidate.id)
-            if lease is not None and not (lease.is_held and lease.due > now):
-                self._index.put(tx, replace(lease, is_held=True, due=now + HELD_RETRY_SECONDS), lease)
+            if lease is not None and not (lease.is_revocation_postponed and lease.due > now):
+                self._index.put(tx, replace(lease, is_revocation_postponed=True, due=now + HELD_RETRY_SECONDS), lease)
 
         await self.apply_rate_limited(held_leases, mark_lease)
         self._index.evict_cached(held_leases)

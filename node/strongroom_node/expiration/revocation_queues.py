@@ -13,7 +13,7 @@ import structlog
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, count_keys
 from strongroom_node.expiration.revocation import OUTAGE_ERRORS, LeaseRevoker, Results
 from strongroom_node.expiration.schedule import SystemQueue
-from strongroom_node.lease_index.index import LeaseIndex, build_system_key
+from strongroom_node.lease_index.index import LeaseIndex, build_external_system_key
 from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_storage.errors import StorageError
@@ -164,7 +164,7 @@ class RevocationQueues:
         return (
             pending_creation is not None
             and pending_creation.wait_seconds > 0
-            and not (pending_creation.is_claimed and lease.id in self._revocable_intent_ids)
+            and not (pending_creation.is_revocation_started and lease.id in self._revocable_intent_ids)
         )
 
     async def _wait_for_intents(self, intents: list[Lease]) -> None:
@@ -195,7 +195,7 @@ class RevocationQueues:
                 lease = self._index.get_lease(lease_id) if lease_id else None
             except DECODE_ERRORS:
                 lease = None
-            if lease is None or not lease.is_held:
+            if lease is None or not lease.is_revocation_postponed:
                 stale_keys.append(name)
             elif not self.has_lease(lease.id):
                 self._enqueue_lease(queue, lease)
@@ -260,4 +260,4 @@ class RevocationQueues:
 
 
 def _get_system_key(lease: Lease) -> str:
-    return build_system_key(lease.mount_accessor, lease.system)
+    return build_external_system_key(lease.mount_accessor, lease.system)

@@ -15,7 +15,7 @@ import structlog
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from strongroom_node.expiration.clock_steps import ClockStepDetector, encode_write_time, iter_entries_from_future
+from strongroom_node.expiration.clock_steps import ClockStepDetector, encode_write_time, iter_future_dated_entries
 from strongroom_node.expiration.revocation import ERROR_CHARACTERS_MAX, OUTAGE_ERRORS, is_fatal_error
 from strongroom_node.expiration.schedule import RETRY_BACKOFF
 from strongroom_node.lease_index.index import LeaseIndex, build_due_key, parse_due_key
@@ -136,7 +136,7 @@ class TaskRunner:
             return None
         if self._clock_steps.needs_correction():
             await self._correct_due_times()
-            self._clock_steps.mark_corrected()
+            self._clock_steps.mark_due_times_corrected()
         if delay_end := self._find_failover_delay_end():
             return delay_end
         with self._tasks.view.transaction() as tx:
@@ -148,7 +148,7 @@ class TaskRunner:
     async def _correct_due_times(self) -> None:
         """Reschedule the tasks that were written while the clock was ahead, so that each keeps its intended delay."""
         view, count = self._tasks.view, 0
-        async for entry, seconds_ahead in iter_entries_from_future(view, "when/", self._now()):
+        async for entry, seconds_ahead in iter_future_dated_entries(view, "when/", self._now()):
             key = parse_due_key(entry)[1]
             with view.transaction() as tx, suppress(*DECODE_ERRORS):  # a corrupt record is reported when it is due
                 task = tx.get_checked("task/" + key, decode_task)

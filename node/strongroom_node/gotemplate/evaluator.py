@@ -7,7 +7,13 @@ from typing import Any, Final, NamedTuple
 
 from strongroom_node.gotemplate.errors import FunctionError, TemplateError
 from strongroom_node.gotemplate.formatting import format_printable
-from strongroom_node.gotemplate.limits import BYTES_PER_STEP, COPIED_BYTES_PER_STEP, DEPTH_MAX, Budget, check_size
+from strongroom_node.gotemplate.limits import (
+    BYTES_PER_STEP,
+    COPIED_BYTES_PER_STEP,
+    DEPTH_MAX,
+    EvaluationBudget,
+    check_size,
+)
 from strongroom_node.gotemplate.literals import quote
 from strongroom_node.gotemplate.nodes import (
     Action,
@@ -85,7 +91,11 @@ class Evaluator:
     """One evaluation of a tree. `and` and `or` short-circuit, so they are implemented here."""
 
     def __init__(
-        self, tree: Tree, functions: Mapping[str, Function], budget: Budget, missing_key: MissingKey = MissingKey.ZERO
+        self,
+        tree: Tree,
+        functions: Mapping[str, Function],
+        budget: EvaluationBudget,
+        missing_key: MissingKey = MissingKey.ZERO,
     ) -> None:
         self._tree = tree
         self._functions = functions

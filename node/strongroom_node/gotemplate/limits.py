@@ -34,7 +34,7 @@ _ITEM_BYTES: Final = 16
 """The size of a list item or a map entry, without its text."""
 
 
-class Budget:
+class EvaluationBudget:
     """The steps that one evaluation may still take."""
 
     __slots__ = ("_steps_left", "_steps_max", "output_bytes_max")

@@ -5,8 +5,8 @@ from typing import Final
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
 from strongroom_cluster.network.peer_connections import PeerConnections
-from strongroom_node.ha.gateway import KIND
-from strongroom_node.ha.roster import NodeRecord
+from strongroom_node.ha.forwarder import KIND
+from strongroom_node.ha.node_records import NodeRecord
 
 ADDRESS_QUERY: Final = {KIND: "address"}
 """The header of a request that queries the cluster address that a node advertises. The request has no payload."""

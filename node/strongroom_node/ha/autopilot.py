@@ -19,7 +19,7 @@ from strongroom_cluster.autopilot import (
 )
 from strongroom_cluster.raft.log import RaftLog
 from strongroom_node.ha.members import Membership
-from strongroom_node.ha.roster import Roster
+from strongroom_node.ha.node_records import NodeRecordStore
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_storage.barrier.barrier import Barrier
@@ -41,7 +41,7 @@ class Autopilot:
         barrier: Barrier,
         log: RaftLog,
         membership: Membership,
-        roster: Roster,
+        node_records: NodeRecordStore,
         now: Callable[[], float],
         monotonic: Callable[[], float],
         update_interval_seconds: float = UPDATE_INTERVAL_SECONDS,
@@ -49,7 +49,7 @@ class Autopilot:
         self._view = barrier.view(_PREFIX)
         self._log = log
         self._membership = membership
-        self._roster = roster
+        self._node_records = node_records
         self._now = now
         self._monotonic = monotonic
         self._update_interval_seconds = update_interval_seconds
@@ -65,7 +65,7 @@ class Autopilot:
             stored = tx.get_checked(_CONFIG_KEY, _decode_config) or AutopilotConfig()
             fields = {name: getattr(stored, name) for name in AutopilotConfig.__slots__}
             config = AutopilotConfig(**{**fields, **changes})
-            if validation_error := config.find_error():
+            if validation_error := config.find_validation_error():
                 raise BadRequest(validation_error)
             tx.put(_CONFIG_KEY, msgpack.encode(config))
         await tx.commit()
@@ -101,7 +101,7 @@ class Autopilot:
                 peer.is_leader,
                 peer.seconds_since_contact,
                 peer.last_index,
-                may_vote=not self._roster.find(peer.node_id).non_voter,
+                may_vote=not self._node_records.find(peer.node_id).non_voter,
             )
             for peer in self._log.list_peers()
         ]
@@ -122,7 +122,7 @@ class Autopilot:
             _log.warning("autopilot membership change failed", reason=str(error))
 
     def _format_server(self, peer: PeerStatus, health: NodeHealth) -> dict[str, Any]:
-        record = self._roster.find(peer.node_id)
+        record = self._node_records.find(peer.node_id)
         status = "leader" if peer.is_leader else "voter" if peer.is_voter else "non-voter"
         stable_since = self._now() - (self._monotonic() - health.changed_at)
         is_alive = peer.seconds_since_contact <= self.config().last_contact_seconds_max

@@ -15,14 +15,14 @@ from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.ha.address_change import ADDRESS_QUERY, find_address_conflicts, find_member_at, has_left_address
 from strongroom_node.ha.autopilot import Autopilot
 from strongroom_node.ha.components import ClusterComponents, ClusterNodeInfo, CoreHooks
-from strongroom_node.ha.gateway import KIND, REQUEST
+from strongroom_node.ha.forwarder import KIND, REQUEST
 from strongroom_node.ha.join.admission import JoinAdmission
 from strongroom_node.ha.members import Membership
+from strongroom_node.ha.node_records import NodeRecord, decode_echo, format_leader, format_node
 from strongroom_node.ha.node_status import DISK_STATUSES, NodeStatus, encode_echo, measure_free_bytes
 from strongroom_node.ha.root_key_distribution import ROOT_KEY_KINDS
-from strongroom_node.ha.roster import NodeRecord, decode_echo, format_leader, format_node
 from strongroom_node.ha.snapshots.restorer import RaftRestoreTarget, SnapshotRestorer
-from strongroom_node.ha.wire import WireInvalid, convert_to_legacy_ceremony
+from strongroom_node.ha.wire import ForwardedMessageInvalid, convert_to_legacy_ceremony
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_storage.errors import StorageError
 
@@ -87,12 +87,12 @@ class RaftCluster(ClusterComponents):
         self._now = now
         self._events = events
         self._is_unable_to_serve = False
-        self.membership = Membership(node_info.node_id, store.log, self.roster)
+        self.membership = Membership(node_info.node_id, store.log, self.node_records)
         self.admission = JoinAdmission(
-            store.barrier, store.log, self.membership, self.ca_store, self.roster, seal_info, monotonic
+            store.barrier, store.log, self.membership, self.ca_store, self.node_records, seal_info, monotonic
         )
         self.autopilot = Autopilot(
-            store.barrier, store.log, self.membership, self.roster, now, monotonic, autopilot_interval_seconds
+            store.barrier, store.log, self.membership, self.node_records, now, monotonic, autopilot_interval_seconds
         )
         self.restorer = SnapshotRestorer(
             store, RaftRestoreTarget(store), self.membership, seal_info, self.get_active_address
@@ -110,7 +110,7 @@ class RaftCluster(ClusterComponents):
             raise BadRequest("this node is already a member of a cluster")
         if not log.members.addresses:
             self.store.bootstrap()
-        await self.store.enter(None)
+        await self.store.start_raft(None)
         await self._wait_if_sole_voter()
 
     async def on_unsealed(self) -> None:
@@ -121,7 +121,7 @@ class RaftCluster(ClusterComponents):
         self._certificate.invalidate()
         try:
             self._certificate.renew()
-            await self.store.enter(None)
+            await self.store.start_raft(None)
         except OSError as error:
             raise Unavailable(f"the cluster address cannot be bound: {error.strerror}") from error
         await self._wait_if_sole_voter()
@@ -151,14 +151,16 @@ class RaftCluster(ClusterComponents):
         """Ensure that the cluster CA and this node's certificate exist, and store this node's `NodeRecord`."""
         await self.ca_store.maintain(self._list_node_records())
         self._renew_certificate()
-        self.roster.reset_echo_times()
+        self.node_records.reset_echo_times()
         await self.store_node_record(self.node_info.node_id, self.ca_store.add_trust_report(self._own_record))
 
     # --- background tasks
 
     async def run_maintenance(self) -> None:
         """Send echoes to the active node, and keep the certificate and root key current. Runs until cancelled."""
-        other_records = {name: record for name, record in self.roster.all().items() if name != self.node_info.node_id}
+        other_records = {
+            name: record for name, record in self.node_records.all().items() if name != self.node_info.node_id
+        }
         for setting, address, other in find_address_conflicts(self._own_record, other_records):
             _log.warning("address is also used by another member", setting=setting, address=address, other=other)
         async with asyncio.TaskGroup() as group:
@@ -174,7 +176,7 @@ class RaftCluster(ClusterComponents):
                     await self.store_node_record(self.node_info.node_id, record)
                     await self.ca_store.maintain(self._list_node_records())
                 else:
-                    await self.gateway.send(ECHO, encode_echo(record, self._read_status()))
+                    await self.forwarder.send(ECHO, encode_echo(record, self._read_status()))
             except (RequestError, StorageError) as error:
                 _log.debug("echo to the active node failed", error=type(error).__name__)
             self.statuses.sample_index()
@@ -210,7 +212,7 @@ class RaftCluster(ClusterComponents):
                 other=other,
             )
             return
-        await self.roster.store_record(node_id, record)
+        await self.node_records.store_record(node_id, record)
         if has_address_changed:
             await self.membership.change(lambda current: current.with_learner(node_id, address))
             _log.info("member address updated", node_id=node_id, address=address)
@@ -223,7 +225,7 @@ class RaftCluster(ClusterComponents):
 
     def _list_node_records(self) -> list[NodeRecord]:
         """Return the stored record of every member."""
-        return [self.roster.find(node_id) for node_id in self.log.members.addresses]
+        return [self.node_records.find(node_id) for node_id in self.log.members.addresses]
 
     def _renew_certificate(self) -> None:
         if self._certificate.renew():
@@ -244,7 +246,7 @@ class RaftCluster(ClusterComponents):
         self._removal_timer = None
         if not self.log.core.configuration.is_removed:
             return
-        if self.log.core.elections.is_following:
+        if self.log.core.elections.has_recent_leader_contact:
             self._removal_timer = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._seal_if_removed)
         else:
             self._seal_node("this node was removed from its cluster")
@@ -274,7 +276,7 @@ class RaftCluster(ClusterComponents):
         if self.log.members.format == OLDEST_FORMAT and header == REQUEST:
             try:
                 legacy_payload = convert_to_legacy_ceremony(payload)
-            except WireInvalid as error:
+            except ForwardedMessageInvalid as error:
                 raise BadRequest(str(error)) from error
             if legacy_payload is not None:
                 header, payload = CEREMONY, legacy_payload
@@ -290,11 +292,11 @@ class RaftCluster(ClusterComponents):
     def get_active_address(self) -> str:
         """Return the active node's API address, or an empty string if it is unknown."""
         leader = self.log.leader
-        return self.roster.find(leader).api_address if leader else ""
+        return self.node_records.find(leader).api_address if leader else ""
 
     def get_leader_status(self, active_since: str) -> dict[str, Any]:
         """Return the response data of `sys/leader`."""
-        record = self.roster.find(self.log.leader) if self.log.leader else NodeRecord()
+        record = self.node_records.find(self.log.leader) if self.log.leader else NodeRecord()
         return {
             **format_leader(record, active_since, is_self=self.log.is_active),
             "raft_committed_index": self.log.core.raft.commit_index,
@@ -305,9 +307,11 @@ class RaftCluster(ClusterComponents):
         """Return the members for `sys/ha-status`. Only the active node knows the time of each one's last echo."""
         node_entries = []
         for node_id, address in sorted(self.log.members.addresses.items()):
-            record = self.roster.find(node_id)
+            record = self.node_records.find(node_id)
             record = replace(record, cluster_address=record.cluster_address or f"https://{address}")
-            echo_age_seconds = None if node_id == self.node_info.node_id else self.roster.measure_echo_age(node_id)
+            echo_age_seconds = (
+                None if node_id == self.node_info.node_id else self.node_records.measure_echo_age(node_id)
+            )
             last_echo_at = None if echo_age_seconds is None else self._now() - echo_age_seconds
             node = format_node(record, last_echo_at, is_active=node_id == self.log.leader)
             node_entries.append({**node, "node_id": node_id, **self.describe_status(node_id)})

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from strongroom_cluster.tls.certificates import ClusterCA, generate_ca, issue_node_certificate
 from strongroom_cluster.tls.credentials import NodeCredentials
-from strongroom_node.ha.roster import NodeRecord
+from strongroom_node.ha.node_records import NodeRecord
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.secret import SecretBytes
 

@@ -1,6 +1,6 @@
 """The components that a node has with every clustered storage backend.
 
-They handle request forwarding (the gateway), the stored records of all nodes (the roster), certificates and snapshots.
+They handle request forwarding, the stored records of all nodes, certificates and snapshots.
 """
 
 from abc import ABC, abstractmethod
@@ -14,13 +14,13 @@ from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.traces import RequestTraces
 from strongroom_node.ha.certificate import NodeCertificate
 from strongroom_node.ha.cluster_ca import ClusterCAStore
-from strongroom_node.ha.gateway import ForwardFunction, Gateway, GatewayHooks
+from strongroom_node.ha.forwarder import ForwarderHooks, ForwardFunction, RequestForwarder
 from strongroom_node.ha.join.admission import ClusterSealInfo
 from strongroom_node.ha.leader_history import LeaderHistory
-from strongroom_node.ha.log import GatewayLog
+from strongroom_node.ha.log import ForwarderLog
+from strongroom_node.ha.node_records import NodeRecordStore, build_own_record
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker
 from strongroom_node.ha.root_key_distribution import RootKeyDistributor
-from strongroom_node.ha.roster import Roster, build_own_record
 from strongroom_node.ha.snapshots.automated import AutoSnapshots, SnapshotObserver
 from strongroom_node.ha.snapshots.directory import AllowedDirectories
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
@@ -43,7 +43,7 @@ class ClusterNodeInfo:
 class CoreHooks:
     """What the components need from the core."""
 
-    gateway: GatewayHooks
+    forwarder: ForwarderHooks
     seal_info: ClusterSealInfo
     get_snapshot_source: Callable[[], SnapshotSource]
     """Returns the metadata that identifies the source of a snapshot."""
@@ -51,7 +51,7 @@ class CoreHooks:
     now: Callable[[], float]
 
 
-class _MemberLog(GatewayLog, ClusterLog, Protocol):
+class _MemberLog(ForwarderLog, ClusterLog, Protocol):
     def watch_leader(self, listener: Callable[[str | None], None]) -> None: ...
 
 
@@ -85,13 +85,13 @@ class ClusterComponents(ABC):
         now = hooks.now
         self.node_id = node_info.node_id
         self.ca_store = ClusterCAStore(store.barrier, now)
-        self.roster = Roster(store.barrier, monotonic)
+        self.node_records = NodeRecordStore(store.barrier, monotonic)
         self.statuses = StatusTracker(node_info.node_id, self._read_status, monotonic)
         self.leader_history = LeaderHistory(now)
         self.leader_history.record(store.log.leader)
         store.log.watch_leader(self.leader_history.record)
         self.root_key_distributor = RootKeyDistributor(store, self._seal_for_unavailable_keys)
-        self.gateway = Gateway(store.log, hooks.gateway, forward, self.get_active_address, store.traces)
+        self.forwarder = RequestForwarder(store.log, hooks.forwarder, forward, self.get_active_address, store.traces)
         self.snapshots = SnapshotStreamer(store, hooks.get_snapshot_source, now)
         self.verifier = SnapshotVerifier(store.directory, "upload", hooks.seal_info)
         auto_verifier = SnapshotVerifier(store.directory, "auto", hooks.seal_info)

@@ -21,8 +21,8 @@ from strongroom_node.ha.drill_record import (
     find_failure_tolerance_blocker,
     format_nodes,
 )
-from strongroom_node.ha.gateway import KIND, Gateway
-from strongroom_node.ha.roster import Roster
+from strongroom_node.ha.forwarder import KIND, RequestForwarder
+from strongroom_node.ha.node_records import NodeRecordStore
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
@@ -53,12 +53,12 @@ class DrillCluster(Protocol):
         ...
 
     @property
-    def gateway(self) -> Gateway:
-        """Return the gateway, which sends messages to the active node."""
+    def forwarder(self) -> RequestForwarder:
+        """Return the forwarder, which sends messages to the active node."""
         ...
 
     @property
-    def roster(self) -> Roster:
+    def node_records(self) -> NodeRecordStore:
         """Return the records of all nodes."""
         ...
 
@@ -88,7 +88,7 @@ class MountOperations(Protocol):
         ...
 
 
-class Drills:
+class DrillManager:
     """The drills of one node. The record is replicated, so whichever node is active can report and clean up.
 
     `find_mount` returns the mount at a path, and `now` returns Unix seconds.
@@ -102,7 +102,7 @@ class Drills:
         now: Callable[[], float],
     ) -> None:
         self.node_id = cluster.store.settings.node_id
-        self.roster = cluster.roster
+        self.node_records = cluster.node_records
         self._cluster = cluster
         self._view = cluster.store.barrier.view("core/")
         self._mount_manager = mount_manager
@@ -280,7 +280,7 @@ class Drills:
                 if self._cluster.store.log.is_active:
                     await self._store_outcome(record.id, abort_reason)
                     return
-                response = await self._cluster.gateway.send(OUTCOME_HEADER, msgpack.encode((record.id, abort_reason)))
+                response = await self._cluster.forwarder.send(OUTCOME_HEADER, msgpack.encode((record.id, abort_reason)))
                 if response.status < 500:
                     return
             await asyncio.sleep(RETRY_INTERVAL_SECONDS)

@@ -31,7 +31,7 @@ class RequiredIndex:
     should_forward: bool = False
 
 
-class ForeignIndex(PreconditionFailed):
+class OtherClusterIndex(PreconditionFailed):
     """The header holds another cluster's index. This cluster has that write only if it replicates the other cluster."""
 
     def __init__(self, cluster_id: str, index: int) -> None:
@@ -52,7 +52,7 @@ def format_index_header(cluster_id: str, index: int) -> str:
 def parse_required_index(headers: Mapping[str, str], get_cluster_id: Callable[[], str]) -> RequiredIndex:
     """Parse the consistency headers of a request.
 
-    Raises BadRequest for a value that Strongroom did not issue, and ForeignIndex for one from another cluster.
+    Raises BadRequest for a value that Strongroom did not issue, and OtherClusterIndex for one from another cluster.
     """
     value = headers.get(_INDEX_KEY)
     if value is None:
@@ -69,5 +69,5 @@ def parse_required_index(headers: Mapping[str, str], get_cluster_id: Callable[[]
     if not (is_well_formed and index.isdigit() and len(index) <= _INDEX_DIGITS_MAX):
         raise BadRequest(f"{INDEX_HEADER} is malformed or was not issued by this server")
     if cluster != get_cluster_id():
-        raise ForeignIndex(cluster, int(index))
+        raise OtherClusterIndex(cluster, int(index))
     return RequiredIndex(int(index), headers.get(INCONSISTENT_HEADER) == "forward-active-node")

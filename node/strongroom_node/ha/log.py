@@ -1,4 +1,4 @@
-"""The interface of the replicated log that the gateway (`gateway.py`) uses to serve or forward requests."""
+"""The interface of the replicated log that the forwarder (`forwarder.py`) uses to serve or forward requests."""
 
 import asyncio
 from typing import Protocol
@@ -6,8 +6,8 @@ from typing import Protocol
 from strongroom_cluster.port import OrderedLog
 
 
-class GatewayLog(OrderedLog, Protocol):
-    """The methods that the gateway needs in addition to `OrderedLog`."""
+class ForwarderLog(OrderedLog, Protocol):
+    """The methods that the forwarder needs in addition to `OrderedLog`."""
 
     @property
     def active_term(self) -> int:
@@ -15,10 +15,10 @@ class GatewayLog(OrderedLog, Protocol):
         ...
 
     @property
-    def traceable_term(self) -> int:
-        """Return the current leader's term, or 0 if no leader is known or the leader does not write traces.
+    def term_if_leader_tags_writes(self) -> int:
+        """Return the current leader's term, or 0 if no leader is known or the leader does not tag writes.
 
-        A trace is a marker in the log by which a standby recognizes the writes of a request that it forwarded
+        A tag holds a request ID, so that a standby can find the writes of a request that it forwarded in the log
         (`traces.py`).
         """
         ...

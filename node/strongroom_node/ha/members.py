@@ -10,7 +10,7 @@ from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.membership import Members, MembershipChangeRejected
 from strongroom_cluster.raft.log import RaftLog
 from strongroom_cluster.write_tracker import record_side_effect
-from strongroom_node.ha.roster import Roster
+from strongroom_node.ha.node_records import NodeRecordStore
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.errors import CommitUnknown, NotActive
 
@@ -22,10 +22,10 @@ MembershipChange = Callable[[Members], Members]
 class Membership:
     """The cluster's membership and the operations that change it."""
 
-    def __init__(self, own_id: str, log: RaftLog, roster: Roster) -> None:
+    def __init__(self, own_id: str, log: RaftLog, node_records: NodeRecordStore) -> None:
         self._own_id: Final = own_id
         self._log = log
-        self._roster = roster
+        self._node_records = node_records
         self._change_lock = asyncio.Lock()
         self.is_frozen = False
         """Whether a snapshot restore is in progress, during which nodes must not join or change roles."""
@@ -47,7 +47,7 @@ class Membership:
             }
             for node_id, address in sorted(members.addresses.items())
         ]
-        return {"index": self._log.members_index, "servers": servers, "format": members.format}
+        return {"index": self._log.configuration_index, "servers": servers, "format": members.format}
 
     async def change(self, apply_change: MembershipChange) -> None:
         """Change the membership and wait for the change to commit.
@@ -83,7 +83,7 @@ class Membership:
             return False
         await self._transfer_leadership_if_self(node_id)
         await self.change(lambda members: members.without(node_id) if node_id in members else members)
-        await self._roster.delete_record(node_id)
+        await self._node_records.delete_record(node_id)
         _log.info("node removed", node_id=node_id)
         return True
 
@@ -91,14 +91,14 @@ class Membership:
         """Make a permanent non-voter eligible for promotion. Autopilot promotes it once it has caught up."""
         self.require_no_restore()
         self._require_member(node_id)
-        await self._roster.set_non_voter(node_id, non_voter=False)
+        await self._node_records.set_non_voter(node_id, non_voter=False)
 
     async def demote(self, node_id: str) -> None:
         """Make a node a permanent non-voter."""
         self.require_no_restore()
         self._require_member(node_id)
         await self._transfer_leadership_if_self(node_id)
-        await self._roster.set_non_voter(node_id, non_voter=True)
+        await self._node_records.set_non_voter(node_id, non_voter=True)
         if node_id in self._log.members.voters:
             await self.change(lambda members: members.with_demoted(node_id))
             _log.info("node demoted", node_id=node_id)

@@ -20,7 +20,7 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardRejected,
 )
 from strongroom_cluster.port import ClusterStore
-from strongroom_node.ha.gateway import KIND
+from strongroom_node.ha.forwarder import KIND
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_storage.barrier.root_key_transfer import KEY_TRANSFER_FORMAT
 from strongroom_storage.errors import RootKeyInvalid, StorageError

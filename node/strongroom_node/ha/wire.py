@@ -33,7 +33,7 @@ _METHODS: Final = {Operation.READ: "GET", Operation.UPDATE: "POST"}
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
-class WireInvalid(Exception):
+class ForwardedMessageInvalid(Exception):
     """A message is malformed or too large to forward.
 
     The error describes the problem and never includes the content.
@@ -56,7 +56,7 @@ A longer array starts with a greater byte, so a request that starts with a small
 
 
 def encode_request(request: Request) -> bytes:
-    """Encode a request as it was received. Raises WireInvalid if it is too large.
+    """Encode a request as it was received. Raises ForwardedMessageInvalid if it is too large.
 
     CREATE is sent as UPDATE, because the receiver runs the existence check. `request.data` is not sent for a write
     whose body is a JSON object, because the receiver decodes it from the body. It is also not sent if it is empty and
@@ -71,22 +71,22 @@ def encode_request(request: Request) -> bytes:
     try:
         packed = _encode(wire_request)
     except (ValueError, TypeError, OverflowError, RecursionError) as error:
-        raise WireInvalid("the request cannot be encoded for forwarding") from error
+        raise ForwardedMessageInvalid("the request cannot be encoded for forwarding") from error
     if len(packed) > PAYLOAD_BYTES_MAX:
-        raise WireInvalid(f"the request exceeds the forwarding limit of {PAYLOAD_BYTES_MAX} bytes")
+        raise ForwardedMessageInvalid(f"the request exceeds the forwarding limit of {PAYLOAD_BYTES_MAX} bytes")
     return packed
 
 
 def decode_request(data: bytes, defer_body: Callable[[bytes, str], DeferredBody] | None = None) -> Request:
-    """Decode the output of `encode_request` into a request for the pipeline. Raises WireInvalid.
+    """Decode the output of `encode_request` into a request for the pipeline. Raises ForwardedMessageInvalid.
 
     If `request.data` was not sent, the body is passed undecoded to `defer_body`, because the client is not
     authenticated yet. Without `defer_body`, the body is decoded here.
     """
     if len(data) > PAYLOAD_BYTES_MAX:
-        raise WireInvalid("a forwarded request is too large")
+        raise ForwardedMessageInvalid("a forwarded request is too large")
     if data[:1] < _FIRST_RELEASE_ARRAY_HEADER:
-        raise WireInvalid("a forwarded request is malformed")
+        raise ForwardedMessageInvalid("a forwarded request is malformed")
     try:
         wire_request = _decode(data)
         fields = wire_request.data
@@ -95,7 +95,7 @@ def decode_request(data: bytes, defer_body: Callable[[bytes, str], DeferredBody]
         elif fields is None:
             fields = msgspec.json.decode(wire_request.body, type=dict[str, Any])
     except JSON_ERRORS as error:
-        raise WireInvalid("a forwarded request is malformed") from error
+        raise ForwardedMessageInvalid("a forwarded request is malformed") from error
     request = Request(*msgspec.structs.astuple(wire_request))
     request.data, request.headers = fields, CIMultiDictProxy(CIMultiDict(wire_request.headers))
     if wire_request.data is None and defer_body is not None:
@@ -112,11 +112,11 @@ def pack_response(response: EncodedResponse, index: int = 0) -> ForwardedRespons
 
 
 def unpack_response(reply: ForwardedResponse) -> tuple[EncodedResponse, int]:
-    """Decode the output of `pack_response` into the response and the index. Raises WireInvalid."""
+    """Decode the output of `pack_response` into the response and the index. Raises ForwardedMessageInvalid."""
     headers = dict(reply.header)
     status, content_type, index = headers.pop("status", ""), headers.pop("type", ""), headers.pop("index", "0")
     if not (status.isascii() and status.isdigit() and len(status) == 3 and index.isascii() and index.isdigit()):
-        raise WireInvalid("a response is malformed")
+        raise ForwardedMessageInvalid("a response is malformed")
     return EncodedResponse(int(status), reply.payload, content_type, headers or None), int(index)
 
 
@@ -124,7 +124,8 @@ def convert_to_legacy_ceremony(data: bytes) -> bytes | None:
     """Convert a ceremony step (rekey or generate-root) to the first release's format. Return None for other requests.
 
     An active node of that release does not accept these steps as ordinary forwarded requests. It expects a separate
-    message type that holds the HTTP method, the path and the fields. Raises WireInvalid if the fields are malformed.
+    message type that holds the HTTP method, the path and the fields. Raises ForwardedMessageInvalid if the fields
+    are malformed.
     """
     if _decode(data).path not in _CEREMONY_PATHS:
         return None  # without decoding the body, which may be large or malformed

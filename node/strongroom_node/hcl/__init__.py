@@ -4,7 +4,7 @@
 their notations, and `to_plain(tree)` converts it to dicts and lists.
 """
 
-from strongroom_node.hcl.plain import Block, blocks, is_empty, plain_value, to_plain
+from strongroom_node.hcl.plain import Block, blocks, is_empty, to_plain, value_to_plain
 from strongroom_node.hcl.reader import parse
 from strongroom_node.hcl.tree import (
     HCLError,
@@ -34,6 +34,6 @@ __all__ = [
     "blocks",
     "is_empty",
     "parse",
-    "plain_value",
     "to_plain",
+    "value_to_plain",
 ]

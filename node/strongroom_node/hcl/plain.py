@@ -56,13 +56,13 @@ def _holds_objects(item: Item) -> bool:
     return isinstance(value, ObjectValue)
 
 
-def plain_value(value: Value) -> Any:
+def value_to_plain(value: Value) -> Any:
     """Convert a syntax node to a scalar, a list or a dict."""
     match value:
         case Literal():
             return value.value
         case ListValue():
-            return [plain_value(element) for element in value.items]
+            return [value_to_plain(element) for element in value.items]
         case ObjectValue():
             return to_plain(value)
 
@@ -72,7 +72,7 @@ def to_plain(tree: ObjectValue) -> dict[str, Any]:
     plain_object: dict[str, Any] = {}
     repeated_names: set[str] = set()
     for item in tree.items:
-        value = plain_value(item.value)
+        value = value_to_plain(item.value)
         for key in reversed(item.keys[1:]):
             value = {key.text: value}
         if item.name not in plain_object:

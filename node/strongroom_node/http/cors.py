@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from strongroom_node.core.components import Components
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.settings import CORSSettings
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.sdk.response import EncodedResponse
@@ -25,7 +25,7 @@ class CORSDecision:
 def evaluate_cors(
     components: Components, listener_settings: CORSSettings | None, origin: str, head: RequestHead
 ) -> CORSDecision | None:
-    """Evaluate CORS for a request, or return None if CORS is disabled or does not apply. Raises WireError.
+    """Evaluate CORS for a request, or return None if CORS is disabled or does not apply. Raises HTTPLayerError.
 
     The listener's own settings take precedence over `sys/config/cors`.
     """
@@ -47,7 +47,7 @@ def evaluate_cors(
         fetch_site = head.headers.get("Sec-Fetch-Site")
         if fetch_site == "same-origin" or (fetch_site is None and origin == f"http://{head.headers.get('Host')}"):
             return None
-        raise WireError(403, "origin not allowed")
+        raise HTTPLayerError(403, "origin not allowed")
     headers = {"Access-Control-Allow-Origin": origin, "Vary": "Origin"}
     # A wildcard origin must not let every site use the browser's credentials.
     if settings.get("allow_credentials") and "*" not in allowed_origins:

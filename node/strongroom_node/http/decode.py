@@ -8,8 +8,8 @@ from urllib.parse import unquote_to_bytes
 from multidict import CIMultiDictProxy
 
 from strongroom_node.http.deferred_body import DeferredBody
-from strongroom_node.http.errors import WireError
-from strongroom_node.http.fields import decode_unauthenticated_body, is_form, is_other_media_type
+from strongroom_node.http.errors import HTTPLayerError
+from strongroom_node.http.fields import decode_unauthenticated_body, is_form, is_neither_json_nor_form
 from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.wire.head import RequestHead, RequestOptions
@@ -52,27 +52,27 @@ _new_request_id: Final = UUIDSource()
 def split_target(target: str) -> tuple[str, str]:
     """Split a request target into the decoded path, with its leading slash, and the raw query.
 
-    Raises WireError 400 for a path that is too long or contains control characters or `.` and `..` segments.
+    Raises HTTPLayerError 400 for a path that is too long or contains control characters or `.` and `..` segments.
     """
     raw_path, _, query = target.partition("?")
     if len(raw_path) < _PLAIN_PATH_CHARACTERS_MAX and _PLAIN_PATH.fullmatch(raw_path) is not None:
         return raw_path, query
     if not raw_path.startswith("/"):
-        raise WireError(400, "the request target must be a path")
+        raise HTTPLayerError(400, "the request target must be a path")
     if len(raw_path) > 3 * PATH_BYTES_MAX or raw_path.count("/") > SEGMENTS_MAX:
-        raise WireError(400, f"path too long: at most {PATH_BYTES_MAX} bytes in {SEGMENTS_MAX} segments")
+        raise HTTPLayerError(400, f"path too long: at most {PATH_BYTES_MAX} bytes in {SEGMENTS_MAX} segments")
     path = raw_path
     if "%" in raw_path or not raw_path.isascii():
         try:
             path = unquote_to_bytes(raw_path).decode()
         except UnicodeError:
-            raise WireError(400, "path is not UTF-8") from None
+            raise HTTPLayerError(400, "path is not UTF-8") from None
     if len(path.encode(errors="surrogatepass")) > PATH_BYTES_MAX or path.count("/") > SEGMENTS_MAX:
-        raise WireError(400, f"path too long: at most {PATH_BYTES_MAX} bytes in {SEGMENTS_MAX} segments")
+        raise HTTPLayerError(400, f"path too long: at most {PATH_BYTES_MAX} bytes in {SEGMENTS_MAX} segments")
     if _UNPRINTABLE.search(path) is not None:
-        raise WireError(400, "path contains non-printable characters")
+        raise HTTPLayerError(400, "path contains non-printable characters")
     if "/." in path and any(part in {".", ".."} for part in path.split("/")):
-        raise WireError(400, "path may not have . or .. as a segment")
+        raise HTTPLayerError(400, "path may not have . or .. as a segment")
     return path, query
 
 
@@ -84,7 +84,7 @@ def parse_query(query: str) -> dict[str, Any]:
     try:
         pairs = parse_form_pairs(query.encode())
     except ValueError:
-        raise WireError(400, "failed to parse the query") from None
+        raise HTTPLayerError(400, "failed to parse the query") from None
     for name, value in pairs:
         if name in parameters:
             previous = parameters[name]
@@ -95,7 +95,7 @@ def parse_query(query: str) -> dict[str, Any]:
 
 
 def parse_request_options(headers: CIMultiDictProxy[str]) -> RequestOptions:
-    """Read the token, the namespace and the response-wrapping options from the headers. Raises WireError 400."""
+    """Read the token, the namespace and the response-wrapping options from the headers. Raises HTTPLayerError 400."""
     _reject_snapshot_access(SNAPSHOT_HEADERS, headers)
     namespace = headers.get("X-Vault-Namespace")
     wrap_ttl = headers.get("X-Vault-Wrap-TTL")
@@ -110,7 +110,7 @@ def parse_request_options(headers: CIMultiDictProxy[str]) -> RequestOptions:
 def _reject_snapshot_access(names: frozenset[str], values: Mapping[str, Any]) -> None:
     for name in names:
         if values.get(name):
-            raise WireError(400, f"{name} is not supported: restore the snapshot on another cluster to read it")
+            raise HTTPLayerError(400, f"{name} is not supported: restore the snapshot on another cluster to read it")
 
 
 def extract_token(headers: CIMultiDictProxy[str]) -> str:
@@ -127,7 +127,7 @@ def extract_token(headers: CIMultiDictProxy[str]) -> str:
 def build_request(
     head: RequestHead, body: bytes, path: str, query: str, settings: ListenerSettings, remote: tuple[str, int]
 ) -> Request:
-    """Build the core's request. `path` is relative to `/v1/`. Raises WireError."""
+    """Build the core's request. `path` is relative to `/v1/`. Raises HTTPLayerError."""
     headers = head.headers
     method = head.method
     fields = parse_query(query) if query else {}
@@ -139,10 +139,10 @@ def build_request(
         if method == "PATCH":
             _require_merge_patch_type(headers.get("Content-Type", ""))
         if path.endswith("/"):
-            raise WireError(400, "cannot write to a path ending in '/'")
+            raise HTTPLayerError(400, "cannot write to a path ending in '/'")
         data = {}
         content_type = headers.get("Content-Type", "")
-        if is_object(body) or is_form(body, content_type) or (body and is_other_media_type(content_type)):
+        if is_object(body) or is_form(body, content_type) or (body and is_neither_json_nor_form(content_type)):
             deferred_body = DeferredBody(body, content_type, settings.json_limits)
         elif body:  # `null` or invalid JSON, which can be rejected without a token
             data = decode_unauthenticated_body(body, content_type)
@@ -180,7 +180,7 @@ def _resolve_operation(method: str, fields: dict[str, Any]) -> Operation:
     if method in _BODILESS_OPERATIONS:
         return _BODILESS_OPERATIONS[method]
     if method != "GET":
-        raise WireError(405, verbs=VERBS)
+        raise HTTPLayerError(405, verbs=VERBS)
     for name, operation in (("help", Operation.HELP), ("list", Operation.LIST), ("scan", Operation.SCAN)):
         if (value := fields.get(name)) is None:
             continue
@@ -190,20 +190,20 @@ def _resolve_operation(method: str, fields: dict[str, Any]) -> Operation:
             del fields[name]
             return operation
         if value not in _FALSE:
-            raise WireError(400)
+            raise HTTPLayerError(400)
     return Operation.READ
 
 
 def _require_merge_patch_type(content_type: str) -> None:
     if content_type.split(";", 1)[0].strip().lower() != _MERGE_PATCH:
-        raise WireError(415, f"PATCH requires Content-Type of {_MERGE_PATCH}, provided {content_type[:100]}")
+        raise HTTPLayerError(415, f"PATCH requires Content-Type of {_MERGE_PATCH}, provided {content_type[:100]}")
 
 
 def _parse_wrap_ttl(text: str) -> float:
     try:
         seconds = parse_duration(text)
     except DurationInvalid:
-        raise WireError(400, "error parsing X-Vault-Wrap-TTL: not a duration") from None
+        raise HTTPLayerError(400, "error parsing X-Vault-Wrap-TTL: not a duration") from None
     if seconds < 0:
-        raise WireError(400, "requested wrap ttl cannot be negative")
+        raise HTTPLayerError(400, "requested wrap ttl cannot be negative")
     return seconds

@@ -3,14 +3,14 @@
 import asyncio
 from typing import Any, Final
 
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.fields import (
     check_body_limits,
     decode_checked_body,
     decode_short_object,
     decode_unauthenticated_body,
     is_form,
-    is_other_media_type,
+    is_neither_json_nor_form,
 )
 from strongroom_node.http.json_limits import UNAUTHENTICATED_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits
@@ -56,7 +56,7 @@ class DeferredBody:
                 return decode_unauthenticated_body(self._body, self._content_type)
             await self._check_limits()
             return decode_checked_body(self._body, self._content_type)
-        except WireError as error:
+        except HTTPLayerError as error:
             raise _to_request_error(error) from None
 
     async def read_forwarded_fields(self) -> dict[str, Any]:
@@ -69,12 +69,12 @@ class DeferredBody:
             if is_object(self._body):
                 await self._check_limits()
                 return {}
-            if is_other_media_type(self._content_type):
+            if is_neither_json_nor_form(self._content_type):
                 return {}
             if is_form(self._body, self._content_type):
                 return decode_checked_body(self._body, self._content_type)
             return decode_unauthenticated_body(self._body, self._content_type)
-        except WireError as error:
+        except HTTPLayerError as error:
             raise _to_request_error(error) from None
 
     async def _check_limits(self) -> None:
@@ -82,7 +82,7 @@ class DeferredBody:
             await asyncio.sleep(0)
 
 
-def _to_request_error(error: WireError) -> RequestError:
+def _to_request_error(error: HTTPLayerError) -> RequestError:
     return (RequestTooLarge if error.status == 413 else BadRequest)(*error.messages)
 
 

@@ -61,7 +61,7 @@ INTERNAL_ERROR: Final = "internal error"
 TIMEOUT_MESSAGE: Final = "request took too long and was cancelled; the result of a write is unknown"
 
 
-class WireError(Exception):
+class HTTPLayerError(Exception):
     """An error in the HTTP layer, before a request reaches the core.
 
     `status` is the HTTP status, `messages` are the response's errors, and `verbs` are the allowed methods (405). If the
@@ -79,7 +79,7 @@ def get_error_headers(error: BaseException) -> dict[str, str] | None:
     """Return the response headers for an error."""
     if isinstance(error, sdk.TooManyRequests):
         return error.headers
-    if isinstance(error, sdk.UnsupportedOperation) or (isinstance(error, WireError) and error.status == 405):
+    if isinstance(error, sdk.UnsupportedOperation) or (isinstance(error, HTTPLayerError) and error.status == 405):
         return {"Allow": ", ".join(error.verbs)}  # required by RFC 9110, section 15.5.6
     return None
 
@@ -91,7 +91,7 @@ def get_outcome_headers(error: BaseException, *, has_effect: bool) -> dict[str, 
 
 def map_error_to_status(error: BaseException) -> tuple[int, tuple[str, ...]] | None:
     """Return the status and messages for an expected error, or None for one whose details must only be logged."""
-    if isinstance(error, WireError | sdk.CodedError):
+    if isinstance(error, HTTPLayerError | sdk.CodedError):
         return error.status, error.messages
     if isinstance(error, sdk.RequestError):
         return _lookup_by_class(_REQUEST_STATUS, error, 500), error.messages

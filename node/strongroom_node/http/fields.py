@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.forms import UNAUTHENTICATED_BYTES_MAX as UNAUTHENTICATED_FORM_BYTES_MAX
 from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.json_limits import (
@@ -52,15 +52,15 @@ _decode_unauthenticated: Final = msgspec.json.Decoder(float_hook=str).decode
 
 
 def decode_unauthenticated_body(body: bytes, content_type: str) -> dict[str, Any]:
-    """Decode a body under the limits for unauthenticated requests. Raises WireError 400 or 413."""
+    """Decode a body under the limits for unauthenticated requests. Raises HTTPLayerError 400 or 413."""
     if is_form(body, content_type):
         return _read_form(body, UNAUTHENTICATED_FORM_BYTES_MAX)
     if len(body) > UNAUTHENTICATED_BYTES_MAX:
-        raise WireError(413, BODY_TOO_LARGE)
+        raise HTTPLayerError(413, BODY_TOO_LARGE)
     try:
         check_unauthenticated_limits(body)
     except JSONLimitExceeded as error:
-        raise WireError(400, f"{_JSON_ERROR_PREFIX}{error}") from None
+        raise HTTPLayerError(400, f"{_JSON_ERROR_PREFIX}{error}") from None
     return _read_object(body, _decode_unauthenticated)
 
 
@@ -69,22 +69,22 @@ def is_form(body: bytes, content_type: str) -> bool:
     return content_type.startswith(_FORM_MEDIA_TYPE) and not is_object(body)
 
 
-def is_other_media_type(content_type: str) -> bool:
+def is_neither_json_nor_form(content_type: str) -> bool:
     """Return whether a media type is neither JSON nor a form. Only paths that declare the type accept such a body."""
     return bool(content_type) and "json" not in content_type and not content_type.startswith(_FORM_MEDIA_TYPE)
 
 
 def check_body_limits(body: bytes, content_type: str, limits: JSONLimits) -> Iterator[None]:
-    """Raise WireError unless a body is safe to pass to `decode_checked_body`. Yields to let the event loop run."""
+    """Raise HTTPLayerError unless a body is safe to pass to `decode_checked_body`. Yields to let the event loop run."""
     if not is_form(body, content_type):
         try:
             yield from check_json_limits(body, limits)
         except JSONLimitExceeded as error:
-            raise WireError(400, f"{_JSON_ERROR_PREFIX}{error}") from None
+            raise HTTPLayerError(400, f"{_JSON_ERROR_PREFIX}{error}") from None
 
 
 def decode_checked_body(body: bytes, content_type: str) -> dict[str, Any]:
-    """Decode a body whose limits have been checked. Raises WireError 400 or 413."""
+    """Decode a body whose limits have been checked. Raises HTTPLayerError 400 or 413."""
     return _read_form(body, FORM_BYTES_MAX) if is_form(body, content_type) else _read_object(body, _decode)
 
 
@@ -113,15 +113,15 @@ def _read_object(body: bytes, decode: Any) -> dict[str, Any]:
         if not stripped.startswith(b"{"):
             body = stripped
             if len(body) > _NON_OBJECT_BYTES_MAX:
-                raise WireError(400, _NOT_AN_OBJECT)
+                raise HTTPLayerError(400, _NOT_AN_OBJECT)
     try:
         value = decode(body)
     except JSON_ERRORS as error:
-        raise WireError(400, _JSON_ERROR_PREFIX + _describe_error(error)) from None
+        raise HTTPLayerError(400, _JSON_ERROR_PREFIX + _describe_error(error)) from None
     if value is None:
         return {}
     if not isinstance(value, dict):
-        raise WireError(400, _NOT_AN_OBJECT)
+        raise HTTPLayerError(400, _NOT_AN_OBJECT)
     return value
 
 
@@ -136,11 +136,11 @@ def _describe_error(error: Exception) -> str:
 
 def _read_form(body: bytes, bytes_max: int) -> dict[str, Any]:
     if len(body) > bytes_max:
-        raise WireError(413, BODY_TOO_LARGE)
+        raise HTTPLayerError(413, BODY_TOO_LARGE)
     try:
         pairs = parse_form_pairs(body)
     except ValueError:
-        raise WireError(400, "error parsing form data") from None
+        raise HTTPLayerError(400, "error parsing form data") from None
     values_by_name: dict[str, list[str]] = {}
     for name, value in pairs:
         values_by_name.setdefault(name, []).append(value)

@@ -5,7 +5,7 @@ from typing import Final
 
 from multidict import CIMultiDictProxy
 
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.settings import ForwardedFor, Network
 
 HOPS_MAX: Final = 64
@@ -36,8 +36,8 @@ def resolve_client_address(
 ) -> tuple[str, int]:
     """Return the address and port of the client behind trusted proxies, or `peer` if no trusted proxy names one.
 
-    The header is read from its end, where the nearest proxy appends, skipping `hop_skips` entries. Raises WireError
-    400.
+    The header is read from its end, where the nearest proxy appends, skipping `hop_skips` entries.
+    Raises HTTPLayerError 400.
     """
     if not rule.authorized:
         return peer
@@ -45,19 +45,19 @@ def resolve_client_address(
     values = headers.getall("X-Forwarded-For", [])
     if not values:
         if rule.rejects_absent:
-            raise WireError(400, "missing x-forwarded-for header and configured to reject when not present")
+            raise HTTPLayerError(400, "missing x-forwarded-for header and configured to reject when not present")
         return peer
     if not is_trusted:
         if rule.rejects_unauthorized:
-            raise WireError(400, "client address not authorized for x-forwarded-for")
+            raise HTTPLayerError(400, "client address not authorized for x-forwarded-for")
         return peer
     hops = [hop for value in values for hop in value.split(",")]
     if len(hops) > HOPS_MAX:
-        raise WireError(400, "too many hops in x-forwarded-for")
+        raise HTTPLayerError(400, "too many hops in x-forwarded-for")
     hop_index = len(hops) - 1 - rule.hop_skips
     if hop_index < 0:
-        raise WireError(400, "x-forwarded-for has too few hops for x_forwarded_for_hop_skips")
+        raise HTTPLayerError(400, "x-forwarded-for has too few hops for x_forwarded_for_hop_skips")
     client_address = _parse_address(hops[hop_index])
     if client_address is None:
-        raise WireError(400, "malformed x-forwarded-for header")
+        raise HTTPLayerError(400, "malformed x-forwarded-for header")
     return str(client_address), 0

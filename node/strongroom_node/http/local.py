@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.http.decode import parse_query
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.fields import decode_unauthenticated_body
 from strongroom_node.http.forwarded_for import is_in_networks
 from strongroom_node.http.response import build_json_response
@@ -38,7 +38,7 @@ _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedResponse:
     """Handle `sys/health`: report this node's state with status codes that a load balancer can override."""
     if head.method not in {"GET", "HEAD"}:
-        raise WireError(405, verbs=["GET", "HEAD"])
+        raise HTTPLayerError(405, verbs=["GET", "HEAD"])
     fields = parse_query(query)
     codes = (
         {name: _read_status_code(fields, name, default) for name, default in _HEALTH_STATUS_CODES.items()}
@@ -71,21 +71,21 @@ def _read_status_code(fields: dict[str, Any], name: str, default: int) -> int:
         return default
     code = int(text) if isinstance(text, str) and text.isascii() and text.isdigit() and len(text) <= 4 else 0
     if not 200 <= code <= 599:
-        raise WireError(400)
+        raise HTTPLayerError(400)
     return code
 
 
 def _read_flag(fields: dict[str, Any], name: str) -> bool:
     text = fields.get(name, "0")
     if not isinstance(text, str) or text not in _TRUE | _FALSE:
-        raise WireError(400)
+        raise HTTPLayerError(400)
     return text in _TRUE
 
 
 def handle_leader(core: "Core", head: RequestHead, _query: str) -> EncodedResponse:
     """Handle `sys/leader`: report the active node."""
     if head.method != "GET":
-        raise WireError(405, verbs=["GET"])
+        raise HTTPLayerError(405, verbs=["GET"])
     return build_json_response(core.leader())
 
 
@@ -97,22 +97,24 @@ def is_local_client(client_address: str, local_address: object) -> bool:
 
 
 def require_local_client(core: "Core", *, is_local: bool) -> None:
-    """Raise WireError 403 if a remote client requests that an uninitialized node join a cluster.
+    """Raise HTTPLayerError 403 if a remote client requests that an uninitialized node join a cluster.
 
     Such a node cannot check tokens, and it connects to whatever address it is given. An unauthenticated client could
     use the responses to probe its network (SSRF).
     """
     if not is_local and not core.seal_manager.is_initialized:
-        raise WireError(403, "a join request must come from the node's own machine; otherwise configure retry_join")
+        raise HTTPLayerError(
+            403, "a join request must come from the node's own machine; otherwise configure retry_join"
+        )
 
 
 async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedResponse:
     """Handle `sys/storage/raft/join`: join this uninitialized node to a cluster."""
     if head.method not in {"POST", "PUT"}:
-        raise WireError(405, verbs=["POST", "PUT"])
+        raise HTTPLayerError(405, verbs=["POST", "PUT"])
     joiner = core.cluster.joiner
     if joiner is None:
-        raise WireError(400, "raft storage is not in use")
+        raise HTTPLayerError(400, "raft storage is not in use")
     was_member = core.seal_manager.is_initialized
     response = build_json_response(
         await joiner.handle_join_request(decode_unauthenticated_body(body, head.headers.get("Content-Type", "")))
@@ -133,7 +135,7 @@ async def handle_ceremony(
         return await handle_join(core, head, body)
     if path == LINK_PATH:
         if head.method != "POST":
-            raise WireError(405, verbs=["POST"])
+            raise HTTPLayerError(405, verbs=["POST"])
         return await core.replication.handle_link_message(body)
     method = "GET" if head.method == "HEAD" else head.method
     fields = decode_unauthenticated_body(body, head.headers.get("Content-Type", "")) if body else None
@@ -150,7 +152,7 @@ async def handle_ceremony(
 
 def reject_disabled_endpoint(_core: "Core", _head: RequestHead, _query: str) -> EncodedResponse:
     """Reject a request to an unauthenticated endpoint that this listener disables."""
-    raise WireError(405, format_multierror("unsupported operation"))
+    raise HTTPLayerError(405, format_multierror("unsupported operation"))
 
 
 def reject_root_namespace_endpoint(_core: "Core", _head: RequestHead, _query: str) -> EncodedResponse:
@@ -161,14 +163,14 @@ def reject_root_namespace_endpoint(_core: "Core", _head: RequestHead, _query: st
 def handle_in_flight(core: "Core", head: RequestHead, _query: str) -> EncodedResponse:
     """Handle `sys/in-flight-req` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
-        raise WireError(405, verbs=["GET"])
+        raise HTTPLayerError(405, verbs=["GET"])
     return build_json_response(core.dispatcher.list_in_flight())
 
 
 def handle_metrics(core: "Core", head: RequestHead, query: str) -> EncodedResponse:
     """Handle `sys/metrics` on a listener that allows unauthenticated access to it."""
     if head.method != "GET":
-        raise WireError(405, verbs=["GET"])
+        raise HTTPLayerError(405, verbs=["GET"])
     output_format = parse_query(query).get("format", "")
     return core.components.metrics.render(
         output_format if isinstance(output_format, str) else "", head.headers.get("Accept", "")

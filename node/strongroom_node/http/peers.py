@@ -15,8 +15,8 @@ from strongroom_cluster.forwarding.outcome import (
 )
 from strongroom_node.core.ceremonies import endpoints, seal_peers
 from strongroom_node.ha.cluster import KINDS_FOR_ALL_MEMBERS
-from strongroom_node.ha.gateway import KIND, REDIRECT_FIELD, TERM_FIELD, Gateway
-from strongroom_node.ha.wire import WireInvalid, decode_request, pack_response
+from strongroom_node.ha.forwarder import KIND, REDIRECT_FIELD, TERM_FIELD, RequestForwarder
+from strongroom_node.ha.wire import ForwardedMessageInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.response import encode_response
@@ -59,10 +59,10 @@ class PeerRequestHandler:
         is unknown here and the forwarding node can find it in the log.
         """
         core = self._core
-        peers, gateway = core.cluster.peer_handlers, core.cluster.gateway
-        if peers is None or gateway is None:
+        peers, forwarder = core.cluster.peer_handlers, core.cluster.forwarder
+        if peers is None or forwarder is None:
             raise ForwardRejected("clustering is not configured on this node")
-        if (reply := await self._handle_on_any_node(peers, gateway, forwarded)) is not None:
+        if (reply := await self._handle_on_any_node(peers, forwarder, forwarded)) is not None:
             return reply
         if not core.is_active:
             raise ForwardRejected("this node is not active")
@@ -79,14 +79,14 @@ class PeerRequestHandler:
             raise
         except RedirectToActive as error:
             return ForwardedResponse({REDIRECT_FIELD: error.address}, b"")
-        except WireInvalid as error:
+        except ForwardedMessageInvalid as error:
             response = build_exception_response(BadRequest(str(error)))
         except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
             response = build_exception_response(error)
         return pack_response(response, index)
 
     async def _handle_on_any_node(
-        self, peers: PeerHandlers, gateway: Gateway, forwarded: ForwardedRequest
+        self, peers: PeerHandlers, forwarder: RequestForwarder, forwarded: ForwardedRequest
     ) -> ForwardedResponse | None:
         """Handle a message that a standby serves too. Return None for any other kind."""
         core = self._core
@@ -96,7 +96,7 @@ class PeerRequestHandler:
         if kind in seal_peers.REQUEST_KINDS:
             seal_manager = core.seal_manager
             return await seal_peers.handle_peer_request(
-                forwarded, seal_manager.key_store, seal_manager.staged, gateway.obtain_read_index
+                forwarded, seal_manager.key_store, seal_manager.staged, forwarder.obtain_read_index
             )
         if kind == audit_find.PEER_REQUEST_KIND:
             return await audit_find.handle_peer_request(core, forwarded.payload)
@@ -152,7 +152,7 @@ class PeerRequestHandler:
 
 
 def _parse_term(text: str, request_id: str) -> int:
-    """Parse the Raft term in which a forwarded request may write. Raises WireInvalid.
+    """Parse the Raft term in which a forwarded request may write. Raises ForwardedMessageInvalid.
 
     The length of the request ID is checked too, because the ID becomes part of a storage key.
     """
@@ -162,5 +162,5 @@ def _parse_term(text: str, request_id: str) -> int:
         and len(text) <= _TERM_DIGITS_MAX
         and len(request_id) <= _REQUEST_ID_LENGTH_MAX
     ):
-        raise WireInvalid("a forwarded request has an invalid term or ID")
+        raise ForwardedMessageInvalid("a forwarded request has an invalid term or ID")
     return int(text)

@@ -6,9 +6,9 @@ import msgspec
 class Alias(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The name of an entity or group in an auth method. `owner` is the ID of that entity or group.
 
-    `metadata` comes from the auth method at each login, `custom_metadata` from the operator. `spelling` is the name in
-    the exact case that the auth method reports, and defaults to `name` if empty. A name that differs from it only in
-    case belongs to a different caller.
+    `metadata` comes from the auth method at each login, `custom_metadata` from the operator. `exact_case_name` is the
+    name in the letter case that the auth method reports, and defaults to `name` if empty. A name that differs from it
+    only in case belongs to a different caller.
     """
 
     id: str
@@ -22,7 +22,7 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     updated: int = 0
     local: bool = False
     merged_from: tuple[str, ...] = ()
-    spelling: str = ""
+    exact_case_name: str = msgspec.field(default="", name="spelling")
 
 
 class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -154,11 +154,12 @@ class IdentityStore:
         (`is_user_input`) is matched case-insensitively. For any other name, raises PermissionDenied if the auth method
         previously reported it in a different letter case.
         """
-        new_metadata, spelling = dict(metadata or {}) or None, "" if is_user_input else alias_name
+        new_metadata = dict(metadata or {}) or None
+        exact_case_name = "" if is_user_input else alias_name
         existing = self.get_entity_by_alias(mount.accessor, alias_name)
         alias = None if existing is None else existing.get_alias(mount.accessor)
         is_alias_unchanged = alias is not None and alias == _apply_login_to_alias(
-            alias, spelling, new_metadata, custom_metadata
+            alias, exact_case_name, new_metadata, custom_metadata
         )
         if (
             existing is not None
@@ -168,7 +169,7 @@ class IdentityStore:
             return existing.id
         with self.view.transaction() as tx:
             self._rename_alias(tx, mount, alias_name, former_names, new_metadata)
-            entity = self._record_login(tx, mount, alias_name, spelling, new_metadata, custom_metadata)
+            entity = self._record_login(tx, mount, alias_name, exact_case_name, new_metadata, custom_metadata)
             groups.set_external_groups(tx, mount.accessor, entity.id, group_aliases)
         if not await tx.commit():
             # A concurrent login wrote the same data; wait until it is applied and readable.
@@ -207,7 +208,7 @@ class IdentityStore:
                 and _lowercase_values(alias.metadata) == _lowercase_values(metadata)
             ):
                 now = self.now()
-                renamed = msgspec.structs.replace(alias, name=name, spelling="", updated=now)
+                renamed = msgspec.structs.replace(alias, name=name, exact_case_name="", updated=now)
                 entities.put_alias(tx, entity, renamed, now)
                 _log.info("alias renamed", mount=mount.path, alias=alias.id)
                 return
@@ -217,7 +218,7 @@ class IdentityStore:
         tx: Transaction,
         mount: Mount,
         name: str,
-        spelling: str,
+        exact_case_name: str,
         metadata: dict[str, str] | None,
         custom_metadata: Mapping[str, str] | None,
     ) -> Entity:
@@ -229,14 +230,14 @@ class IdentityStore:
         if alias is None:
             alias = entities.build_alias(entity.id, mount.accessor, mount.type, name, now)
             alias = msgspec.structs.replace(alias, local=mount.local)
-        elif spelling and (alias.spelling or alias.name) != spelling:
+        elif exact_case_name and (alias.exact_case_name or alias.name) != exact_case_name:
             # Names are case-insensitive, as in Vault. If an auth method distinguishes callers by case, one of them
             # would get the other's permissions. Until the first login, the operator's spelling is the expected one.
             _log.warning(
                 "login rejected: the name differs from an existing alias only in case", mount=mount.path, alias=alias.id
             )
             raise PermissionDenied("the name conflicts with an existing alias that differs only in case")
-        updated_alias = _apply_login_to_alias(alias, spelling, metadata, custom_metadata)
+        updated_alias = _apply_login_to_alias(alias, exact_case_name, metadata, custom_metadata)
         if updated_alias in entity.aliases:
             return entity
         return entities.put_alias(tx, entity, msgspec.structs.replace(updated_alias, updated=now), now)
@@ -273,7 +274,7 @@ class IdentityStore:
 
     # --- reading -------------------------------------------------------------------------------------
 
-    def get_entity_exact(self, entity_id: str) -> Entity | None:
+    def get_entity_ignoring_merges(self, entity_id: str) -> Entity | None:
         """Return the entity with exactly this ID, without following merges."""
         return self.view.get_checked(keys.ENTITY + entity_id, decode_entity) if keys.is_id(entity_id) else None
 
@@ -287,7 +288,7 @@ class IdentityStore:
 
     def get_entity(self, entity_id: str) -> Entity | None:
         """Return an entity by its ID or by the ID of an entity merged into it, which tokens may still carry."""
-        entity = self.get_entity_exact(entity_id)
+        entity = self.get_entity_ignoring_merges(entity_id)
         if entity is None and keys.is_id(entity_id):
             target = self.view.get(keys.ENTITY_MERGED + entity_id)
             if target is not None:
@@ -427,10 +428,10 @@ def _build_group_context(group: Group) -> GroupContext:
 
 
 def _apply_login_to_alias(
-    alias: Alias, spelling: str, metadata: dict[str, str] | None, custom_metadata: Mapping[str, str] | None
+    alias: Alias, exact_case_name: str, metadata: dict[str, str] | None, custom_metadata: Mapping[str, str] | None
 ) -> Alias:
     merged = {**(alias.custom_metadata or {}), **custom_metadata} if custom_metadata else alias.custom_metadata
-    return msgspec.structs.replace(alias, metadata=metadata, custom_metadata=merged, spelling=spelling)
+    return msgspec.structs.replace(alias, metadata=metadata, custom_metadata=merged, exact_case_name=exact_case_name)
 
 
 def _lowercase_values(metadata: Mapping[str, str] | None) -> dict[str, str]:

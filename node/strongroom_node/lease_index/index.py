@@ -5,8 +5,9 @@ Below `lease/`:
 - `id/<lease id>` holds the lease.
 - `due/<milliseconds, 16 hex digits>/<lease id>` holds the salted ID of the expiring token; it is empty for a secret.
 - `token/<salted token id>/<short lease id>` holds the lease ID.
-- `irrevocable/<lease id>` and `held/<system>/<short lease id>` exist for leases with `is_irrevocable` and `is_held`.
-  A held lease is due, but waits for an external system that is unreachable or overloaded.
+- `irrevocable/<lease id>` and `held/<system>/<short lease id>` exist for leases with `is_irrevocable` and
+  `is_revocation_postponed`. A postponed (held) lease is due, but waits for an external system that is
+  unreachable or overloaded.
 """
 
 import asyncio
@@ -21,7 +22,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease, decode_lease, encode_lease, shorten_lease_id
-from strongroom_node.lease_index.time_slices import Pacer
+from strongroom_node.lease_index.time_slices import SliceRateLimiter
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
@@ -68,8 +69,10 @@ def list_storage_keys(lease: Lease) -> list[str]:
         keys.append(f"token/{lease.token}/{shorten_lease_id(lease.id)}")
     if lease.is_irrevocable:
         keys.append("irrevocable/" + lease.id)
-    if lease.is_held:
-        keys.append(f"held/{build_system_key(lease.mount_accessor, lease.system)}/{shorten_lease_id(lease.id)}")
+    if lease.is_revocation_postponed:
+        keys.append(
+            f"held/{build_external_system_key(lease.mount_accessor, lease.system)}/{shorten_lease_id(lease.id)}"
+        )
     return keys
 
 
@@ -82,7 +85,7 @@ def build_records(lease: Lease) -> dict[str, bytes]:
 
 
 @lru_cache
-def build_system_key(mount_accessor: str, system: str) -> str:
+def build_external_system_key(mount_accessor: str, system: str) -> str:
     """Return a cluster-wide unique key for an external system."""
     return hashlib.sha256(f"{mount_accessor}/{system}".encode()).hexdigest()[:16]
 
@@ -90,10 +93,10 @@ def build_system_key(mount_accessor: str, system: str) -> str:
 class LeaseIndex:
     """Reads and writes the indexes. Write methods use the caller's transaction, which may belong to any view."""
 
-    def __init__(self, scope: Scope, pacer: Pacer | None = None) -> None:
+    def __init__(self, scope: Scope, pacer: SliceRateLimiter | None = None) -> None:
         """Create the index without reading anything. A shared `pacer` throttles all namespaces together."""
         self.view = scope.view("lease/")
-        self.pacer = pacer or Pacer()
+        self.pacer = pacer or SliceRateLimiter()
         self._listener: Callable[[float], None] | None = None
 
     def set_listener(self, listener: Callable[[float], None] | None) -> None:

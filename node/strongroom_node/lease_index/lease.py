@@ -42,10 +42,10 @@ class PendingCreation(msgspec.Struct, frozen=True, omit_defaults=True):
     """The state of an intent: the write-ahead record of a secret that is being created. See `sdk/intents.py`."""
 
     wait_seconds: float = 0.0
-    """How long revocation waits after setting `is_claimed`, so that a creation in flight can finish."""
+    """How long revocation waits after setting `is_revocation_started`, so that a creation in flight can finish."""
     second_revocation_seconds: float = msgspec.field(name="again_seconds", default=0.0)
     """The delay before revocation runs a second time; 0 if once is enough."""
-    is_claimed: bool = False
+    is_revocation_started: bool = msgspec.field(default=False, name="is_claimed")
     """Whether revocation has started, so that the intent can no longer become a lease."""
 
 
@@ -84,9 +84,9 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """
     system: str = ""
     """The mount's name for the external system that holds the secret; empty if the mount has only one."""
-    is_held: bool = False
+    is_revocation_postponed: bool = msgspec.field(default=False, name="is_held")
     """Whether revocation is due but postponed, because the external system is unreachable or overloaded."""
-    batch_origin: tuple[str, str, str, str] | None = None
+    batch_token_origin: tuple[str, str, str, str] | None = msgspec.field(name="batch_origin", default=None)
     """The entity ID, creation path, role and label of the batch token that created the lease; otherwise None.
 
     They are stored here because a batch token has no record of its own.

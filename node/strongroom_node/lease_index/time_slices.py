@@ -19,7 +19,7 @@ Concurrent transactions are applied in one batch, which blocks requests, so a fa
 """
 
 
-class Pacer:
+class SliceRateLimiter:
     """A rate limiter that decides when the next slice may start. All background lease work shares one instance."""
 
     def __init__(self) -> None:
@@ -53,7 +53,7 @@ class CommitPipeline:
         await commits.finish()
     """
 
-    def __init__(self, pacer: Pacer) -> None:
+    def __init__(self, pacer: SliceRateLimiter) -> None:
         self._pacer = pacer
         self._in_flight: list[Transaction] = []
         self._in_flight_max = 1

@@ -73,12 +73,12 @@ class NestedACL(ACL):
             self._caller_info_paths,
         )
 
-    def list_slow_compilations(self, canonicalizer: PathCanonicalizer) -> list[tuple[ACL, PathCanonicalizer]]:
+    def list_acls_slow_to_compile(self, canonicalizer: PathCanonicalizer) -> list[tuple[ACL, PathCanonicalizer]]:
         """Return the ACLs and canonicalizers whose compilation in `with_canonical_names` would block the event loop."""
         return [
             compilation
             for layer in self.layers
-            for compilation in layer.acl.list_slow_compilations(layer.qualify_canonicalizer(canonicalizer))
+            for compilation in layer.acl.list_acls_slow_to_compile(layer.qualify_canonicalizer(canonicalizer))
         ]
 
     def check(
@@ -211,19 +211,19 @@ class NestedACL(ACL):
         """Return whether a layer permits anything at or below a path, given with its trailing slash."""
         return any(layer.acl.has_mount_access(layer.prefix + prefix) for layer in self.layers)
 
-    def is_uniform(self, folder: str) -> bool:
+    def has_same_rules_for_children(self, folder: str) -> bool:
         """Return True only if all names directly in a folder match the same rules."""
-        return all(layer.acl.is_uniform(layer.prefix + folder) for layer in self.layers)
+        return all(layer.acl.has_same_rules_for_children(layer.prefix + folder) for layer in self.layers)
 
     def may_grant_below(self, prefix: str) -> bool:
         """Return False only if nothing is permitted at or below a folder."""
         return any(layer.acl.may_grant_below(layer.prefix + prefix) for layer in self.layers)
 
-    def describe_resultant(self, namespace_path: str = "") -> dict[str, Any]:  # noqa: ARG002 -- each layer has its own
+    def describe_resultant_acl(self, namespace_path: str = "") -> dict[str, Any]:  # noqa: ARG002 -- each layer has one
         """Return the data of sys/internal/ui/resultant-acl, with paths from the root namespace."""
         resultant: dict[str, Any] = {"root": False, "exact_paths": {}, "glob_paths": {}}
         for layer in self.layers:
-            layer_resultant = layer.acl.describe_resultant(layer.namespace.path)
+            layer_resultant = layer.acl.describe_resultant_acl(layer.namespace.path)
             for kind in ("exact_paths", "glob_paths"):
                 for path, rule in layer_resultant[kind].items():
                     names = {*rule["capabilities"], *resultant[kind].get(path, rule)["capabilities"]}

@@ -10,7 +10,7 @@ from strongroom_node.identity.store import IdentityStore
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.namespaces.descendants import Descendants
 from strongroom_node.namespaces.guests import TenantACLResolver
-from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage, build_locked_error
+from strongroom_node.namespaces.store import ROOT_LINEAGE, NamespaceLineage, build_locked_error
 from strongroom_node.namespaces.tokens import TenantTokenStore
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.namespace import Namespace
@@ -30,7 +30,7 @@ class TreeDependencies:
     Any other namespace is accessible only as the issuer of a wrapping token.
     """
 
-    def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
+    def __init__(self, tree: "NamespaceTree", lineage: NamespaceLineage) -> None:
         self._tree = tree
         self.namespace = lineage.namespace
         self.ancestors = {ancestor.token_namespace_id: ancestor for ancestor in lineage.chain[:-1]}
@@ -67,7 +67,7 @@ class TreeDependencies:
             return ACLResolver(policies, identity, tokens)
         return TenantACLResolver(self, policies, identity, tokens, self._tree.node.policy_budgets.lookups)
 
-    def find_issuer_components(self, token: str) -> Components | None:
+    def find_issuing_namespace_components(self, token: str) -> Components | None:
         """Return the components of the namespace that issued a wrapping token (its home). Raises NamespaceLocked.
 
         Return None if that is this namespace.
@@ -83,7 +83,7 @@ class TreeDependencies:
 
     def run_request(self, request: Request) -> Awaitable[Response | None]:
         """Handle a request on this node, like one that a client has just sent."""
-        return self._tree.boundary.handle(request)
+        return self._tree.router.handle(request)
 
     def _open_token_tree(self, namespace_id: str) -> TokenTree | None:
         """Return a descendant's token tree without opening the namespace.

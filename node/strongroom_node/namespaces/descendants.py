@@ -17,10 +17,10 @@ from strongroom_node.core.mounts.table import MountTable, build_default_mounts
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY
 from strongroom_node.namespaces.deletion import require_deletable
 from strongroom_node.namespaces.ledger import WorkKind
-from strongroom_node.namespaces.limits import NO_USAGE, Usage
+from strongroom_node.namespaces.limits import ZERO_USAGE, Usage
 from strongroom_node.namespaces.names import DEPTH_MAX, ID_CHARACTERS, parse_namespace_suffix, validate_name
 from strongroom_node.namespaces.store import (
-    Lineage,
+    NamespaceLineage,
     NamespaceLock,
     NamespaceRecord,
     build_locked_error,
@@ -60,7 +60,7 @@ _log = structlog.get_logger("core")
 class Descendants:
     """The namespaces below one namespace. Names and paths are relative, and cannot refer outside its subtree."""
 
-    def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
+    def __init__(self, tree: "NamespaceTree", lineage: NamespaceLineage) -> None:
         self._tree, self._store = tree, tree.store
         self._namespace = lineage.namespace
         self._header = lineage.header
@@ -93,7 +93,7 @@ class Descendants:
         """Return the usage of this namespace's subtree. The root namespace's own data is not counted."""
         if (own_record := self.get_own_record()) is not None:
             return self.get_usage(own_record)
-        total = NO_USAGE
+        total = ZERO_USAGE
         async for child in self.iter_children():
             total = total.add(self.get_usage(child)).add(Usage(namespaces=1))
         return total

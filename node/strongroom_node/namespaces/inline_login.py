@@ -6,8 +6,8 @@ import msgspec
 from multidict import CIMultiDict, CIMultiDictProxy, istr
 
 from strongroom_client.common import inline_auth
-from strongroom_node.namespaces.boundary import CHROOT_HEADER
 from strongroom_node.namespaces.names import normalize_header
+from strongroom_node.namespaces.router import CHROOT_HEADER
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.request import Operation, Request

@@ -16,10 +16,10 @@ import msgspec
 from msgspec.structs import replace
 
 from strongroom_cluster.fsm import list_generation_classes
-from strongroom_node.core.mounts.periodic import PERIOD_SECONDS
-from strongroom_node.expiration.clock_steps import encode_write_time, iter_entries_from_future
+from strongroom_node.core.mounts.periodic import PERIODIC_INTERVAL_SECONDS
+from strongroom_node.expiration.clock_steps import encode_write_time, iter_future_dated_entries
 from strongroom_node.lease_index.index import build_due_key, parse_due_key
-from strongroom_node.namespaces.limits import NO_USAGE, Usage, find_exceeded_limit, summarize_write
+from strongroom_node.namespaces.limits import ZERO_USAGE, Usage, find_exceeded_limit, summarize_write
 from strongroom_node.namespaces.store import PREFIX, NamespaceRecord, NamespaceStore, build_not_found_error
 from strongroom_node.sdk.errors import TooManyRequests
 from strongroom_node.sdk.request import Operation, Request
@@ -59,7 +59,7 @@ class WorkKind(StrEnum):
 class LedgerEntry(msgspec.Struct, frozen=True, array_like=True):
     """The usage of a namespace's subtree, and the next due times of the namespace's own work, in Unix seconds."""
 
-    usage: Usage = NO_USAGE
+    usage: Usage = ZERO_USAGE
     leases_due: float = math.inf
     periodic_due: float = math.inf
     writes: int = 0
@@ -130,7 +130,7 @@ class Ledger:
             self._put_entry(entries, record.id, LedgerEntry(), LedgerEntry(change))
             change = replace(change, namespaces=1)
         else:
-            periodic_due = min(entry.periodic_due, self._now() + PERIOD_SECONDS)
+            periodic_due = min(entry.periodic_due, self._now() + PERIODIC_INTERVAL_SECONDS)
             updated_entry = LedgerEntry(
                 entry.usage.add(change), min(entry.leases_due, due), periodic_due, entry.writes + 1
             )
@@ -143,7 +143,7 @@ class Ledger:
             CURRENT_REQUEST.set(_BYTE_LIMIT_EXEMPT_REQUEST)
 
     def _add_to_ancestors(self, entries: Transaction, record: NamespaceRecord, change: Usage) -> None:
-        for ancestor_id in record.ancestors if change != NO_USAGE else ():
+        for ancestor_id in record.ancestors if change != ZERO_USAGE else ():
             entry = entries.get_checked(ancestor_id, decode_entry) or LedgerEntry()
             updated_entry = replace(entry, usage=entry.usage.add(change))
             ancestor = self._store.get(ancestor_id, entries)
@@ -200,7 +200,7 @@ class Ledger:
 
         The scheduler then runs the work and sets its next due time.
         """
-        async for key, _seconds_ahead in iter_entries_from_future(self._due_index, "", self._now()):
+        async for key, _seconds_ahead in iter_future_dated_entries(self._due_index, "", self._now()):
             namespace_id, _, kind = parse_due_key(key)[1].partition("/")
             with self._due_index.transaction() as tx:
                 if tx.get(key) is not None and self._store.get(namespace_id, tx) is not None:

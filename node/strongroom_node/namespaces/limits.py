@@ -42,7 +42,7 @@ class Usage(msgspec.Struct, frozen=True, array_like=True):
         )
 
 
-NO_USAGE: Final = Usage()
+ZERO_USAGE: Final = Usage()
 
 
 class WriteSummary(NamedTuple):

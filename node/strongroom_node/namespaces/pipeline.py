@@ -7,9 +7,9 @@ from typing import Final
 from strongroom_node.core.components import Components
 from strongroom_node.core.logins import LoginProcessor
 from strongroom_node.core.mounts.router import Route, Router
-from strongroom_node.core.pipeline import NamespaceBoundary, Pipeline
+from strongroom_node.core.pipeline import ForeignTokenChecker, Pipeline
 from strongroom_node.core.services import NodeServices
-from strongroom_node.namespaces.store import Lineage, build_locked_error
+from strongroom_node.namespaces.store import NamespaceLineage, build_locked_error
 from strongroom_node.namespaces.tokens import TenantTokenStore
 from strongroom_node.quotas.bucket import RateLimit
 from strongroom_node.quotas.store import QuotaRoute
@@ -24,10 +24,10 @@ UNLOCK_PATH: Final = "sys/namespaces/api-lock/unlock"
 class TenantAdmission:
     """Admission control for one namespace: its API lock and its rate limits.
 
-    `lineage` describes the namespace and its ancestors. `NamespaceBoundary` updates it before each request.
+    `lineage` describes the namespace and its ancestors. `NamespaceRouter` updates it before each request.
     """
 
-    def __init__(self, node: NodeServices, lineage: Lineage) -> None:
+    def __init__(self, node: NodeServices, lineage: NamespaceLineage) -> None:
         self._node = node
         self.lineage = lineage
 
@@ -57,11 +57,11 @@ class TenantPipeline(Pipeline):
         node: NodeServices,
         components: Components,
         logins: LoginProcessor,
-        boundary: NamespaceBoundary,
+        token_checker: ForeignTokenChecker,
         admission: TenantAdmission,
         root_router: Router,
     ) -> None:
-        super().__init__(node, components, logins, boundary)
+        super().__init__(node, components, logins, token_checker)
         self._admission = admission
         self._check_quotas = admission.check_quotas
         self._root_router = root_router

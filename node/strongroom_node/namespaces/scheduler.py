@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from strongroom_node.core.mounts.periodic import PERIOD_SECONDS
+from strongroom_node.core.mounts.periodic import PERIODIC_INTERVAL_SECONDS
 from strongroom_node.expiration.clock_steps import ClockStepDetector
 from strongroom_node.expiration.revocation import is_fatal_error
 from strongroom_node.expiration.worker import IDLE_SECONDS_MAX, SCAN_INTERVAL_SECONDS_MIN
@@ -89,7 +89,7 @@ class NamespaceScheduler:
             return math.inf
         if self._clock_steps.needs_correction():
             await self._ledger.correct_due_times()
-            self._clock_steps.mark_corrected()
+            self._clock_steps.mark_due_times_corrected()
         for namespace_id in list(self._requested_ids):
             if self._start_job(DueWork(0.0, namespace_id, WorkKind.LEASES, "")):
                 self._requested_ids.remove(namespace_id)
@@ -182,7 +182,7 @@ class NamespaceScheduler:
                 due = await runtime.periodic.run_hooks()
         with self._store.transaction() as tx:
             if self._store.get(record.id, tx) is not None:
-                next_round = self._now() + PERIOD_SECONDS
+                next_round = self._now() + PERIODIC_INTERVAL_SECONDS
                 has_changed = self._ledger.get(record.id, tx).writes != write_count_before
                 self._ledger.set_due(
                     tx, record.id, WorkKind.PERIODIC, next_round if has_changed else max(due, next_round)

@@ -76,7 +76,7 @@ decode_record: Final = msgspec.msgpack.Decoder(NamespaceRecord).decode
 
 
 @dataclass(frozen=True, slots=True)
-class Lineage:
+class NamespaceLineage:
     """A namespace and its ancestors, with the state that each request checks."""
 
     namespace: Namespace
@@ -92,7 +92,7 @@ class Lineage:
     """The namespaces in the chain that have a rate limit, from the bottom up."""
 
 
-ROOT_LINEAGE: Final = Lineage(ROOT_NAMESPACE, "", (ROOT_NAMESPACE,), has_children=True)
+ROOT_LINEAGE: Final = NamespaceLineage(ROOT_NAMESPACE, "", (ROOT_NAMESPACE,), has_children=True)
 
 
 def build_not_found_error() -> NotFound:
@@ -100,7 +100,7 @@ def build_not_found_error() -> NotFound:
     return NotFound("namespace not found")
 
 
-def build_locked_error(lineage: Lineage) -> NamespaceLocked:
+def build_locked_error(lineage: NamespaceLineage) -> NamespaceLocked:
     """Return the error for a request to a locked namespace, in the words that Vault's clients match."""
     return NamespaceLocked(
         "API access to this namespace has been locked by an administrator - "
@@ -116,8 +116,8 @@ class NamespaceStore:
         self._scope = PrefixScope(barrier, PREFIX)
         self._records = self._scope.view("id/")
         self._generation = -1
-        self._by_header: dict[str, Lineage | None] = {}
-        self._by_id: dict[str, Lineage | None] = {}
+        self._by_header: dict[str, NamespaceLineage | None] = {}
+        self._by_id: dict[str, NamespaceLineage | None] = {}
 
     @property
     def is_in_use(self) -> bool:
@@ -168,7 +168,7 @@ class NamespaceStore:
 
     # --- lookups
 
-    def resolve(self, header: str, path: str) -> tuple[Lineage, str]:
+    def resolve(self, header: str, path: str) -> tuple[NamespaceLineage, str]:
         """Return the namespace that a header and a path address, and the path within it. Raises NotFound.
 
         A mount and a child namespace never share a name, so the path leads into a child whenever one matches.
@@ -186,7 +186,7 @@ class NamespaceStore:
             raise build_not_found_error()
         return lineage, path
 
-    def find_by_id(self, namespace_id: str) -> Lineage | None:
+    def find_by_id(self, namespace_id: str) -> NamespaceLineage | None:
         """Return a namespace by its ID, even if it is being deleted."""
         if namespace_id == ROOT_ID:
             return ROOT_LINEAGE
@@ -196,7 +196,7 @@ class NamespaceStore:
             _cache_lookup(self._by_id, namespace_id, None if record is None else self._build_lineage(record))
         return self._by_id[namespace_id]
 
-    def find_by_suffix(self, text: str) -> Lineage | None:
+    def find_by_suffix(self, text: str) -> NamespaceLineage | None:
         """Return the namespace whose ID is the suffix of a token or lease ID; None if missing or being deleted."""
         namespace_id = parse_namespace_suffix(text)
         lineage = self.find_by_id(namespace_id) if namespace_id else None
@@ -215,7 +215,7 @@ class NamespaceStore:
         if generation != self._generation:
             self._generation, self._by_header, self._by_id = generation, {}, {}
 
-    def _find_by_header(self, header: str) -> Lineage | None:
+    def _find_by_header(self, header: str) -> NamespaceLineage | None:
         if header in self._by_header:
             return self._by_header[header]
         namespace_id = ROOT_ID
@@ -231,13 +231,13 @@ class NamespaceStore:
             _cache_lookup(self._by_header, header, lineage)
         return lineage
 
-    def _build_lineage(self, record: NamespaceRecord) -> Lineage | None:
+    def _build_lineage(self, record: NamespaceRecord) -> NamespaceLineage | None:
         parent = self.find_by_id(record.parent_id)
         if parent is None:
             return None
         namespace = Namespace(record.id, record.path)
         has_rate = record.limits is not None and record.limits.rate > 0
-        return Lineage(
+        return NamespaceLineage(
             namespace,
             header=record.path[:-1],
             chain=(*parent.chain, namespace),
@@ -248,7 +248,7 @@ class NamespaceStore:
         )
 
 
-def _cache_lookup(cache: dict[str, Lineage | None], key: str, lineage: Lineage | None) -> None:
+def _cache_lookup(cache: dict[str, NamespaceLineage | None], key: str, lineage: NamespaceLineage | None) -> None:
     if len(cache) >= CACHED_LOOKUPS_MAX:
         cache.clear()
     cache[key] = lineage

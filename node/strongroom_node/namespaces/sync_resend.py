@@ -16,21 +16,21 @@ The window is long so that operators have time to unseal the node manually.
 
 
 async def resend_synced_secrets(tree: "NamespaceTree") -> None:
-    """Queue all secrets of every sync destination (a forced sweep). Only namespaces with a destination are opened."""
+    """Queue all secrets of every sync destination (a forced resync). Only namespaces with a destination are opened."""
     descendants = tree.root.descendants
-    await _start_sweeps(tree.root.components.sync)
+    await _start_resyncs(tree.root.components.sync)
     async for record in descendants.iter_descendants():
         if tree.store.create_scope(record.id).view(PREFIX).walk("destinations", limit=1):
             try:
                 with descendants.keep_open(record.id) as components:
-                    await _start_sweeps(components.sync)
+                    await _start_resyncs(components.sync)
             except NotFound:
                 continue  # it is being deleted
 
 
-async def _start_sweeps(store: SyncStore) -> None:
+async def _start_resyncs(store: SyncStore) -> None:
     for key in store.list_destinations():
         with store.view.transaction() as tx:
             if (destination := store.get_destination(key, tx)) is not None:
-                store.start_sweep(tx, destination, is_forced=True)
+                store.start_resync(tx, destination, is_forced=True)
         await tx.commit()

@@ -11,12 +11,12 @@ from strongroom_node.core.mount_manager import MountManager
 from strongroom_node.core.mounts.periodic import PeriodicRunner
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.core.services import NodeServices
-from strongroom_node.namespaces.boundary import Boundary
 from strongroom_node.namespaces.dependencies import TreeDependencies
 from strongroom_node.namespaces.ledger import Ledger
 from strongroom_node.namespaces.pipeline import TenantAdmission, TenantPipeline
+from strongroom_node.namespaces.router import NamespaceRouter
 from strongroom_node.namespaces.scheduler import NamespaceScheduler
-from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage, NamespaceStore, build_not_found_error
+from strongroom_node.namespaces.store import ROOT_LINEAGE, NamespaceLineage, NamespaceStore, build_not_found_error
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.namespace import ROOT_ID
@@ -28,7 +28,7 @@ OPEN_NAMESPACES_MAX: Final = 1024
 class NamespaceRuntime:
     """One open namespace: its components, pipeline and mount manager. It stays open while it is in use."""
 
-    def __init__(self, tree: "NamespaceTree", lineage: Lineage) -> None:
+    def __init__(self, tree: "NamespaceTree", lineage: NamespaceLineage) -> None:
         node = tree.node
         deps = TreeDependencies(tree, lineage)
         self.descendants = deps.descendants
@@ -40,11 +40,9 @@ class NamespaceRuntime:
         )
         self.admission = None if components.namespace.is_root else TenantAdmission(node, lineage)
         self.pipeline = (
-            Pipeline(node, components, self.logins, tree.boundary)
+            Pipeline(node, components, self.logins, tree.router)
             if self.admission is None
-            else TenantPipeline(
-                node, components, self.logins, tree.boundary, self.admission, tree.root.components.router
-            )
+            else TenantPipeline(node, components, self.logins, tree.router, self.admission, tree.root.components.router)
         )
         self.reference_count = 0
         self._is_evicted = False
@@ -76,7 +74,7 @@ class NamespaceTree:
         self.ledger = Ledger(node.barrier, self.store, node.now)
         node.barrier.add_tenant_write_hook(self.ledger.record_write)
         node.barrier.record_cache.add_tenant_shares(self.store.find_tenant)
-        self.boundary = Boundary(self)
+        self.router = NamespaceRouter(self)
         self.scheduler = NamespaceScheduler(self)
         self.root = NamespaceRuntime(self, ROOT_LINEAGE)
         self.open_max = OPEN_NAMESPACES_MAX

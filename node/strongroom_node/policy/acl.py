@@ -135,7 +135,7 @@ class ACL:
             return self
         return self.cache_canonical_acl(canonicalizer, self.compile_canonical(canonicalizer))
 
-    def list_slow_compilations(self, canonicalizer: PathCanonicalizer) -> list[tuple["ACL", PathCanonicalizer]]:
+    def list_acls_slow_to_compile(self, canonicalizer: PathCanonicalizer) -> list[tuple["ACL", PathCanonicalizer]]:
         """Return the ACLs and canonicalizers whose compilation would block the event loop for too long."""
         if canonicalizer in self._canonical_acls:
             return []
@@ -270,18 +270,22 @@ class ACL:
             return True
         return self._shared.grants_below(prefix) or self._own.grants_below(prefix)
 
-    def is_uniform(self, folder: str) -> bool:
+    def has_same_rules_for_children(self, folder: str) -> bool:
         """Return True only if the same rule applies to all direct children of a folder.
 
         A scan then needs only one ACL check for the folder.
         """
-        return not self._denials and self._shared.is_uniform(folder) and self._own.is_uniform(folder)
+        return (
+            not self._denials
+            and self._shared.has_same_rules_for_children(folder)
+            and self._own.has_same_rules_for_children(folder)
+        )
 
     def may_grant_below(self, prefix: str) -> bool:
         """Return False only if nothing is permitted at or below a folder, so that a scan can skip the folder."""
         return self.is_root or self._shared.may_grant_below(prefix) or self._own.may_grant_below(prefix)
 
-    def describe_resultant(self, namespace_path: str = "") -> dict[str, Any]:
+    def describe_resultant_acl(self, namespace_path: str = "") -> dict[str, Any]:
         """Return the data of sys/internal/ui/resultant-acl, with paths relative to the root namespace."""
         if self.is_root:
             return {"root": True}

@@ -8,7 +8,7 @@ import msgspec
 
 from strongroom_node import hcl
 from strongroom_node.policy.acl import ACL, ROOT_POLICY, PolicySet
-from strongroom_node.policy.builtin import BUILTIN_TEXTS, IMMUTABLE
+from strongroom_node.policy.builtin import BUILTIN_POLICY_TEXTS, IMMUTABLE_POLICIES
 from strongroom_node.policy.explain import Query, decide, explain
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
 from strongroom_node.policy.rules import Policy
@@ -28,7 +28,7 @@ _API_PREFIX: Final = re.compile(r"(https?://[^/]*/)?v1/")
 _WORD: Final = re.compile(r""""([^"]*)"(?!\S)|'([^']*)'(?!\S)|(\S+)""")
 
 
-class TestsInvalid(ValueError):
+class PolicyTestsInvalid(ValueError):
     """A file is neither a valid policy nor valid tests. The message names the file."""
 
     __test__ = False  # for pytest
@@ -83,13 +83,13 @@ class _Test(NamedTuple):
 def run_policy_tests(
     files: Mapping[str, str], now: float, *, before_assertion: Callable[[], object] = int
 ) -> dict[str, Any]:
-    """Run the tests among the files, which map file names to texts, and return the report. Raises TestsInvalid.
+    """Run the tests among the files, which map file names to texts, and return the report. Raises PolicyTestsInvalid.
 
     `before_assertion` is called before each assertion, and may raise to abort the run.
     """
     policies, tests = _parse_files(files)
     if not tests:
-        raise TestsInvalid(
+        raise PolicyTestsInvalid(
             'no tests found; expected a block such as test "name" { policies = ["app"] allow = ["read a/b"] }'
         )
     failures: list[dict[str, Any]] = []
@@ -150,13 +150,13 @@ def _parse_files(files: Mapping[str, str]) -> tuple[dict[str, Policy], list[_Tes
             tree = hcl.parse(text)
             if tree.find_all("test"):
                 tests += _parse_tests(file, tree)
-            elif name in policies or name in IMMUTABLE:
+            elif name in policies or name in IMMUTABLE_POLICIES:
                 origin = f"in {policy_files[name]}" if name in policies else "as a built-in policy"
-                raise TestsInvalid(f'{file}: a policy named "{name}" already exists {origin}')
+                raise PolicyTestsInvalid(f'{file}: a policy named "{name}" already exists {origin}')
             else:
                 policies[name], policy_files[name] = _parse_policy_file(file, name, text, tree), file
         except (hcl.HCLError, PolicyInvalid) as error:
-            raise TestsInvalid(f"{file}: {error}") from None
+            raise PolicyTestsInvalid(f"{file}: {error}") from None
     return policies, tests
 
 
@@ -166,21 +166,21 @@ def _parse_policy_file(file: str, name: str, text: str, tree: hcl.ObjectValue) -
     except PolicyInvalid as error:
         if tree.find_all("path"):
             raise
-        raise TestsInvalid(f"{file} is neither a policy nor a test: {error}") from None
+        raise PolicyTestsInvalid(f"{file} is neither a policy nor a test: {error}") from None
 
 
 def _parse_tests(file: str, tree: hcl.ObjectValue) -> Iterator[_Test]:
     for item in tree.items:
         if item.name != "test" or isinstance(item.value, hcl.Literal):
-            raise TestsInvalid(f"{file}:{item.position.line}: a test file can contain only test blocks")
+            raise PolicyTestsInvalid(f"{file}:{item.position.line}: a test file can contain only test blocks")
     for block in hcl.blocks(tree, "test"):
         test = _Test(file, block.position.line, " ".join(block.labels), _TestBody([]))
         try:
             test = test._replace(body=msgspec.convert(hcl.to_plain(block.body), _TestBody))
         except msgspec.ValidationError as error:
-            raise TestsInvalid(f"{test.location}: {error}") from None
+            raise PolicyTestsInvalid(f"{test.location}: {error}") from None
         if not test.body.list_assertions():
-            raise TestsInvalid(f"{test.location} has no assertions: add allow or deny")
+            raise PolicyTestsInvalid(f"{test.location} has no assertions: add allow or deny")
         yield test
 
 
@@ -189,10 +189,10 @@ def _select_policies(test: _Test, policies: Mapping[str, Policy]) -> tuple[Polic
     for name in dict.fromkeys(name.lower() for name in test.body.policies):
         if name in policies:
             selected.append(policies[name])
-        elif name in BUILTIN_TEXTS:
-            selected.append(Policy(name, ()) if name == ROOT_POLICY else parse_policy(name, BUILTIN_TEXTS[name]))
+        elif name in BUILTIN_POLICY_TEXTS:
+            selected.append(Policy(name, ()) if name == ROOT_POLICY else parse_policy(name, BUILTIN_POLICY_TEXTS[name]))
         else:  # a misspelled name would make every deny assertion pass
-            raise TestsInvalid(f'{test.location}: policy "{name}" not found in any file')
+            raise PolicyTestsInvalid(f'{test.location}: policy "{name}" not found in any file')
     return tuple(selected)
 
 
@@ -213,7 +213,7 @@ def _parse_request(test: _Test, text: str) -> Query:
     needs_sudo = words[:1] == ["sudo"]
     name, path, *pairs = [*words[needs_sudo:], "", ""][: max(2, len(words) - needs_sudo)]
     if name not in _OPERATIONS or not path or not all("=" in pair for pair in pairs):
-        raise TestsInvalid(
+        raise PolicyTestsInvalid(
             f'{test.location}: "{text}" must be "[sudo] OPERATION PATH [KEY=VALUE...]", with one of the operations '
             + ", ".join(_OPERATIONS)
             + ". Put a path with spaces in quotes"

@@ -114,15 +114,15 @@ Its deny rule wins even over more specific rules. The ACL recognizes a stored po
 reword it.
 """
 
-BUILTIN_TEXTS: Final = {
+BUILTIN_POLICY_TEXTS: Final = {
     "default": DEFAULT_TEXT,
     "response-wrapping": RESPONSE_WRAPPING_TEXT,
     "control-group": CONTROL_GROUP_TEXT,
     "root": "",
 }
 
-IMMUTABLE: Final = frozenset({"root", "response-wrapping", "control-group"})
+IMMUTABLE_POLICIES: Final = frozenset({"root", "response-wrapping", "control-group"})
 """Policies that cannot be written or deleted."""
 
-INTERNAL: Final = frozenset({"response-wrapping", "control-group"})
+INTERNAL_POLICIES: Final = frozenset({"response-wrapping", "control-group"})
 """Policies that are hidden from listings and cannot be assigned to a token."""

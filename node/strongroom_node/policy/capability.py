@@ -17,7 +17,7 @@ SUBSCRIBE: Final = 512
 RECOVER: Final = 1024
 ALL: Final = CREATE | READ | UPDATE | DELETE | LIST | SUDO | PATCH | SCAN | SUBSCRIBE | RECOVER
 
-BITS: Final = {
+BITS_BY_NAME: Final = {
     "deny": DENY,
     "create": CREATE,
     "read": READ,
@@ -55,7 +55,7 @@ REQUIRED: Final = {
 }
 """The capability each operation needs; help needs none."""
 
-_SORTED_BITS_WITHOUT_DENY: Final = tuple(sorted((name, bit) for name, bit in BITS.items() if bit != DENY))
+_SORTED_BITS_WITHOUT_DENY: Final = tuple(sorted((name, bit) for name, bit in BITS_BY_NAME.items() if bit != DENY))
 
 
 def list_capabilities(bits: int) -> tuple[str, ...]:

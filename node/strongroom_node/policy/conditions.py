@@ -21,7 +21,7 @@ _FACTOR_KEYS: Final = frozenset({"controlled_capabilities", "identity"})
 _IDENTITY_KEYS: Final = frozenset({"group_names", "group_ids", "approvals"})
 
 _CONTROLLED_BITS: Final = {
-    **{name: bit for name, bit in capability.BITS.items() if name != "deny"},
+    **{name: bit for name, bit in capability.BITS_BY_NAME.items() if name != "deny"},
     "write": capability.CREATE | capability.UPDATE | capability.PATCH,
     "sudo": capability.ALL,  # `sudo` is not an operation, so the factor would otherwise never apply
 }

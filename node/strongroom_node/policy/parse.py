@@ -169,9 +169,9 @@ def _parse_capabilities(body: hcl.ObjectValue) -> int:
     for name in _parse_strings(body, "capabilities"):
         if name == "deny" or bits & capability.DENY:
             return capability.DENY
-        if name not in capability.BITS:
+        if name not in capability.BITS_BY_NAME:
             raise _ParseError(f"invalid capability {_quote_string(name)}")
-        bits |= capability.BITS[name]
+        bits |= capability.BITS_BY_NAME[name]
     return bits
 
 
@@ -199,7 +199,7 @@ def _parse_parameters(body: hcl.ObjectValue, name: str) -> dict[str, tuple[Any, 
         for entry in item.value.items:
             if not isinstance(entry.value, hcl.ListValue):
                 raise _ParseError(f"At {entry.value.position}: {name}: the values of a parameter must be a list")
-            parameters.setdefault(entry.name.lower(), []).extend(hcl.plain_value(part) for part in entry.value.items)
+            parameters.setdefault(entry.name.lower(), []).extend(hcl.value_to_plain(part) for part in entry.value.items)
     return {name: tuple(values) for name, values in parameters.items()}
 
 

@@ -118,7 +118,7 @@ class Permission:
             self._deny_all()
             return
         self.bits |= rule.capabilities
-        for bit in capability.BITS.values():
+        for bit in capability.BITS_BY_NAME.values():
             if rule.capabilities & bit and policy not in self.grants.get(bit, ()):
                 self.grants[bit] = (*self.grants.get(bit, ()), policy)
         _merge_parameters(self.allowed_parameters, rule.allowed_parameters)

@@ -121,7 +121,7 @@ class _Block:
             matched |= candidates & self.levels[len(segments)].terminal
         return self._entries[matched.bit_length() - 1] if matched else None
 
-    def is_uniform(self, segments: list[str]) -> bool:
+    def has_same_rules_for_children(self, segments: list[str]) -> bool:
         candidates, _ = self._match_segments(segments)
         return not candidates or not candidates & self.levels[len(segments)].non_uniform
 
@@ -157,10 +157,10 @@ class SegmentRules:
                 best = entry
         return best
 
-    def is_uniform(self, folder: str) -> bool:
+    def has_same_rules_for_children(self, folder: str) -> bool:
         """Return whether every name directly in a folder matches the same rules."""
         segments = folder.split("/")[:-1]
-        return all(block.is_uniform(segments) for block in self._blocks)
+        return all(block.has_same_rules_for_children(segments) for block in self._blocks)
 
     def grants_below(self, prefix: str) -> bool:
         """Return whether any rule permits something below a mount path, given with its trailing slash."""

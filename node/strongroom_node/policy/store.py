@@ -16,7 +16,7 @@ from strongroom_node.policy.acl_cache import (
     PolicyNotCompiled,
     StoredPolicy,
 )
-from strongroom_node.policy.builtin import BUILTIN_TEXTS, DEFAULT_TEXT, IMMUTABLE, INTERNAL
+from strongroom_node.policy.builtin import BUILTIN_POLICY_TEXTS, DEFAULT_TEXT, IMMUTABLE_POLICIES, INTERNAL_POLICIES
 from strongroom_node.policy.parse import PolicyInvalid, decode_text, parse_policy
 from strongroom_node.policy.password import (
     DEFAULT_POLICY,
@@ -45,7 +45,7 @@ The length is limited because the policy may be parsed each time a password is g
 _CONDITIONS_FORMAT: Final = 4
 """The storage format that introduced `control_group` and `mfa_methods`. Older nodes ignore them and grant access."""
 
-_BUILTIN: Final = {name: StoredPolicy(name, text) for name, text in BUILTIN_TEXTS.items()}
+_BUILTIN: Final = {name: StoredPolicy(name, text) for name, text in BUILTIN_POLICY_TEXTS.items()}
 
 
 class PolicyStore:
@@ -87,7 +87,7 @@ class PolicyStore:
 
     def list_names(self) -> list[str]:
         """Return the sorted policy names followed by `root`, omitting internal policies."""
-        names = sorted({*self._view.walk(), "default"} - INTERNAL)
+        names = sorted({*self._view.walk(), "default"} - INTERNAL_POLICIES)
         return [*names, ROOT_POLICY] if self._has_root else names
 
     def exists(self, name: str) -> bool:
@@ -115,7 +115,7 @@ class PolicyStore:
             raise BadRequest(str(error)) from None
         if not name:
             raise BadRequest("policy name missing")
-        if name in IMMUTABLE:
+        if name in IMMUTABLE_POLICIES:
             raise BadRequest(f'cannot update "{name}" policy')
         if not self._view.is_format_readable(_CONDITIONS_FORMAT) and any(rule.has_conditions for rule in policy.rules):
             raise BadRequest(
@@ -137,7 +137,7 @@ class PolicyStore:
     async def delete(self, name: str) -> None:
         """Delete a policy if it exists. Raises BadRequest for built-in policies."""
         name = name.lower()
-        if name in IMMUTABLE:
+        if name in IMMUTABLE_POLICIES:
             raise BadRequest(f'cannot delete "{name}" policy')
         if name == "default":
             raise BadRequest("cannot delete default policy")
@@ -205,7 +205,7 @@ class PolicyStore:
 
 def _read_policy(view: StorageView, name: str, *, has_root: bool) -> StoredPolicy | None:
     name = name.lower()
-    if name in IMMUTABLE:
+    if name in IMMUTABLE_POLICIES:
         return _BUILTIN[name] if has_root or name != ROOT_POLICY else None
     return view.get_checked(name, _decode_policy) or _BUILTIN.get(name)
 

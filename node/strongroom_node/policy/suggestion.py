@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
-from strongroom_node.policy.capability import BITS
+from strongroom_node.policy.capability import BITS_BY_NAME
 from strongroom_node.policy.permission import Permission
 from strongroom_node.sdk.parsing.durations import format_duration
 
@@ -19,7 +19,7 @@ def is_literal_pattern(path: str) -> bool:
 
 def format_rule(path: str, capabilities: int, constraints: Permission, expires_at: float = 0.0) -> str:
     """Format a rule with these capability bits, the constraints of a permission, and an expiry in Unix seconds."""
-    names = [name for name, bit in BITS.items() if capabilities & bit]
+    names = [name for name, bit in BITS_BY_NAME.items() if capabilities & bit]
     lines = [f"capabilities = {_format_value(names)}", *_format_constraints(constraints)]
     if expires_at:
         lines.append(f'expiration = "{_format_expiration(expires_at)}"')

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Any, Final
 
-from strongroom_node.policy.capability import BITS
+from strongroom_node.policy.capability import BITS_BY_NAME
 from strongroom_node.policy.denials import PLACEHOLDER
 from strongroom_node.policy.explain import Explanation, Reason
 from strongroom_node.policy.parameters import Violation
@@ -107,4 +107,4 @@ def _describe_rules(rules: Iterable[ResolvedRule]) -> list[dict[str, Any]]:
 
 
 def _list_capability_names(bits: int) -> list[str]:
-    return [name for name, bit in BITS.items() if bits & bit]
+    return [name for name, bit in BITS_BY_NAME.items() if bits & bit]

@@ -142,13 +142,13 @@ class RuleTable:
             return True
         return self._segments is not None and self._segments.grants_below(prefix)
 
-    def is_uniform(self, folder: str) -> bool:
+    def has_same_rules_for_children(self, folder: str) -> bool:
         """Return True only if every name directly in a folder, given with its slash, matches the same rules."""
         for patterns in (self._exact_paths, self._prefixes):
             index = bisect_right(patterns, folder)
             if index < len(patterns) and patterns[index].startswith(folder):
                 return False
-        return self._segments is None or self._segments.is_uniform(folder)
+        return self._segments is None or self._segments.has_same_rules_for_children(folder)
 
     def may_grant_below(self, prefix: str) -> bool:
         """Return False only if no rule grants anything at or below a folder, given with its trailing slash."""

@@ -7,7 +7,7 @@ from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.request import Operation
 
-ANY_NAME: Final = "\x00"
+WILDCARD_ONLY_NAME: Final = "\x00"
 """A name that only a wildcard matches."""
 
 _READ: Final = Operation.READ
@@ -59,7 +59,7 @@ class SecretFilter:
             self._folder = folder
             if not (self._may_list(folder) and self._may_see_folder_path(folder)):
                 self._folder_visibility = Visibility.HIDDEN
-            elif all(self._acl.is_uniform(prefix + folder) for prefix in self._read_prefixes):
+            elif all(self._acl.has_same_rules_for_children(prefix + folder) for prefix in self._read_prefixes):
                 self._folder_visibility = self._check_read(name)
             else:
                 self._folder_visibility = None
@@ -98,9 +98,10 @@ class SecretFilter:
 
     def _is_segment_in_rule(self, parent: str, remainder: str) -> bool:
         """Return whether a `list` rule names the segment between `parent` and `remainder`, or has a `+` for it."""
-        if not self._may_list(parent + ANY_NAME + remainder):
+        if not self._may_list(parent + WILDCARD_ONLY_NAME + remainder):
             return True
-        is_under_glob = self._may_list(f"{parent}{ANY_NAME}/{ANY_NAME}{remainder}")  # a `+` matches only one segment
+        # A `+` matches only one segment.
+        is_under_glob = self._may_list(f"{parent}{WILDCARD_ONLY_NAME}/{WILDCARD_ONLY_NAME}{remainder}")
         return not is_under_glob and not is_explicitly_denied(self._acl, self._list_prefix + parent)
 
     def _check_read(self, name: str) -> Visibility:

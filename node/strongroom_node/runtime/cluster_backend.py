@@ -6,7 +6,7 @@ from typing import Any, Protocol
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.drill import DrillCluster
-from strongroom_node.ha.gateway import Gateway, GatewayHooks
+from strongroom_node.ha.forwarder import ForwarderHooks, RequestForwarder
 from strongroom_node.ha.snapshots.services import SnapshotServices
 from strongroom_node.runtime.join import ClusterJoiner
 from strongroom_node.telemetry.metrics import Metrics
@@ -38,8 +38,8 @@ class ClusterBackend(Protocol):
         ...
 
     @property
-    def gateway(self) -> Gateway | None:
-        """Return the gateway that selects the node for a request, or None if this node handles all requests."""
+    def forwarder(self) -> RequestForwarder | None:
+        """Return the forwarder that selects the node for a request, or None if this node handles all requests."""
         ...
 
     @property
@@ -77,11 +77,11 @@ class ClusterBackend(Protocol):
         """Return whether this node is unable to confirm that its state is current."""
         ...
 
-    def get_unsealed_loops(self) -> Mapping[str, Loop]:
+    def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return the background loops that run while the node is unsealed, by name."""
         ...
 
-    def get_active_loops(self) -> Mapping[str, Loop]:
+    def get_loops_while_active(self) -> Mapping[str, Loop]:
         """Return the background loops that run while this node is active, by name."""
         ...
 
@@ -142,7 +142,7 @@ class StandaloneBackend:
     """The `ClusterBackend` of a standalone node, whose storage is not shared."""
 
     node_id = ""
-    gateway = None
+    forwarder = None
     peer_handlers = None
     snapshot_services = None
     drill_cluster = None
@@ -150,14 +150,14 @@ class StandaloneBackend:
     is_removed = are_reads_failing = False
     is_single_node = True
 
-    def __init__(self, _core: object, _hooks: GatewayHooks | None = None) -> None:
-        """Ignore the arguments, which a node without a gateway does not need."""
+    def __init__(self, _core: object, _hooks: ForwarderHooks | None = None) -> None:
+        """Ignore the arguments, which a node without a forwarder does not need."""
 
-    def get_unsealed_loops(self) -> Mapping[str, Loop]:
+    def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return no loops."""
         return {}
 
-    get_active_loops = get_unsealed_loops
+    get_loops_while_active = get_loops_while_unsealed
 
     async def bootstrap(self) -> None:
         """Do nothing: there is no cluster."""

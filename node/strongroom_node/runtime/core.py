@@ -23,8 +23,8 @@ from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.ha.active_duties import ActiveDuties
-from strongroom_node.ha.drill import Drills
-from strongroom_node.ha.gateway import KIND, Gateway, GatewayHooks
+from strongroom_node.ha.drill import DrillManager
+from strongroom_node.ha.forwarder import KIND, ForwarderHooks, RequestForwarder
 from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend_synced_secrets
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.runtime import status
@@ -67,7 +67,7 @@ class Core:
         now: Callable[[], float] = time.time,
         old_seal: Seal | None = None,
         host: HostServices | None = None,
-        create_backend: Callable[["Core", GatewayHooks], ClusterBackend] = StandaloneBackend,
+        create_backend: Callable[["Core", ForwarderHooks], ClusterBackend] = StandaloneBackend,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
         """Construct all components without reading or starting anything.
@@ -103,7 +103,9 @@ class Core:
         self.webhooks = WebhookService(components.node)
         drill_cluster = self.cluster.drill_cluster
         self.drills = (
-            None if drill_cluster is None else Drills(drill_cluster, self.mount_manager, components.mounts.get, now)
+            None
+            if drill_cluster is None
+            else DrillManager(drill_cluster, self.mount_manager, components.mounts.get, now)
         )
         self.active_duties = ActiveDuties(store.log, self._start_duties, self._stop_duties)
         self.active_since = 0.0
@@ -125,18 +127,20 @@ class Core:
             self.require_active,
             self.now,
             monotonic,
-            flush_usage=lambda: self.usage.flush_cluster(),  # noqa: PLW0108 -- `usage` is assigned later
+            flush_usage=lambda: self.usage.flush_all_nodes(),  # noqa: PLW0108 -- `usage` is assigned later
             get_term=self._get_plugin_term,
         )
 
     def _get_plugin_term(self) -> tuple[int, int] | None:
-        """Return the Raft term and the era, which counts how often this node's whole store was replaced.
+        """Return the Raft term and the store generation, which counts how often this node's whole store was replaced.
 
         Return None unless this is the active node of the primary site.
         """
         if not self.is_active or self.store.barrier.fence.prefixes is not None:
             return None
-        return (0 if self.cluster.gateway is None else self.cluster.gateway.active_term), self.store.log.era
+        return (
+            0 if self.cluster.forwarder is None else self.cluster.forwarder.active_term
+        ), self.store.log.store_generation
 
     def _create_replication(self) -> ReplicationService:
         context = SiteContext(
@@ -149,19 +153,19 @@ class Core:
         return ReplicationService(context, self.seal_manager, lifecycle=self)
 
     def _create_cluster_and_dispatcher(
-        self, create_backend: Callable[["Core", GatewayHooks], ClusterBackend]
+        self, create_backend: Callable[["Core", ForwarderHooks], ClusterBackend]
     ) -> RequestDispatcher:
-        """Build the request path. This also creates the cluster, because its gateway is one of the stages."""
+        """Build the request path. This also creates the cluster, because its forwarder is one of the stages."""
 
-        def create_gateway(hooks: GatewayHooks) -> Gateway | None:
+        def create_forwarder(hooks: ForwarderHooks) -> RequestForwarder | None:
             self.cluster = create_backend(self, hooks)
-            return self.cluster.gateway
+            return self.cluster.forwarder
 
         return build_request_path(
             self.namespaces,
             self.replication.gate,
             self.store.log,
-            create_gateway=create_gateway,
+            create_forwarder=create_forwarder,
             list_other_process_requests=self.host.list_worker_requests,
         )
 
@@ -227,19 +231,19 @@ class Core:
         self.namespaces.reopen()
         self.replication.on_unsealed()
         await self.cluster.on_unsealed()
-        for name, loop in self.cluster.get_unsealed_loops().items():
+        for name, loop in self.cluster.get_loops_while_unsealed().items():
             self.background.start(name, loop)
         await self.replication.query_other_sites()
         await self.active_duties.start()
         self.background.start("site lag", self.replication.track_lag)
         self.audit_manager.start_delivery()
         self.background.start("watch", partial(self.components.watchers.run, self._get_watch_state))
-        start_event_recording = partial(start_recording, self.components.node.event_log, self.cluster.gateway)
+        start_event_recording = partial(start_recording, self.components.node.event_log, self.cluster.forwarder)
         self.background.start(
             "events", partial(self.components.event_feed.run, self._get_watch_state, start_event_recording)
         )
         self.background.start("usage", self.usage.run_flushes)
-        for name, loop in self.host.unsealed_loops.items():
+        for name, loop in self.host.loops_while_unsealed.items():
             self.background.start(name, loop)
         _log.info("vault is unsealed")
 
@@ -278,7 +282,10 @@ class Core:
         else:
             await self._start_primary_duties()
         self.duties.start("seal", self.seal_manager.maintain_seal_when_elected)
-        for name, loop in {**self.cluster.get_active_loops(), **self.replication.get_active_loops()}.items():
+        for name, loop in {
+            **self.cluster.get_loops_while_active(),
+            **self.replication.get_loops_while_active(),
+        }.items():
             self.duties.start(name, loop)
 
     async def _start_primary_duties(self) -> None:
@@ -286,7 +293,7 @@ class Core:
         components = self.components
         await self.audit_manager.declared.apply_or_log()  # first, because requests are already being served
         self.duties.start("audit stanzas", self.audit_manager.declared.follow_reloads)
-        await components.carried_lockouts.load(components.node.lockouts, self.now())
+        await components.imported_lockouts.load(components.node.lockouts, self.now())
         await components.tokens.ensure_keys()
         await write_initial_records(components.mounts, components.settings, self.config.cluster_name, self.now())
         await components.policies.ensure_defaults()
@@ -350,11 +357,11 @@ class Core:
 
     async def _send_audit_links(self, links: list[ReportedLink]) -> None:
         """Send links of this node's audit hash chains to the active node, which stores them as checkpoints."""
-        gateway = self.cluster.gateway
-        if gateway is None or self.is_active:
+        forwarder = self.cluster.forwarder
+        if forwarder is None or self.is_active:
             await self.audit_manager.anchors.store_links(self.cluster.node_id, links)
         else:
-            await gateway.send(AUDIT_MESSAGE_HEADER, msgpack.encode(links))
+            await forwarder.send(AUDIT_MESSAGE_HEADER, msgpack.encode(links))
 
     # --- cluster events
 
@@ -413,8 +420,8 @@ class Core:
 
     async def require_active(self) -> None:
         """Raise NotActive unless this node is active and, in a cluster, has confirmed that with a read index."""
-        if self.is_active and self.cluster.gateway is not None:
-            await self.cluster.gateway.obtain_read_index()
+        if self.is_active and self.cluster.forwarder is not None:
+            await self.cluster.forwarder.obtain_read_index()
         if not self.is_active:
             raise NotActive("this path must be handled by the active node")
 
@@ -445,7 +452,7 @@ class Core:
     def _get_watch_state(self) -> NodeState:
         gate = self.replication.gate
         is_stale = gate.is_restricted and not gate.can_serve_reads
-        return NodeState(self.store.log.era, self.cluster.are_reads_failing or is_stale)
+        return NodeState(self.store.log.store_generation, self.cluster.are_reads_failing or is_stale)
 
     async def transfer_leadership(self) -> bool:
         """Transfer leadership before this node stops. Return whether other nodes continue to serve."""

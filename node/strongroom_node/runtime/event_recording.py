@@ -3,14 +3,14 @@
 from typing import Final
 
 from strongroom_node.events.log import EventLog
-from strongroom_node.ha.gateway import KIND, Gateway
+from strongroom_node.ha.forwarder import KIND, RequestForwarder
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_storage.errors import NotActive
 
 START_MESSAGE_KIND: Final = "events-start"
 
 
-async def start_recording(log: EventLog, gateway: Gateway | None) -> None:
+async def start_recording(log: EventLog, forwarder: RequestForwarder | None) -> None:
     """Start recording events, and return once this node has applied the write that enables recording.
 
     A standby sends a start message to the active node. It cannot forward the client's subscription request instead,
@@ -19,9 +19,9 @@ async def start_recording(log: EventLog, gateway: Gateway | None) -> None:
     try:
         await log.start_recording()
     except NotActive:
-        if gateway is None:
+        if forwarder is None:
             raise
-        await gateway.send({KIND: START_MESSAGE_KIND}, b"")
-        await gateway.obtain_read_index()
+        await forwarder.send({KIND: START_MESSAGE_KIND}, b"")
+        await forwarder.obtain_read_index()
         if not log.is_recording:
             raise Unavailable("the active node could not start recording events; retry") from None

@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from strongroom_node.expiration.key_scan import count_keys, iter_key_pages
-from strongroom_node.lease_index.index import build_system_key
+from strongroom_node.lease_index.index import build_external_system_key
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import INTERVAL_SECONDS, Labels
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
     from strongroom_node.core.components import Components
-    from strongroom_node.core.mounts.connections import ConfiguredSystem
+    from strongroom_node.core.mounts.connections import ConfiguredExternalSystem
     from strongroom_node.runtime.core import Core
 
 FIRST_SCAN_DELAY_SECONDS: Final = 2.0
@@ -64,7 +64,7 @@ def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
 
 def _collect_connection_readings(components: "Components") -> Iterator[MetricReading]:
     """Yield the status of each external system that has been contacted."""
-    for connection in components.connections.list_configured(components.router):
+    for connection in components.connections.list_configured_systems(components.router):
         if connection.system.state != "unused":
             yield MetricReading(
                 "connections.up",
@@ -73,7 +73,7 @@ def _collect_connection_readings(components: "Components") -> Iterator[MetricRea
             )
 
 
-def _build_connection_labels(connection: "ConfiguredSystem") -> Labels:
+def _build_connection_labels(connection: "ConfiguredExternalSystem") -> Labels:
     return (("connection", connection.name), ("mount", connection.mount.path))
 
 
@@ -121,7 +121,9 @@ class UsageCollector:
         yield MetricReading("expire.num_irrevocable_leases", await count_keys(leases, "irrevocable"))
         yield MetricReading("identity.num_entities", await count_keys(barrier.view("identity/"), "entity/id"))
         settings = self._metrics.settings
-        histogram = LeaseExpiryHistogram(self._core.now, settings.lease_bucket_seconds, settings.lease_bucket_count)
+        histogram = LeaseExpiryHistogram(
+            self._core.now, settings.lease_bucket_width_seconds, settings.lease_bucket_count
+        )
         async for keys in iter_key_pages(leases, "due"):
             histogram.add(keys)
         for reading in histogram.readings():
@@ -129,9 +131,9 @@ class UsageCollector:
         if self._core.is_active:
             components = self._core.components
             await components.router.open_routes()
-            for connection in components.connections.list_configured(components.router):
+            for connection in components.connections.list_configured_systems(components.router):
                 waiting_lease_count = await count_keys(
-                    leases, "held/" + build_system_key(connection.mount.accessor, connection.name)
+                    leases, "held/" + build_external_system_key(connection.mount.accessor, connection.name)
                 )
                 yield MetricReading(
                     "connections.held_leases", waiting_lease_count, _build_connection_labels(connection)

@@ -31,7 +31,7 @@ class HostServices:
     buckets: RateLimitBuckets = field(default_factory=RateLimitBuckets)
     """Rate limit counters, shared by all processes of the node."""
     audit_restrictions: DeviceRestrictions = field(default_factory=DeviceRestrictions)
-    unsealed_loops: Mapping[str, Callable[[], Coroutine[Any, Any, None]]] = field(default_factory=dict)
+    loops_while_unsealed: Mapping[str, Callable[[], Coroutine[Any, Any, None]]] = field(default_factory=dict)
     """Loops that run while the node is unsealed."""
     list_worker_requests: Callable[[], dict[str, Any]] = dict
     """Returns the in-flight requests of the node's other processes."""

@@ -29,11 +29,11 @@ class InlineAuthenticator:
 
     def __init__(self, namespaces: NamespaceTree) -> None:
         self._namespaces = namespaces
-        self._boundary = namespaces.boundary
+        self._namespace_router = namespaces.router
 
     async def handle(self, request: Request) -> Response | None:
         """Log in, then handle the request. Raises RequestError, or NotActive if both must run on the active node."""
-        # The gateway reads `request.declaration` to recognize node-local paths, which it must not forward.
+        # The forwarder reads `request.declaration` to recognize node-local paths, which it must not forward.
         route, request.declaration = self._match(request)
         if route is not None and request.declaration is not None and _issues_token(route, request.declaration):
             raise BadRequest("requests with inline authentication cannot generate tokens")
@@ -51,7 +51,7 @@ class InlineAuthenticator:
             # `login.headers` lacks the credentials, which neither an audit device nor a plugin may receive.
             request.token, request.inline_entry, request.headers = token, entry, login.headers
             try:
-                return await self._boundary.handle(request)
+                return await self._namespace_router.handle(request)
             finally:
                 request.token, request.inline_entry, request.headers = "", None, headers  # for forwarding
 
@@ -69,7 +69,7 @@ class InlineAuthenticator:
         The standby does so by finding the request's writes in the Raft log. With inline auth it cannot, because a
         write that it finds could belong to the login.
         """
-        return PATH_HEADER not in request.headers and self._boundary.is_replayable(request)
+        return PATH_HEADER not in request.headers and self._namespace_router.is_replayable(request)
 
     async def _log_in(self, login: Request, request: Request) -> tuple[str, TokenEntry]:
         """Run the login, and return its token and the token's entry."""
@@ -80,13 +80,13 @@ class InlineAuthenticator:
         # Only the active node counts lockout failures, and a user must not get two MFA pushes for one request.
         if not route.type.has_stateless_login or _MFA_HEADER in login.headers or is_forwarded_anyway:
             await self._namespaces.node.require_active()
-        response = await self._boundary.handle(login)
+        response = await self._namespace_router.handle(login)
         if response is None or response.auth is None or login.inline_entry is None:
             raise BadRequest("the inline login did not issue a token; it must complete in one request")
         return response.auth.client_token, login.inline_entry
 
     def _match(self, request: Request) -> tuple[Route | None, Path | None]:
-        route, path = self._boundary.find_route(request)
+        route, path = self._namespace_router.find_route(request)
         matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
         return route, None if matched is None else matched[0]
 

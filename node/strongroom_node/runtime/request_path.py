@@ -1,6 +1,6 @@
 """The stages between a listener and a pipeline. They are the same in the core process and in its workers.
 
-dispatcher -> gateway -> seal and site checks -> inline authentication -> namespace boundary -> a namespace's pipeline
+dispatcher -> forwarder -> seal and site checks -> inline authentication -> namespace router -> a namespace's pipeline
 """
 
 from collections.abc import Awaitable, Callable
@@ -8,7 +8,7 @@ from typing import Any
 
 from strongroom_cluster.port import OrderedLog
 from strongroom_node.core.dispatcher import RequestDispatcher
-from strongroom_node.ha.gateway import Gateway, GatewayHooks
+from strongroom_node.ha.forwarder import ForwarderHooks, RequestForwarder
 from strongroom_node.namespaces.inline_login import PATH_HEADER
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.runtime.inline_auth import InlineAuthenticator
@@ -23,16 +23,16 @@ def build_request_path(
     site_gate: SiteGate,
     log: OrderedLog,
     *,
-    create_gateway: Callable[[GatewayHooks], Gateway | None],
+    create_forwarder: Callable[[ForwarderHooks], RequestForwarder | None],
     list_other_process_requests: Callable[[], dict[str, Any]] = dict,
 ) -> RequestDispatcher:
     """Connect the stages that a request passes through, and return the first stage, the dispatcher.
 
-    The gateway runs a request on this node or forwards it to the active node. `create_gateway` returns None for a
+    The forwarder runs a request on this node or forwards it to the active node. `create_forwarder` returns None for a
     standalone node. `site_gate` restricts the requests that a replication secondary serves.
     `list_other_process_requests` returns the in-flight requests of the node's other processes.
     """
-    barrier, boundary = namespaces.node.barrier, namespaces.boundary
+    barrier, namespace_router = namespaces.node.barrier, namespaces.router
     inline = InlineAuthenticator(namespaces)
 
     def run(request: Request) -> Awaitable[Response | None]:  # not a coroutine, which saves a stack frame
@@ -40,28 +40,28 @@ def build_request_path(
             raise Sealed
         if site_gate.is_restricted:
             return run_restricted(request)
-        return inline.handle(request) if PATH_HEADER in request.headers else boundary.handle(request)
+        return inline.handle(request) if PATH_HEADER in request.headers else namespace_router.handle(request)
 
     async def run_restricted(request: Request) -> Response | None:
         request.operation_token = await site_gate.admit(request)
         try:
-            return await (inline if PATH_HEADER in request.headers else boundary).handle(request)
+            return await (inline if PATH_HEADER in request.headers else namespace_router).handle(request)
         finally:
-            request.operation_token = None  # the gateway may retry the request after the site's role has changed
+            request.operation_token = None  # the forwarder may retry the request after the site's role has changed
 
-    hooks = GatewayHooks(
+    hooks = ForwarderHooks(
         run=run,
-        select_node=boundary.select_node,
+        select_node=namespace_router.select_node,
         is_replayable=inline.is_replayable,
         require_forwardable=inline.require_forwardable,
         cluster_id=namespaces.node.settings.cluster_id,
-        wait_for_foreign_index=site_gate.wait_for_foreign_index,
+        wait_for_other_cluster_index=site_gate.wait_for_other_cluster_index,
     )
     return RequestDispatcher(
         namespaces.root.components,
         log,
         run,
-        create_gateway(hooks),
+        create_forwarder(hooks),
         site_gate.translate_fencing_error,
         list_other_process_requests,
     )

@@ -15,7 +15,7 @@ import structlog
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.usage import NamespaceUsage
-from strongroom_node.ha.gateway import KIND
+from strongroom_node.ha.forwarder import KIND
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.usage.counting import COUNTERS_MAX, CountingCoverage
 from strongroom_node.usage.totals import (
@@ -144,12 +144,12 @@ class UsageService:
                 self._add_pending(namespace_id, chunk)
 
     async def _deliver_chunk(self, namespace_id: str, chunk: list[Counter]) -> None:
-        gateway = self._core.cluster.gateway
-        if gateway is None or self._core.is_active:
+        forwarder = self._core.cluster.forwarder
+        if forwarder is None or self._core.is_active:
             await self._store_chunk(namespace_id, chunk)
             return
         payload = msgspec.msgpack.encode((namespace_id, encode_chunk(chunk)))
-        response = await gateway.send({KIND: COUNTERS_KIND}, payload)
+        response = await forwarder.send({KIND: COUNTERS_KIND}, payload)
         if response.status == 400:  # the active node is of an older version, or does not track usage
             raise BadRequest("the active node does not accept usage counters")
         if response.status != 204:
@@ -192,7 +192,7 @@ class UsageService:
                 self._written_namespaces[namespace_id] = None
                 self._counters_written.set()
 
-    async def flush_cluster(self) -> CountingCoverage:
+    async def flush_all_nodes(self) -> CountingCoverage:
         """Have every node flush before a query. Return when counting started, and how many nodes failed to flush."""
         peers = self._core.cluster.list_peers()
         results = await asyncio.gather(self.flush_with_timeout(), *map(_request_flush, peers.values()))

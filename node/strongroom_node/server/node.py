@@ -158,7 +158,7 @@ class ServerNode:
             metrics=self.metrics,
             buckets=RateLimitBuckets() if shared_memory is None else shared_memory.buckets,
             audit_restrictions=build_audit_restrictions(self.config, self.options),
-            unsealed_loops={} if shared_memory is None else {"workers": self._run_workers},
+            loops_while_unsealed={} if shared_memory is None else {"workers": self._run_workers},
             list_worker_requests=lambda: {} if self.workers is None else self.workers.in_flight(),
             get_log_levels=self._log.levels,
             set_log_level=self._set_log_level,

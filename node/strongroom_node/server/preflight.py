@@ -14,7 +14,7 @@ from strongroom_node.config.addresses import split_address
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_storage.memory_file import check_memory_files
+from strongroom_storage.memory_file import check_memory_file_support
 
 
 def check_cluster_prerequisites(config: ServerConfig) -> None:
@@ -23,7 +23,7 @@ def check_cluster_prerequisites(config: ServerConfig) -> None:
     Call it after the API listeners are bound, so that a conflict with one of them is detected too.
     """
     try:
-        check_memory_files()
+        check_memory_file_support()
     except OSError as error:
         raise ConfigInvalid(f"cannot keep the cluster's TLS key in memory: {error.strerror}") from error
     address = next(listener.cluster_address for listener in config.listeners if listener.type == "tcp")

@@ -11,7 +11,7 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
-from strongroom_cluster.shipping.envelope import KEYS_BYTES
+from strongroom_cluster.shipping.envelope import LINK_KEYS_BYTES
 from strongroom_node.core.mounts.table import build_default_mounts
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sites import loss_report
@@ -82,7 +82,7 @@ async def revoke_secondary(context: SiteContext, secondary_id: str) -> None:
     await context.store.write(
         replace(state, links={name: other for name, other in state.links.items() if other is not link})
     )
-    context.contacts.pop(link.id, None)
+    context.link_statuses.pop(link.id, None)
     if link.peer_keys:
         await context.barrier.keyring.rotate()
     _log.warning("secondary revoked", id=link.id)
@@ -162,7 +162,7 @@ def _require_secondary(state: SiteState) -> None:
 
 
 def _create_link(context: SiteContext, link_id: str, own_id: str, access: PeerAccess) -> Link:
-    private_keys = random_bytes(KEYS_BYTES)
+    private_keys = random_bytes(LINK_KEYS_BYTES)
     return Link(
         id=link_id,
         own_id=own_id,

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from strongroom_node.core.ceremonies.access import CeremonyAccess, CeremonyFamily
 from strongroom_node.core.pipeline import read_body
-from strongroom_node.ha.gateway import INDEX_TIMEOUT_SECONDS, READ_OPERATIONS
+from strongroom_node.ha.forwarder import INDEX_TIMEOUT_SECONDS, READ_OPERATIONS
 from strongroom_node.namespaces.inline_login import PATH_HEADER
 from strongroom_node.sdk.errors import BadRequest, NoActiveNode, RedirectToActive, Unavailable
 from strongroom_node.sdk.path import Where
@@ -152,7 +152,9 @@ class CoreSiteGate(SiteGate):
 
     def _find_on_secondary_flags(self, request: Request) -> OnSecondary:
         """Return the `on_secondary` flags that the request's path declares for its operation."""
-        declaration = self._context.namespaces.root.components.router.find_built_in(request.path, request.operation)
+        declaration = self._context.namespaces.root.components.router.find_built_in_declaration(
+            request.path, request.operation
+        )
         is_read = request.operation in READ_OPERATIONS
         if declaration is None:
             # The path may exist in a later version that the primary runs, and may be one that must not be redirected.
@@ -180,7 +182,7 @@ class CoreSiteGate(SiteGate):
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
         if self._is_within_max_staleness or not self.is_restricted:
             return
-        route, path = self._context.namespaces.boundary.find_route(request)
+        route, path = self._context.namespaces.router.find_route(request)
         matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
         needs_token = OnSecondary.REKEY_ACCESS in rule and self._ceremony_access.needs_token(CeremonyFamily.REKEY)
         if matched is None or not matched[0].unauthenticated or needs_token:
@@ -189,7 +191,7 @@ class CoreSiteGate(SiteGate):
 
     def _is_read(self, request: Request) -> bool:
         """Return whether a request is expected to change nothing and to call no external system."""
-        route, path = self._context.namespaces.boundary.find_route(request)
+        route, path = self._context.namespaces.router.find_route(request)
         matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
         if route is None or matched is None:
             return request.operation in READ_OPERATIONS
@@ -230,7 +232,7 @@ class CoreSiteGate(SiteGate):
     def _build_redirect(self) -> RedirectToActive | NoActiveNode:
         state = self.store.state
         link = state.links[state.upstream]
-        address = self._context.get_contact(link.id).address
+        address = self._context.get_link_status(link.id).address
         if not link.addresses:
             return NoActiveNode("this request must go to the primary, which has no api_addr")
         return RedirectToActive(address if address in link.addresses else link.addresses[0])

@@ -94,7 +94,7 @@ class Announcer:
             await apply_peer_status(self._context, link, site_status)
             state = self._store.state
             if state.phase is Phase.RUNNING and site_status.report:
-                if site_status.report != state.merged_report:
+                if site_status.report != state.merged_loss_report_id:
                     await self._merge_loss_report(link)
                 # Acknowledge the report, so that it is no longer offered. Otherwise a later primary would merge it
                 # again, and the reports of two sites would replace each other forever.
@@ -109,6 +109,6 @@ class Announcer:
         report = await replay_losses(self._context, loss_report.decode(response.data))
         own_report = loss_report.read(self._context.barrier)
         report = replace(report, last_time=own_report.last_time, snapshot="", snapshot_node="")
-        state = replace(self._store.read_latest(), merged_report=report.id, needs_resend=True)
+        state = replace(self._store.read_latest(), merged_loss_report_id=report.id, needs_resend=True)
         await self._store.write(state, loss_report.build_records(report))
         _log.warning("loss report received", id=link.id, changes=len(report.changes), exact=report.is_exact)

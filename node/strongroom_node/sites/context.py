@@ -37,7 +37,7 @@ _INLINE_BYTES_MAX: Final = 256 << 10
 """The largest message that is encrypted and signed on the event loop, which takes about a millisecond."""
 
 
-class Contact(msgspec.Struct):
+class LinkStatus(msgspec.Struct):
     """The status of communication with a linked site. `time` is when its last message arrived, in Unix seconds."""
 
     time: float = 0.0
@@ -77,7 +77,7 @@ class SiteContext:
         self.settings = namespaces.node.settings
         self.require_active = namespaces.node.require_active
         self.store = SiteStore(self.barrier, is_restoring=self._is_restoring)
-        self.contacts: dict[str, Contact] = {}
+        self.link_statuses: dict[str, LinkStatus] = {}
         self.caught_up_at = -math.inf
         """This secondary has every write that the primary acknowledged before this monotonic time."""
         self.last_error = ""
@@ -112,9 +112,9 @@ class SiteContext:
             (number for number in range(LATEST_FORMAT, 1, -1) if self.barrier.cluster_supports_format(number)), 1
         )
 
-    def get_contact(self, link_id: str) -> Contact:
+    def get_link_status(self, link_id: str) -> LinkStatus:
         """Return the status of communication with a linked site."""
-        return self.contacts.setdefault(link_id, Contact())
+        return self.link_statuses.setdefault(link_id, LinkStatus())
 
     def list_addresses(self) -> tuple[str, ...]:
         """Return the `api_addr` of this site's nodes."""
@@ -125,7 +125,12 @@ class SiteContext:
         """Describe this site to another."""
         state = self.store.state
         return SiteStatus(
-            self.site_id, state.phase, state.timelines, self.list_addresses(), self.cluster_format, state.own_report
+            self.site_id,
+            state.phase,
+            state.timelines,
+            self.list_addresses(),
+            self.cluster_format,
+            state.offered_loss_report_id,
         )
 
     def build_end_position(self) -> Position:

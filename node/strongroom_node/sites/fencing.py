@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from strongroom_cluster.shipping.timelines import find_surviving_position, is_switchover
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.messages import SiteStatus
-from strongroom_node.sites.state import PROGRESS_KEY, Link, Phase, Progress, SiteState
+from strongroom_node.sites.state import PROGRESS_KEY, Link, Phase, ReplicationProgress, SiteState
 
 _log = structlog.get_logger("replication")
 
@@ -28,8 +28,8 @@ def fence(state: SiteState, site: str, peer: SiteStatus) -> SiteState:
         state,
         phase=Phase.FENCED,
         superseded_by=peer.timelines[-1].number,
-        surviving=find_surviving_position(site, state.timelines, peer.timelines),
-        needs_report=True,
+        last_surviving_position=find_surviving_position(site, state.timelines, peer.timelines),
+        needs_loss_report=True,
         needs_snapshot=True,
     )
 
@@ -52,7 +52,7 @@ async def apply_peer_status(context: SiteContext, sender: Link, peer: SiteStatus
     latest = peer.timelines[-1]
     if state.phase is Phase.DEMOTED and latest.site == peer.site and is_switchover(state.timelines, peer.timelines):
         state = replace(state, phase=Phase.STREAMING, upstream=link.id, timelines=peer.timelines)
-        await store.write(state, {PROGRESS_KEY: msgpack.encode(Progress(latest.start, context.now()))})
+        await store.write(state, {PROGRESS_KEY: msgpack.encode(ReplicationProgress(latest.start, context.now()))})
         _log.info("following the new primary", primary=link.id, timeline=latest.number)
     else:
         await store.write(fence(state, context.site_id, peer))

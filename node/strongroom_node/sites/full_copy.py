@@ -25,7 +25,7 @@ from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.link_client import NONCE_BYTES, LinkClient
 from strongroom_node.sites.messages import CopyPart, CopyRequest
-from strongroom_node.sites.state import PROGRESS_KEY, Link, Phase, Progress
+from strongroom_node.sites.state import PROGRESS_KEY, Link, Phase, ReplicationProgress
 from strongroom_storage.backend import Change
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import Keyring
@@ -65,8 +65,10 @@ async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_
         earlier_writes = store.write(state)
         store.set_frozen(is_frozen=True)
         await earlier_writes
-        state = replace(state, phase=Phase.STREAMING, timelines=last_part.timelines, copies=state.copies + 1)
-        progress = Progress(last_part.position or Progress().position, last_part.time)
+        state = replace(
+            state, phase=Phase.STREAMING, timelines=last_part.timelines, full_copy_count=state.full_copy_count + 1
+        )
+        progress = ReplicationProgress(last_part.position or ReplicationProgress().position, last_part.time)
         values = {SITE_STATE_KEY: msgpack.encode(state), PROGRESS_KEY: msgpack.encode(progress)}
         await thread.run(
             draft.put, _reencrypt_local_records(store.barrier, Keyring.decode(last_part.keyring), index, values)

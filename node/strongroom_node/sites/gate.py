@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from strongroom_cluster.shipping.timelines import has_write
-from strongroom_node.ha.gateway import INDEX_TIMEOUT_SECONDS
-from strongroom_node.ha.index_header import ForeignIndex
+from strongroom_node.ha.forwarder import INDEX_TIMEOUT_SECONDS
+from strongroom_node.ha.index_header import OtherClusterIndex
 from strongroom_node.sdk.errors import PreconditionFailed
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token import TokenEntry
@@ -35,7 +35,9 @@ class SiteGate:
         """Return the error for a request whose write was rejected because this site is not the primary."""
         return error
 
-    async def wait_for_foreign_index(self, required: ForeignIndex, catch_up: Callable[[], Awaitable[int]]) -> None:
+    async def wait_for_other_cluster_index(
+        self, required: OtherClusterIndex, catch_up: Callable[[], Awaitable[int]]
+    ) -> None:
         """Wait until this node has a write that another site acknowledged. Raises PreconditionFailed."""
         deadline = time.monotonic() + INDEX_TIMEOUT_SECONDS
         while True:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
 from strongroom_node.core.ceremonies.seal_peers import Peer
-from strongroom_node.ha.gateway import Gateway
+from strongroom_node.ha.forwarder import RequestForwarder
 from strongroom_node.ha.snapshots.services import SnapshotServices
 
 Loop = Callable[[], Coroutine[Any, Any, None]]
@@ -18,8 +18,8 @@ class SiteCluster(Protocol):
         """Return this node's ID in the cluster."""
 
     @property
-    def gateway(self) -> Gateway | None:
-        """Return the gateway to the active node, or None for a standalone node."""
+    def forwarder(self) -> RequestForwarder | None:
+        """Return the forwarder, which sends messages to the active node, or None for a standalone node."""
 
     @property
     def snapshot_services(self) -> SnapshotServices | None:

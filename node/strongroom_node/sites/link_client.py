@@ -72,28 +72,28 @@ class LinkClient:
 
         The timeout applies to each address. Raises LinkRejected or LinkFailed.
         """
-        contact = self._context.get_contact(link.id)
+        link_status = self._context.get_link_status(link.id)
         addresses = link.addresses
-        first = addresses.index(contact.address) if contact.address in addresses else 0
+        first = addresses.index(link_status.address) if link_status.address in addresses else 0
         addresses = (*addresses[first:], *addresses[:first])
         failure = LinkFailed("the other site has no api_addr")
         # A usage report goes to one address only, because a retry at another address could count the usage twice.
         for address in addresses[:1] if isinstance(body, UsageReport) else addresses:
-            contact.address = address
+            link_status.address = address
             try:
                 response = await self._exchange(link, address, body, timeout_seconds)
             except LinkFailed as error:
                 failure = failure if isinstance(failure, LinkRejected) else error
                 continue
-            contact.time = self._context.now()
+            link_status.time = self._context.now()
             if isinstance(response.body, response_type) and response.site_status is not None:
-                contact.error = ""
+                link_status.error = ""
                 return response.body, response.site_status
             failure = LinkRejected(
                 response.body.reason if isinstance(response.body, Rejection) else "unexpected response type"
             )
             break
-        contact.error = str(failure)
+        link_status.error = str(failure)
         raise failure
 
     async def close(self) -> None:

@@ -144,7 +144,7 @@ class LinkServer:
     async def _dispatch(self, link: Link, request: LinkRequest) -> ResponseBody:
         context = self._context
         body = request.body
-        context.get_contact(link.id).time = context.now()
+        context.get_link_status(link.id).time = context.now()
         await apply_peer_status(context, link, request.site_status)
         if isinstance(body, Pull):
             return await self._sender.ship_commands(link, body)
@@ -152,10 +152,10 @@ class LinkServer:
             return await self._sender.read_copy_part(link, body)
         if isinstance(body, LossReportRequest):
             return Acknowledgment(loss_report.read_encoded(context.barrier))
-        if isinstance(body, Announce) and body.merged_report:
+        if isinstance(body, Announce) and body.merged_loss_report_id:
             state = context.store.read_latest()
-            if state.own_report == body.merged_report:
-                await context.store.write(replace(state, own_report=""))
+            if state.offered_loss_report_id == body.merged_loss_report_id:
+                await context.store.write(replace(state, offered_loss_report_id=""))
         if isinstance(body, UsageReport):
             if context.store.state.phase is not Phase.RUNNING:
                 raise BadRequest("this site is not the primary")

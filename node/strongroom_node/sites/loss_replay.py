@@ -47,7 +47,7 @@ async def replay_losses(context: SiteContext, report: LossReport) -> LossReport:
     changes: dict[str, LostChange] = {}
     async for change in iter_yielding(report.changes):
         resolved_change = (
-            change if change.is_named else path_resolver.describe(change.path, is_deleted=change.is_deleted)
+            change if change.is_api_path else path_resolver.describe(change.path, is_deleted=change.is_deleted)
         )
         if resolved_change is not None:
             changes[resolved_change.path] = resolved_change
@@ -71,7 +71,7 @@ async def _revoke_tokens(components: Components, revocations: LostRevocations) -
             entry = components.tokens.get_stored(entry.parent)
         return is_stored and (entry is None or not entry.parent)
 
-    async for key in iter_yielding(revocations.orphaning_tokens):
+    async for key in iter_yielding(revocations.tokens_revoked_without_children):
         if was_revoked(key):
             await components.tokens.revoke_orphan(key)
     await components.tokens.revoke(*[key async for key in iter_yielding(revocations.tokens) if was_revoked(key)])

@@ -22,7 +22,7 @@ class LostChange(msgspec.Struct, frozen=True, array_like=True):
 
     path: str
     is_deleted: bool
-    is_named: bool = True
+    is_api_path: bool = msgspec.field(name="is_named", default=True)
     """Whether `path` is an API path. Otherwise it is a storage key that this site cannot map to an API path."""
 
 
@@ -30,8 +30,8 @@ class LostRevocations(msgspec.Struct, array_like=True):
     """What the new primary must revoke in one namespace. Tokens are identified by their salted IDs."""
 
     tokens: list[str] = []
-    orphaning_tokens: list[str] = []
-    """Tokens that were revoked without their children."""
+    tokens_revoked_without_children: list[str] = msgspec.field(default_factory=list, name="orphaning_tokens")
+    """Tokens whose children became orphans, as with `revoke-orphan`."""
     expired_tokens: list[str] = []
     """Tokens that were deleted and whose TTL has passed. They may have been renewed at the new primary."""
     lease_ids: list[str] = []

@@ -107,7 +107,7 @@ class _RevocationCollector:
         self._engine_keys: list[bytes] = []
         self._lease_ids: set[bytes] = set()
         self._revocations: defaultdict[str, LostRevocations] = defaultdict(LostRevocations)
-        self._orphaning_tokens: set[str] = set()  # tokens that were revoked without their children
+        self._tokens_revoked_without_children: set[str] = set()
         self._token_expiry_times: dict[str, float] = {}  # for each token, the latest expiry in the log
 
     def add(self, full_key: bytes, *, is_deleted: bool) -> None:
@@ -119,7 +119,7 @@ class _RevocationCollector:
             parent, _, child = key.removeprefix("token/parent/").partition("/")
             stored = self._barrier.read(full_key.removesuffix(key.encode()) + b"token/id/" + child.encode())
             if stored is not None and not decode_entry(stored).revoked:
-                self._orphaning_tokens.add(parent)
+                self._tokens_revoked_without_children.add(parent)
         elif key.startswith("lease/due/"):
             due_at, name = parse_due_key(key.removeprefix("lease/due/"))
             token = name.rpartition("/")[2].partition(".")[0]
@@ -159,7 +159,9 @@ class _RevocationCollector:
                 if DUE_IMMEDIATELY < self._token_expiry_times.get(token, 0.0) <= self._now:
                     revocations.expired_tokens.append(token)
                 else:
-                    (revocations.orphaning_tokens if token in self._orphaning_tokens else revocations.tokens).append(
-                        token
-                    )
+                    (
+                        revocations.tokens_revoked_without_children
+                        if token in self._tokens_revoked_without_children
+                        else revocations.tokens
+                    ).append(token)
         return dict(self._revocations)

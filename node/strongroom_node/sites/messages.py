@@ -10,7 +10,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec import msgpack
 
-from strongroom_cluster.shipping.envelope import KEYS_BYTES
+from strongroom_cluster.shipping.envelope import LINK_KEYS_BYTES
 from strongroom_cluster.shipping.timelines import Position, Timeline
 from strongroom_node.sdk.errors import BadRequest
 
@@ -58,10 +58,10 @@ class Activate(SiteMessage, frozen=True, tag="activate"):
 class Announce(SiteMessage, frozen=True, tag="announce"):
     """A request to exchange statuses.
 
-    `merged_report` is the ID of a loss report that the sender has merged. The receiver stops offering that report.
+    `merged_loss_report_id` identifies a loss report that the sender has merged. The receiver stops offering it.
     """
 
-    merged_report: str = ""
+    merged_loss_report_id: str = msgspec.field(default="", name="merged_report")
 
 
 class Pull(SiteMessage, frozen=True, tag="pull"):
@@ -94,7 +94,7 @@ class UsageReport(SiteMessage, frozen=True, tag="usage"):
     chunk: bytes
 
 
-class Shipment(SiteMessage, frozen=True, tag="shipment"):
+class PullResponse(SiteMessage, frozen=True, tag="shipment"):
     """The response to a pull: a batch of log commands.
 
     `time` and `phase` are the sender's time and phase when the pull arrived. `is_complete` means that the commands
@@ -134,7 +134,7 @@ class Rejection(SiteMessage, frozen=True, tag="rejected"):
 
 
 RequestBody = Activate | Announce | Pull | CopyRequest | LossReportRequest | UsageReport
-ResponseBody = Shipment | CopyPart | Acknowledgment | Rejection
+ResponseBody = PullResponse | CopyPart | Acknowledgment | Rejection
 
 SESSION_REQUESTS: Final = (Pull, Announce)
 """The requests that may use a link session, whose short-lived symmetric keys replace signatures.
@@ -193,6 +193,6 @@ def decode_token(text: str) -> ActivationToken:
         token = msgpack.decode(data, type=ActivationToken)
     except (ValueError, msgspec.DecodeError):
         token = None
-    if token is None or len(token.public_keys) != KEYS_BYTES:
+    if token is None or len(token.public_keys) != LINK_KEYS_BYTES:
         raise BadRequest("token is not an activation token: use wrap_info.token from primary/secondary-token")
     return token

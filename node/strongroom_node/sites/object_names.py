@@ -72,7 +72,7 @@ class APIPathResolver:
                 return self._describe_association(key, is_deleted=is_deleted)
             path = self._find_path(key)
         except KeyError:
-            return LostChange(key, is_deleted, is_named=False)
+            return LostChange(key, is_deleted, is_api_path=False)
         return LostChange(path, is_deleted) if path else None
 
     def _find_path(self, key: str) -> str:

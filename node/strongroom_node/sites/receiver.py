@@ -17,8 +17,8 @@ from strongroom_node.sites.fencing import apply_peer_status
 from strongroom_node.sites.full_copy import copy_primary
 from strongroom_node.sites.link_client import REQUEST_TIMEOUT_SECONDS, LinkClient
 from strongroom_node.sites.loss_scan import build_loss_report
-from strongroom_node.sites.messages import Pull, Shipment, SiteStatus
-from strongroom_node.sites.state import Link, Phase, Progress
+from strongroom_node.sites.messages import Pull, PullResponse, SiteStatus
+from strongroom_node.sites.state import Link, Phase, ReplicationProgress
 from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("replication")
@@ -76,41 +76,43 @@ class LogReceiver:
         self.caught_up_primary_time = 0.0
         self._context.last_error = ""
 
-    async def pull(self, link: Link, *, may_wait: bool, timeout_seconds: float = REQUEST_TIMEOUT_SECONDS) -> Shipment:
+    async def pull(
+        self, link: Link, *, may_wait: bool, timeout_seconds: float = REQUEST_TIMEOUT_SECONDS
+    ) -> PullResponse:
         """Pull and apply one batch of commands. Raises LinkFailed.
 
-        If the batch was not applied, `is_complete` is False in the returned shipment.
+        If the batch was not applied, `is_complete` is False in the returned response.
         """
         context = self._context
         progress = self._store.read_latest_progress()
         sent_at = time.monotonic()
         request = Pull(progress.position, hash_keyring(context.get_keyring()), may_wait, context.count_encryptions())
-        shipment, site_status = await self._client.call(link, request, Shipment, timeout_seconds)
+        pull_response, site_status = await self._client.call(link, request, PullResponse, timeout_seconds)
         await apply_peer_status(context, link, site_status)
-        if shipment.keyring and self._is_pull_still_valid(link, progress):
-            is_adopted = await context.adopt_keyring(shipment.keyring)
-            shipment = shipment if is_adopted else Shipment("truncated", phase=shipment.phase)
+        if pull_response.keyring and self._is_pull_still_valid(link, progress):
+            is_adopted = await context.adopt_keyring(pull_response.keyring)
+            pull_response = pull_response if is_adopted else PullResponse("truncated", phase=pull_response.phase)
         if not self._is_pull_still_valid(link, progress):
-            return replace(shipment, is_complete=False)
-        if shipment.result == "commands":
-            await self._apply(shipment, progress, site_status)
+            return replace(pull_response, is_complete=False)
+        if pull_response.result == "commands":
+            await self._apply(pull_response, progress, site_status)
         else:
-            await self._stop_streaming(shipment)
-        if shipment.is_complete:
-            self.caught_up_primary_time = shipment.time
+            await self._stop_streaming(pull_response)
+        if pull_response.is_complete:
+            self.caught_up_primary_time = pull_response.time
             self._consecutive_copies = 0
             context.last_error = ""
-            if shipment.phase == Phase.RUNNING:  # after a demotion, another site may be acknowledging writes
+            if pull_response.phase == Phase.RUNNING:  # after a demotion, another site may be acknowledging writes
                 context.caught_up_at = max(context.caught_up_at, sent_at)
-        return shipment
+        return pull_response
 
     async def _run_iteration(self) -> float:
         """Do the work of the current phase once, and return the delay before the next iteration."""
         context = self._context
         state = self._store.read_latest()
-        if state.needs_report:
-            report = await build_loss_report(context, state.surviving)
-            state = replace(self._store.read_latest(), needs_report=False, own_report=report.id)
+        if state.needs_loss_report:
+            report = await build_loss_report(context, state.last_surviving_position)
+            state = replace(self._store.read_latest(), needs_loss_report=False, offered_loss_report_id=report.id)
             await self._store.write(state, loss_report.build_records(report))
             _log.warning("loss report created", changes=len(report.changes), exact=report.is_exact)
             return 0.0
@@ -123,26 +125,30 @@ class LogReceiver:
         if state.phase is not Phase.STREAMING:
             return PULL_INTERVAL_SECONDS
         started_at = time.monotonic()
-        shipment = await self.pull(state.links[state.upstream], may_wait=True)
-        return max(0.0, started_at + PULL_INTERVAL_SECONDS - time.monotonic()) if shipment.is_complete else 0.0
+        pull_response = await self.pull(state.links[state.upstream], may_wait=True)
+        return max(0.0, started_at + PULL_INTERVAL_SECONDS - time.monotonic()) if pull_response.is_complete else 0.0
 
     def _count_copy(self) -> None:
         self._consecutive_copies += 1
 
-    def _is_pull_still_valid(self, link: Link, progress: Progress) -> bool:
+    def _is_pull_still_valid(self, link: Link, progress: ReplicationProgress) -> bool:
         """Return whether the role, the primary and the position are unchanged since a pull was sent."""
         state = self._store.read_latest()
         upstream = state.links.get(state.upstream)
         is_following = state.phase is Phase.STREAMING and upstream is not None and upstream.peer_keys == link.peer_keys
         return is_following and self._store.read_latest_progress() == progress
 
-    async def _apply(self, shipment: Shipment, progress: Progress, site_status: SiteStatus) -> None:
+    async def _apply(self, pull_response: PullResponse, progress: ReplicationProgress, site_status: SiteStatus) -> None:
         state = self._store.read_latest()
         # If an earlier batch is still in flight, write even an unchanged position and await it: this site counts as
         # caught up only once that batch is applied.
-        if shipment.position != progress.position or self._store.is_applying:
-            new_progress = Progress(shipment.position, shipment.time if shipment.is_complete else progress.time)
-            applied = self._store.apply_replicated_operations(merge_shared_operations(shipment.commands), new_progress)
+        if pull_response.position != progress.position or self._store.is_applying_remote_writes:
+            new_progress = ReplicationProgress(
+                pull_response.position, pull_response.time if pull_response.is_complete else progress.time
+            )
+            applied = self._store.apply_replicated_operations(
+                merge_shared_operations(pull_response.commands), new_progress
+            )
             if (
                 site_status.timelines != state.timelines
                 and site_status.timelines
@@ -151,9 +157,9 @@ class LogReceiver:
                 await self._store.write(replace(state, timelines=site_status.timelines))
             await applied
 
-    async def _stop_streaming(self, shipment: Shipment) -> None:
+    async def _stop_streaming(self, pull_response: PullResponse) -> None:
         state = self._store.read_latest()
-        if shipment.result == "diverged":
+        if pull_response.result == "diverged":
             _log.error("replication stopped", reason=DIVERGED_MESSAGE)
             await self._store.write(replace(state, phase=Phase.DIVERGED, needs_snapshot=True))
         else:

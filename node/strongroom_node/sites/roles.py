@@ -89,7 +89,7 @@ async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiv
     store = context.store
     _require_promotable(context, store.read_latest(), is_forced=is_forced)
     has_all_writes = await _catch_up(context, client, receiver, is_forced=is_forced)
-    while store.is_applying:  # noqa: ASYNC110 -- waits for at most one write, which another task owns
+    while store.is_applying_remote_writes:  # noqa: ASYNC110 -- waits for at most one write, which another task owns
         await asyncio.sleep(_APPLY_POLL_INTERVAL_SECONDS)
     state = store.read_latest()
     progress = store.read_progress()
@@ -111,8 +111,8 @@ async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiv
         keep_log_bytes=state.keep_log_bytes,
         serves_reads=state.serves_reads,
         max_staleness_seconds=state.max_staleness_seconds,
-        copies=state.copies,
-        merged_report=state.merged_report,
+        full_copy_count=state.full_copy_count,
+        merged_loss_report_id=state.merged_loss_report_id,
         needs_resend=not has_all_writes,
     )
     report = LossReport(is_exact=has_all_writes, last_index=fork_position.index, last_time=last_time)
@@ -158,9 +158,9 @@ async def _catch_up(context: SiteContext, client: LinkClient, receiver: "LogRece
     reason = "this secondary is still behind"
     try:
         while context.store.read_latest().phase is Phase.STREAMING and time.monotonic() < deadline:
-            shipment = await receiver.pull(link, may_wait=False)
-            if shipment.is_complete:
-                return shipment.phase == Phase.DEMOTED
+            pull_response = await receiver.pull(link, may_wait=False)
+            if pull_response.is_complete:
+                return pull_response.phase == Phase.DEMOTED
     except LinkFailed as error:
         reason = str(error)
     if is_forced:

@@ -17,14 +17,14 @@ from strongroom_cluster.shipping.local_keys import is_shared_key, merge_shared_o
 from strongroom_cluster.snapshots.stream import ReadView, stream_snapshot
 from strongroom_node.sdk.errors import BadRequest, Sealed
 from strongroom_node.sites.context import SiteContext, hash_keyring
-from strongroom_node.sites.messages import CopyPart, CopyRequest, Pull, Shipment
+from strongroom_node.sites.messages import CopyPart, CopyRequest, Pull, PullResponse
 from strongroom_node.sites.state import Link, Phase
 from strongroom_storage.errors import StoreCorrupt
 
 _log = structlog.get_logger("replication")
 
-SHIPMENT_BYTES_MAX: Final = 1 << 20
-"""Size limit of a shipment (the commands returned for one pull).
+PULL_BYTES_MAX: Final = 1 << 20
+"""Size limit of the commands in one pull response.
 
 Applying this much blocks the secondary's event loop for as long as two group commits of maximum size.
 """
@@ -60,7 +60,7 @@ class LogSender:
         self._context = context
         self._copies: dict[str, _Copy] = {}
 
-    async def ship_commands(self, link: Link, pull: Pull) -> Shipment:
+    async def ship_commands(self, link: Link, pull: Pull) -> PullResponse:
         """Return the commands after the pull's position, without site-local records. Raises BadRequest."""
         context = self._context
         history = self._context.history
@@ -69,21 +69,21 @@ class LogSender:
         last_index = history.last_entry.log_index
         now = context.now()
         if position.site != context.site_id:
-            return Shipment("truncated", phase=phase)
-        context.get_contact(link.id).index = position.index
+            return PullResponse("truncated", phase=phase)
+        context.get_link_status(link.id).index = position.index
         try:
             if position.index > last_index or not await context.has_position(position):
-                return Shipment("diverged", phase=phase)
+                return PullResponse("diverged", phase=phase)
             if pull.may_wait:
                 await history.wait_for_entry(position.index, LONG_POLL_TIMEOUT_SECONDS)
-            entries = await history.read_after(position.index, SHIPMENT_BYTES_MAX)
+            entries = await history.read_after(position.index, PULL_BYTES_MAX)
         except LogTruncated:
-            return Shipment("truncated", phase=phase)
+            return PullResponse("truncated", phase=phase)
         self._require_may_serve(link)
         keyring = context.get_keyring()
         context.barrier.keys.ciphers_by_term[keyring.active.term].encryptions += max(pull.encryptions, 0)
         new_position = position.advance(entries)
-        return Shipment(
+        return PullResponse(
             "commands",
             tuple(_strip_local_records(entries)),
             new_position,

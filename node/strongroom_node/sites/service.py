@@ -13,13 +13,13 @@ from msgspec import msgpack
 
 from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.core.ceremonies.generate_root import GenerateRoot
-from strongroom_node.ha.gateway import KIND
+from strongroom_node.ha.forwarder import KIND
 from strongroom_node.sdk.errors import RequestError, Sealed, Unavailable
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.sites import status
 from strongroom_node.sites.admission import CoreSiteGate
 from strongroom_node.sites.announcer import Announcer
-from strongroom_node.sites.context import Contact, SiteContext
+from strongroom_node.sites.context import LinkStatus, SiteContext
 from strongroom_node.sites.host import Loop, NodeLifecycle
 from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected
 from strongroom_node.sites.link_server import LinkServer
@@ -53,7 +53,7 @@ class ActiveStatus(msgspec.Struct):
 
     lag_seconds: float
     last_error: str = msgspec.field(name="problem")
-    contacts: dict[str, Contact]
+    link_statuses: dict[str, LinkStatus] = msgspec.field(name="contacts")
 
 
 class ReplicationService:
@@ -108,7 +108,7 @@ class ReplicationService:
         self.store.refresh()
         await self._announcer.fence_if_superseded()
 
-    def get_active_loops(self) -> Mapping[str, Loop]:
+    def get_loops_while_active(self) -> Mapping[str, Loop]:
         """Return the active node's background tasks for the site's role."""
         state = self.store.state
         loops: dict[str, Loop] = {"site announcer": self._announcer.run} if state.is_enabled else {}
@@ -164,13 +164,13 @@ class ReplicationService:
 
     async def handle_link_message(self, message: bytes) -> EncodedResponse:
         """Respond to another site's request on the active node, or pass it on to that node."""
-        gateway = self.context.cluster.gateway
+        forwarder = self.context.cluster.forwarder
         if self.store.barrier.is_sealed:
             raise Sealed
-        if gateway is not None and not self._lifecycle.is_active:
-            await gateway.obtain_read_index()
+        if forwarder is not None and not self._lifecycle.is_active:
+            await forwarder.obtain_read_index()
             self._server.find_link(message)  # reject unknown links here, to keep that load off the active node
-            return await gateway.send({KIND: LINK_KIND}, message)
+            return await forwarder.send({KIND: LINK_KIND}, message)
         return await self.handle_forwarded_link_message(message)
 
     async def handle_forwarded_link_message(self, message: bytes) -> EncodedResponse:
@@ -201,7 +201,7 @@ class ReplicationService:
         """Respond to a standby's request for the status."""
         context = self.context
         return EncodedResponse(
-            200, msgpack.encode(ActiveStatus(context.lag_seconds, context.last_error, context.contacts))
+            200, msgpack.encode(ActiveStatus(context.lag_seconds, context.last_error, context.link_statuses))
         )
 
     async def track_lag(self) -> None:
@@ -213,16 +213,16 @@ class ReplicationService:
 
     async def _fetch_active_status(self) -> None:
         context = self.context
-        gateway = self.context.cluster.gateway
+        forwarder = self.context.cluster.forwarder
         sent_at = time.monotonic()
-        if gateway is None or self._lifecycle.is_active:
+        if forwarder is None or self._lifecycle.is_active:
             return
         with suppress(RequestError, StorageError, TimeoutError):
             async with asyncio.timeout(STATUS_TIMEOUT_SECONDS):
-                response = await gateway.send({KIND: STATUS_KIND}, b"")
-                await gateway.obtain_read_index()  # catch up, so that the active node's lag holds for this node too
+                response = await forwarder.send({KIND: STATUS_KIND}, b"")
+                await forwarder.obtain_read_index()  # catch up, so that the active node's lag holds for this node too
             if response.status == 200:
                 active = msgpack.decode(response.body, type=ActiveStatus)
                 context.caught_up_at = max(context.caught_up_at, sent_at - active.lag_seconds)
                 context.last_error = active.last_error
-                context.contacts = active.contacts
+                context.link_statuses = active.link_statuses

@@ -87,19 +87,19 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
     keep_log_bytes: int = KEEP_LOG_BYTES_DEFAULT
     serves_reads: bool = False
     max_staleness_seconds: float = MAX_STALENESS_SECONDS_DEFAULT
-    copies: int = 0
+    full_copy_count: int = msgspec.field(name="copies", default=0)
     """The number of full copies that this site has installed."""
-    needs_report: bool = False
+    needs_loss_report: bool = msgspec.field(default=False, name="needs_report")
     """Whether this site has yet to build its loss report: the list of its writes that the new primary lacks."""
-    surviving: Position | None = None
+    last_surviving_position: Position | None = msgspec.field(name="surviving", default=None)
     """The last position of this site's log that the new primary's history includes, if it is known."""
     needs_snapshot: bool = False
     """Whether this site must save a snapshot before a full copy, because it has records that the primary lacks."""
     needs_resend: bool = False
     """Whether secret sync must send everything again, because its destinations may hold values of lost writes."""
-    own_report: str = ""
+    offered_loss_report_id: str = msgspec.field(name="own_report", default="")
     """The ID of the loss report that this site offers to the primary."""
-    merged_report: str = ""
+    merged_loss_report_id: str = msgspec.field(default="", name="merged_report")
     """The ID of the last loss report that this site has received."""
     operation_token_hash: bytes = b""
     operation_token_expire_time: float = 0.0
@@ -129,7 +129,7 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
         return replace(self, links={**self.links, link.id: link})
 
 
-class Progress(msgspec.Struct, frozen=True, array_like=True):
+class ReplicationProgress(msgspec.Struct, frozen=True, array_like=True):
     """How far a secondary has applied the primary's log. It has every write up to `time`, by the primary's clock."""
 
     position: Position = Position()
@@ -138,7 +138,7 @@ class Progress(msgspec.Struct, frozen=True, array_like=True):
 
 _DISABLED: Final = SiteState()
 _decode_state: Final = msgpack.Decoder(SiteState).decode
-_decode_progress: Final = msgpack.Decoder(Progress).decode
+_decode_progress: Final = msgpack.Decoder(ReplicationProgress).decode
 
 
 class SiteStore:
@@ -197,17 +197,17 @@ class SiteStore:
         stored = self._read_latest(SITE_STATE_KEY)
         return _DISABLED if stored is None else _decode_state(stored)
 
-    def read_progress(self) -> Progress:
+    def read_progress(self) -> ReplicationProgress:
         """Return the applied progress."""
-        return self.barrier.root_view.get_checked(PROGRESS_KEY.decode(), _decode_progress) or Progress()
+        return self.barrier.root_view.get_checked(PROGRESS_KEY.decode(), _decode_progress) or ReplicationProgress()
 
-    def read_latest_progress(self) -> Progress:
+    def read_latest_progress(self) -> ReplicationProgress:
         """Return the progress including writes in flight."""
         stored = self._read_latest(PROGRESS_KEY)
-        return Progress() if stored is None else _decode_progress(stored)
+        return ReplicationProgress() if stored is None else _decode_progress(stored)
 
     @property
-    def is_applying(self) -> bool:
+    def is_applying_remote_writes(self) -> bool:
         """Return whether records from the primary are in flight."""
         return PROGRESS_KEY in self.barrier.in_flight.values
 
@@ -227,7 +227,9 @@ class SiteStore:
             committed.add_done_callback(self._on_demotion_done)
         return committed
 
-    def apply_replicated_operations(self, operations: Sequence[Operation], progress: Progress) -> WriteFuture:
+    def apply_replicated_operations(
+        self, operations: Sequence[Operation], progress: ReplicationProgress
+    ) -> WriteFuture:
         """Queue the primary's operations in one transaction with the progress, so that each is applied once."""
         self.barrier.admit()
         return self.barrier.submit({PROGRESS_KEY: msgpack.encode(progress)}, replicated=operations)

@@ -31,7 +31,7 @@ def build_status(context: SiteContext) -> dict[str, Any]:
         "state": state.phase.value,
         "cluster_id": state.cluster_id,
         "timeline": state.timelines[-1].number if state.timelines else 0,
-        "copies": state.copies,
+        "copies": state.full_copy_count,
         "keep_log_bytes": state.keep_log_bytes,
         "last_wal": applied_index,
     }
@@ -61,20 +61,20 @@ def _is_revoked(context: SiteContext, upstream: Link) -> bool:
     not change the stored replication state, so that a forged rejection cannot stop replication.
     """
     is_following = context.store.state.phase in {Phase.STREAMING, Phase.COPYING}
-    return is_following and context.get_contact(upstream.id).error.endswith(_REVOCATION_SUFFIXES)
+    return is_following and context.get_link_status(upstream.id).error.endswith(_REVOCATION_SUFFIXES)
 
 
 def _describe_link(context: SiteContext, link: Link) -> dict[str, Any]:
-    contact = context.get_contact(link.id)
-    is_connected = bool(contact.time) and context.now() - contact.time < CONTACT_TIMEOUT_SECONDS
+    link_status = context.get_link_status(link.id)
+    is_connected = bool(link_status.time) and context.now() - link_status.time < CONTACT_TIMEOUT_SECONDS
     description: dict[str, Any] = {
         "node_id": link.id,
-        "api_address": contact.address or next(iter(link.addresses), ""),
+        "api_address": link_status.address or next(iter(link.addresses), ""),
         "connection_status": "connected" if is_connected else "disconnected",
-        "last_heartbeat": format_micros(micros(contact.time)) if contact.time else "",
-        "last_error": contact.error,
+        "last_heartbeat": format_micros(micros(link_status.time)) if link_status.time else "",
+        "last_error": link_status.error,
     }
-    return description if context.store.state.is_secondary else description | {"last_remote_wal": contact.index}
+    return description if context.store.state.is_secondary else description | {"last_remote_wal": link_status.index}
 
 
 def collect_metrics(context: SiteContext) -> Iterator[MetricReading]:

@@ -13,7 +13,7 @@ def _build_dialect(settings: Mapping[str, Any]) -> PostgresqlDialect:
     return PostgresqlDialect(
         parse_connection_url(settings.get("connection_url", "")),
         settings.get("table") or "strongroom",
-        may_create=not settings.get("skip_create_table", False),
+        may_create_tables=not settings.get("skip_create_table", False),
     )
 
 

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from strongroom_cluster.forwarding.outcome import ForwardHandler
     from strongroom_cluster.port import NodeStore
     from strongroom_node.config.schema import ServerConfig
-    from strongroom_node.ha.gateway import GatewayHooks
+    from strongroom_node.ha.forwarder import ForwarderHooks
     from strongroom_node.runtime.cluster_backend import ClusterBackend
     from strongroom_node.runtime.core import Core
 
@@ -42,7 +42,7 @@ class OpenedStorage:
     """An open storage, and the factory for the core's `ClusterBackend`."""
 
     store: "NodeStore"
-    create_backend: Callable[["Core", "GatewayHooks"], "ClusterBackend"]
+    create_backend: Callable[["Core", "ForwarderHooks"], "ClusterBackend"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -96,7 +96,7 @@ async def _apply_remaining_entries(store: RaftStore) -> None:
             f" {store.applied_index} were acknowledged: use the directory of the last active node, or remove the"
             " other nodes first (operator raft remove-peer)"
         )
-    await store.enter(None)  # start Raft without opening the cluster port
+    await store.start_raft(None)  # start Raft without opening the cluster port
     if not store.log.is_active:
         await store.log.wait_for_change(SOLE_VOTER_TIMEOUT_SECONDS)
     if not store.log.is_active:

@@ -3,7 +3,7 @@
 The IAM policy in Vault's documentation allows no reads, so the ARN from `CreateSecret` proves ownership: its random
 suffix distinguishes a secret from a later one with the same name. If that response is lost, the call is repeated with
 the same idempotency token and value, and returns the ARN again. The ARN, and the token and value of an unconfirmed
-call, are stored in the `Receipt`, which is our persistent proof that we created a remote secret.
+call, are stored in the secret's `ProviderState`.
 """
 
 import os
@@ -17,7 +17,7 @@ from strongroom_node.sdk.cloud.aws import client as aws
 from strongroom_node.sdk.cloud.aws.partitions import REGION, build_service_host
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.system import SystemView
-from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, Receipt
+from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, ProviderState
 from strongroom_node.sync.store import compute_digest
 from strongroom_storage.crypto.entropy import random_uuid
 
@@ -71,32 +71,32 @@ class SecretsManager:
         self._web = web.WebClient()
         self._session: tuple[float, AWSKeys] | None = None
 
-    async def put(self, name: str, value: str, receipt: Receipt) -> None:
+    async def put(self, name: str, value: str, provider_state: ProviderState) -> None:
         """Create a secret or update it.
 
         Updates use `UpdateSecret`, because the IAM policy in Vault's documentation does not allow `PutSecretValue`.
         """
-        if receipt.get("arn"):
+        if provider_state.get("arn"):
             try:
-                return await self._update(value, receipt)
+                return await self._update(value, provider_state)
             except aws.AWSErrorResponse as error:
                 if error.code != _NOT_FOUND_CODE:
                     raise _translate_error(error) from error
-            await receipt.save(arn="", tags="")
+            await provider_state.save(arn="", tags="")
         try:
-            if await self._create(name, value, receipt) != value:
-                await self._update(value, receipt)
+            if await self._create(name, value, provider_state) != value:
+                await self._update(value, provider_state)
         except aws.AWSErrorResponse as error:
             raise _translate_error(error) from error
         return None
 
-    async def delete(self, name: str, receipt: Receipt) -> None:
+    async def delete(self, name: str, provider_state: ProviderState) -> None:
         """Delete a secret immediately, because a recovery window would block the reuse of its name."""
         try:
-            if receipt.get("token"):
-                await self._create(name, "", receipt)
-            if receipt.get("arn"):
-                await self._call("DeleteSecret", SecretId=receipt.get("arn"), ForceDeleteWithoutRecovery=True)
+            if provider_state.get("token"):
+                await self._create(name, "", provider_state)
+            if provider_state.get("arn"):
+                await self._call("DeleteSecret", SecretId=provider_state.get("arn"), ForceDeleteWithoutRecovery=True)
         except aws.AWSErrorResponse as error:
             if error.code != _NOT_FOUND_CODE and not _is_name_being_deleted(error):
                 raise _translate_error(error) from error
@@ -105,23 +105,25 @@ class SecretsManager:
         """Close the connections."""
         await self._web.close()
 
-    async def _create(self, name: str, value: str, receipt: Receipt) -> str | None:
+    async def _create(self, name: str, value: str, provider_state: ProviderState) -> str | None:
         """Create the secret or repeat its creation, and store its ARN. Return its value, or None if that is unknown."""
-        is_retry = bool(receipt.get("token"))
+        is_retry = bool(provider_state.get("token"))
         if not is_retry:
-            await receipt.save(token=random_uuid(), value=value)
-        parameters = {"ClientRequestToken": receipt.get("token"), "SecretString": receipt.get("value")}
+            await provider_state.save(token=random_uuid(), value=value)
+        parameters = {"ClientRequestToken": provider_state.get("token"), "SecretString": provider_state.get("value")}
         try:
             response = await self._call("CreateSecret", Name=name, Tags=self._tags, **parameters)
         except aws.AWSErrorResponse as error:
             already_exists = error.code == "ResourceExistsException"
             if not is_retry:
-                await receipt.save(token="", value="")
+                await provider_state.save(token="", value="")
             if not already_exists:
                 raise
-            await receipt.save(arn=await self._find_own_arn(name), token="", value="")
+            await provider_state.save(arn=await self._find_own_arn(name), token="", value="")
             return None
-        await receipt.save(arn=_read_arn(response), tags="" if is_retry else self._tags_digest, token="", value="")
+        await provider_state.save(
+            arn=_read_arn(response), tags="" if is_retry else self._tags_digest, token="", value=""
+        )
         return None if is_retry else value
 
     async def _find_own_arn(self, name: str) -> str:
@@ -140,12 +142,12 @@ class SecretsManager:
             raise ForeignSecret(name)
         return _read_arn(description)
 
-    async def _update(self, value: str, receipt: Receipt) -> None:
-        arn = receipt.get("arn")
+    async def _update(self, value: str, provider_state: ProviderState) -> None:
+        arn = provider_state.get("arn")
         await self._call("UpdateSecret", SecretId=arn, SecretString=value, ClientRequestToken=random_uuid())
-        if receipt.get("tags") != self._tags_digest:
+        if provider_state.get("tags") != self._tags_digest:
             await self._call("TagResource", SecretId=arn, Tags=self._tags)
-            await receipt.save(tags=self._tags_digest)
+            await provider_state.save(tags=self._tags_digest)
 
     async def _call(self, action: str, **parameters: object) -> dict[str, Any]:
         try:

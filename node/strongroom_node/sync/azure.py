@@ -12,7 +12,7 @@ from strongroom_node.sdk.cloud.azure.client import AzureClient, AzureCredentials
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.system import SystemView
-from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, Receipt
+from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, ProviderState
 
 TRANSITION_TIMEOUT_SECONDS: Final = 30.0
 """How long a write waits for an asynchronous deletion or recovery, which usually takes a few seconds."""
@@ -44,7 +44,7 @@ class KeyVaultSecrets:
         self._azure = azure
         self._tags = tags
 
-    async def put(self, name: str, value: str, _receipt: Receipt) -> None:
+    async def put(self, name: str, value: str, _provider_state: ProviderState) -> None:
         """Add a version to a secret. First recover our soft-deleted secret of that name, which blocks the write."""
         await self._has_own_secret("secrets", name)
         body = {"value": value, "tags": self._tags}
@@ -64,7 +64,7 @@ class KeyVaultSecrets:
             await self._azure.call_key_vault("POST", url, operation="recover a deleted secret")
             await retry(write, is_pending=lambda error: error.status == 409)
 
-    async def delete(self, name: str, _receipt: Receipt) -> None:
+    async def delete(self, name: str, _provider_state: ProviderState) -> None:
         """Soft-delete a secret. The key vault purges it after its retention period."""
         try:
             if await self._has_own_secret("secrets", name):

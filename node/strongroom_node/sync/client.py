@@ -27,7 +27,7 @@ class ForeignSecret(BadRequest):
 
 
 @dataclass(slots=True)
-class Receipt:
+class ProviderState:
     """Stored metadata of one remote secret, such as its ARN, which proves that this destination created the secret.
 
     `store` is the callback that persists `values`.
@@ -61,10 +61,10 @@ class DestinationClient(Protocol):
     location: str
     """Identifies where the secrets are. It must not change while the destination has associations."""
 
-    async def put(self, name: str, value: str, receipt: Receipt) -> None:
+    async def put(self, name: str, value: str, provider_state: ProviderState) -> None:
         """Create a secret, or make `value` its current version."""
 
-    async def delete(self, name: str, receipt: Receipt) -> None:
+    async def delete(self, name: str, provider_state: ProviderState) -> None:
         """Delete a secret, if it exists."""
 
     async def close(self) -> None:

@@ -3,7 +3,7 @@
 The client changes only secrets that this sync destination created. It verifies this by reading a secret's owner label,
 which needs the permission `secretmanager.secrets.get`. Vault's documentation does not list that permission.
 
-Without the permission, the client relies on the secret's receipt: the etags and version numbers stored at the last
+Without the permission, the client relies on the etags and version numbers that it stored in `ProviderState` at the last
 write. An update that is conditional on the secret's stored etag proves ownership if it succeeds. If that etag is stale,
 the client proves ownership by destroying the last version that it wrote, conditional on that version's etag.
 """
@@ -20,7 +20,7 @@ from strongroom_node.sdk.cloud.gcp.client import GCPClient, build_api_url, conve
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 from strongroom_node.sdk.system import SystemView
-from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, Receipt
+from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, ProviderState
 
 API: Final = "https://secretmanager.googleapis.com/v1"
 STALE_VERSIONS_MAX: Final = 16
@@ -29,7 +29,7 @@ STALE_VERSIONS_MAX: Final = 16
 _LABEL_CHARACTERS_MAX: Final = 63
 _UNKNOWN_OWNER_HINT: Final = "delete it in GCP, or grant secretmanager.secrets.get if this destination created it"
 _CONFLICT_CODES: Final = frozenset({"FAILED_PRECONDITION", "ABORTED"})
-_EMPTY_RECEIPT: Final = dict.fromkeys(("etag", "version", "version_etag", "oldest"), "")
+_EMPTY_PROVIDER_STATE: Final = dict.fromkeys(("etag", "version", "version_etag", "oldest"), "")
 
 
 class _Resource(msgspec.Struct):
@@ -94,26 +94,28 @@ class SecretManager:
         self._labels = labels
         self._replication = replication
 
-    async def put(self, name: str, value: str, receipt: Receipt) -> None:
+    async def put(self, name: str, value: str, provider_state: ProviderState) -> None:
         """Add a version to a secret, and destroy the earlier ones, which would stay readable and be billed."""
-        if not await self._verify_ownership(name, receipt):
-            await self._create(name, receipt)
+        if not await self._verify_ownership(name, provider_state):
+            await self._create(name, provider_state)
         body = {"payload": {"data": base64.b64encode(value.encode()).decode()}}
         url = f"{self._secrets_url}/{name}:addVersion"
         version = convert_response(await self._gcp.call("POST", url, operation="add a version", json=body), _Resource)
         number = version.name.rpartition("/")[2]
         if not number.isdecimal():
             raise SystemUnreachable("GCP responded without the version's number")
-        await receipt.save(version=number, version_etag=version.etag)
-        for stale_version in range(max(int(receipt.get("oldest") or 1), int(number) - STALE_VERSIONS_MAX), int(number)):
+        await provider_state.save(version=number, version_etag=version.etag)
+        for stale_version in range(
+            max(int(provider_state.get("oldest") or 1), int(number) - STALE_VERSIONS_MAX), int(number)
+        ):
             await self._destroy_version(name, str(stale_version), {})
-        await receipt.save(oldest=number)
+        await provider_state.save(oldest=number)
 
-    async def delete(self, name: str, receipt: Receipt) -> None:
+    async def delete(self, name: str, provider_state: ProviderState) -> None:
         """Delete a secret with all its versions."""
         try:
-            if await self._verify_ownership(name, receipt):
-                query = {"etag": receipt.get("etag")}
+            if await self._verify_ownership(name, provider_state):
+                query = {"etag": provider_state.get("etag")}
                 await self._gcp.call("DELETE", f"{self._secrets_url}/{name}", operation="delete a secret", query=query)
         except CloudError as error:
             if error.status != 404:
@@ -123,7 +125,7 @@ class SecretManager:
         """Close the connections."""
         await self._gcp.close()
 
-    async def _create(self, name: str, receipt: Receipt) -> None:
+    async def _create(self, name: str, provider_state: ProviderState) -> None:
         body = {"labels": self._labels, "replication": self._replication}
         try:
             response = await self._gcp.call(
@@ -133,39 +135,43 @@ class SecretManager:
             if error.code == "ALREADY_EXISTS":
                 raise ForeignSecret(name, _UNKNOWN_OWNER_HINT) from error
             raise
-        await receipt.save(**_EMPTY_RECEIPT | {"etag": convert_response(response, _Resource).etag})
+        await provider_state.save(**_EMPTY_PROVIDER_STATE | {"etag": convert_response(response, _Resource).etag})
 
-    async def _verify_ownership(self, name: str, receipt: Receipt) -> bool:
+    async def _verify_ownership(self, name: str, provider_state: ProviderState) -> bool:
         """Return whether this destination owns a secret with this name, and update its labels and stored etag."""
         try:
             response = await self._gcp.call("GET", f"{self._secrets_url}/{name}", operation="read a secret's labels")
         except CloudError as error:
             if error.status not in {403, 404}:
                 raise
-            return error.status == 403 and bool(receipt.get("etag")) and await self._verify_owner_by_etag(name, receipt)
+            return (
+                error.status == 403
+                and bool(provider_state.get("etag"))
+                and await self._verify_owner_by_etag(name, provider_state)
+            )
         secret = convert_response(response, _Resource)
         if secret.labels.get(OWNER_TAG) != self._labels[OWNER_TAG]:
             raise ForeignSecret(name)
-        await receipt.save(
+        await provider_state.save(
             etag=secret.etag if secret.labels == self._labels else await self._set_labels(name, secret.etag)
         )
         return True
 
-    async def _verify_owner_by_etag(self, name: str, receipt: Receipt) -> bool:
+    async def _verify_owner_by_etag(self, name: str, provider_state: ProviderState) -> bool:
         try:
-            etag = await self._set_labels(name, receipt.get("etag"))
+            etag = await self._set_labels(name, provider_state.get("etag"))
         except CloudError as error:
             if error.status == 404:
                 return False
             if error.code not in _CONFLICT_CODES:
                 raise
-            version, condition = receipt.get("version"), {"etag": receipt.get("version_etag")}
+            version, condition = provider_state.get("version"), {"etag": provider_state.get("version_etag")}
             if not version or not await self._destroy_version(name, version, condition):
                 # This secret may still hold the synced value, so do not raise ForeignSecret. That error would mark a
                 # pending deletion as complete.
                 raise BadRequest(*ForeignSecret(name, _UNKNOWN_OWNER_HINT).messages) from error
             etag = await self._set_labels(name, "")
-        await receipt.save(etag=etag)
+        await provider_state.save(etag=etag)
         return True
 
     async def _set_labels(self, name: str, etag: str) -> str:

@@ -38,15 +38,15 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     tags: dict[str, str] = {}
     purged_at: float = 0.0
     """When the destination's deletion was requested. The sync task deletes it after its last association."""
-    is_abandoned: bool = False
+    keeps_remote_secrets: bool = msgspec.field(default=False, name="is_abandoned")
     """Whether the deletion leaves the remote secrets in place."""
-    sweep_after: str | None = None
-    """The cursor of a sweep, which is a pass that queues all of the destination's associations for delivery.
+    resync_cursor: str | None = msgspec.field(name="sweep_after", default=None)
+    """The progress of a resync, which queues all of the destination's associations for delivery.
 
-    It holds the last secret ID that was queued, or None if no sweep is running.
+    It holds the last secret ID that was queued, or None if no resync is running.
     """
-    is_sweep_forced: bool = False
-    """Whether the sweep also sends the secrets that have not changed."""
+    is_resync_forced: bool = msgspec.field(name="is_sweep_forced", default=False)
+    """Whether the resync also sends the secrets that have not changed."""
 
     @property
     def key(self) -> str:
@@ -100,9 +100,9 @@ class RemoteSecret(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     secret_id: str
     digest: str = ""
     """A hash of the value and tags that the cloud has acknowledged; "" if they are unknown."""
-    receipt: dict[str, str] = {}
+    provider_state: dict[str, str] = msgspec.field(name="receipt", default_factory=dict)
     """Provider-specific state, such as the ARN, which proves that the remote secret belongs to this association."""
 
     def __repr__(self) -> str:
-        """Omit `receipt`, which may hold the secret's value."""
+        """Omit `provider_state`, which may hold the secret's value."""
         return f"<RemoteSecret of {self.secret_id}>"

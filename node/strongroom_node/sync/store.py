@@ -100,24 +100,24 @@ class SyncStore:
         """Delete a destination that has no associations."""
         tx.at(self.view).delete(f"destinations/{key}")
 
-    def start_sweep(self, tx: Transaction, destination: Destination, *, is_forced: bool = False) -> None:
-        """Write a destination, and start a sweep: a background pass that queues all of its associations."""
-        is_forced = is_forced or destination.is_sweep_forced
-        self.put_destination(tx, replace(destination, sweep_after="", is_sweep_forced=is_forced))
+    def start_resync(self, tx: Transaction, destination: Destination, *, is_forced: bool = False) -> None:
+        """Write a destination, and start a resync, which queues all of its associations in the background."""
+        is_forced = is_forced or destination.is_resync_forced
+        self.put_destination(tx, replace(destination, resync_cursor="", is_resync_forced=is_forced))
         self.schedule_task(tx, destination.key)
 
-    def continue_sweep(self, tx: Transaction, key: str) -> None:
-        """Queue the next batch of a sweep's associations."""
+    def continue_resync(self, tx: Transaction, key: str) -> None:
+        """Queue the next batch of a resync's associations."""
         destination = self.get_destination(key, tx)
-        if destination is None or destination.sweep_after is None:
+        if destination is None or destination.resync_cursor is None:
             return
-        secret_ids = self.list_associations(key, destination.sweep_after, BATCH_SIZE, tx)
+        secret_ids = self.list_associations(key, destination.resync_cursor, BATCH_SIZE, tx)
         for secret_id in secret_ids:
-            self.enqueue(tx, key, secret_id, is_forced=destination.is_sweep_forced)
+            self.enqueue(tx, key, secret_id, is_forced=destination.is_resync_forced)
         if len(secret_ids) == BATCH_SIZE:
-            self.put_destination(tx, replace(destination, sweep_after=secret_ids[-1]))
+            self.put_destination(tx, replace(destination, resync_cursor=secret_ids[-1]))
         else:
-            self.put_destination(tx, replace(destination, sweep_after=None, is_sweep_forced=False))
+            self.put_destination(tx, replace(destination, resync_cursor=None, is_resync_forced=False))
 
     # --- associations
 

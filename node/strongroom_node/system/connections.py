@@ -2,8 +2,8 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.core.mounts.connections import ConfiguredSystem
-from strongroom_node.lease_index.index import build_system_key
+from strongroom_node.core.mounts.connections import ConfiguredExternalSystem
+from strongroom_node.lease_index.index import build_external_system_key
 from strongroom_node.sdk.fields import AnyValue
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
@@ -17,12 +17,12 @@ if TYPE_CHECKING:
 async def list_connections(engine: "SystemEngine", _request: Request) -> Response:
     """Return each external system's state, with its queued requests and pending lease revocations as counts."""
     await engine.components.router.open_routes()
-    configured = engine.components.connections.list_configured(engine.components.router)
+    configured = engine.components.connections.list_configured_systems(engine.components.router)
     return Response(data={"connections": [await _describe_connection(engine, system) for system in configured]})
 
 
-async def _describe_connection(engine: "SystemEngine", configured: ConfiguredSystem) -> dict[str, Any]:
-    system, key = configured.system, build_system_key(configured.mount.accessor, configured.name)
+async def _describe_connection(engine: "SystemEngine", configured: ConfiguredExternalSystem) -> dict[str, Any]:
+    system, key = configured.system, build_external_system_key(configured.mount.accessor, configured.name)
     return {
         "mount": configured.mount.path,
         "connection": configured.name,

@@ -4,7 +4,7 @@ import time
 from typing import TYPE_CHECKING
 
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
-from strongroom_node.ha.roster import Roster
+from strongroom_node.ha.node_records import NodeRecordStore
 from strongroom_node.namespaces.tree import NamespaceRuntime
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import RootNamespaceOnly
@@ -24,11 +24,11 @@ class SharedSystemState:
     def __init__(self, barrier: Barrier) -> None:
         self.scans = ScanScheduler()
         self.documents = DocumentCache()
-        self._roster = Roster(barrier, time.monotonic)
+        self._node_records = NodeRecordStore(barrier, time.monotonic)
 
     def has_uniform_version(self) -> bool:
         """Return whether every node of the cluster last reported the same product version as this node."""
-        return all(record.version == PRODUCT_VERSION for record in self._roster.all().values())
+        return all(record.version == PRODUCT_VERSION for record in self._node_records.all().values())
 
 
 class SystemEngine(Engine):

@@ -84,7 +84,7 @@ async def read_resultant_acl(engine: "SystemEngine", request: Request) -> Respon
     if request.auth is None:
         raise PermissionDenied
     acl = await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
-    describe = partial(acl.describe_resultant, engine.components.namespace.path)
+    describe = partial(acl.describe_resultant_acl, engine.components.namespace.path)
     is_small = acl.size_bytes <= INLINE_COMPILE_BYTES_MAX
     return Response(data=describe() if is_small else await engine.components.policies.offload(describe))
 

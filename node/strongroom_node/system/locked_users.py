@@ -52,7 +52,7 @@ async def unlock_user(engine: "SystemEngine", request: Request) -> None:
     components = engine.components
     accessor, alias = request.get("mount_accessor"), request.get("alias_identifier")
     # A lockout that was imported from a Vault or OpenBao backup is also in storage, not only in memory.
-    await components.carried_lockouts.delete(components.namespace.id, accessor, alias)
+    await components.imported_lockouts.delete(components.namespace.id, accessor, alias)
     components.lockout.unlock(accessor, alias)
 
 

@@ -1,6 +1,6 @@
 """The contexts of a converter: the whole conversion, one namespace, or one mount.
 
-An *item* is a group of source records that is converted atomically. A record is *carried* (converted), *obsolete* (no
+An *item* is a group of source records that is converted atomically. A record is *converted*, *obsolete* (no
 longer needed) or *omitted* (not converted, and reported to the operator).
 """
 
@@ -98,7 +98,7 @@ class Conversion:
     now: float
     scratch: ScratchDirectory
     namespaces: "dict[str, SourceNamespace]" = field(default_factory=dict)
-    """The carried namespaces by ID, each before its children."""
+    """The converted namespaces by ID, each before its children."""
 
     def create_index(self) -> JoinIndex:
         """Create an on-disk key-value map. Each map has its own file, so share one map among namespaces and mounts."""
@@ -110,7 +110,7 @@ class Conversion:
 
 
 class SourceNamespace(Section):
-    """A namespace that is carried. Keys are relative to its part of the source, such as `sys/policy/default`."""
+    """A namespace that is converted. Keys are relative to its part of the source, such as `sys/policy/default`."""
 
     def __init__(self, conversion: Conversion, namespace: Namespace, prefix: str) -> None:
         view = conversion.target.namespaces.store.create_scope(namespace.id).view("")
@@ -127,7 +127,7 @@ class SourceNamespace(Section):
         return self.conversion.target.namespaces.open(self.namespace.id).components
 
     def find_mount(self, path: str) -> "SourceMount | None":
-        """Return the mount, carried or omitted, that serves a request path or issued a lease ID."""
+        """Return the mount, converted or omitted, that serves a request path or issued a lease ID."""
         end = 0
         while end := path.find("/", end) + 1:
             if (mount := self.mounts.get(path[:end])) is not None:
@@ -148,7 +148,7 @@ class SourceMount(Section):
         self.backend_aware_uuid = backend_aware_uuid
         self.converter = MountConverter(lambda _mount: None)
         self.omission = ""
-        """Why the mount is omitted; empty if it is carried."""
+        """Why the mount is omitted; empty if it is converted."""
 
     @cached_property
     def engine(self) -> Engine:
@@ -156,5 +156,5 @@ class SourceMount(Section):
         return self.namespace.components.plugins.create_engine(self.entry)[1]
 
     def report_expired_lease(self) -> None:
-        """Count a carried lease that is due for revocation."""
+        """Count a converted lease that is due for revocation."""
         self.report.expired_leases[self.path] += 1

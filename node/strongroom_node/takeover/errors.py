@@ -20,7 +20,7 @@ class TakeoverFailed(Exception):
 
 
 class Omitted(Exception):
-    """The current item cannot be carried over to the new cluster. The message is the reason in the report."""
+    """The current item cannot be converted for the new cluster. The message is the reason in the report."""
 
 
 class FormatInvalid(Omitted):

@@ -139,18 +139,18 @@ class JSONFields:
         """Mark fields as read. Use this only for fields that do not restrict access and that no client can observe."""
         self._read_fields.update(names)
 
-    def ignore_default(self, name: str, *defaults: Any) -> None:
+    def ignore_if_default(self, name: str, *defaults: Any) -> None:
         """Mark a field as read if its value is in `defaults`, the values that match this server's fixed behavior."""
         if self._values.get(name) in defaults:
             self._read_fields.add(name)
 
-    def iter_unread(self) -> Iterator[str]:
+    def iter_unread_fields(self) -> Iterator[str]:
         """Yield the names of the fields that are set and were not read, at any depth."""
         for name in self._values.keys() - self._read_fields:
             if self._values[name] and self._values[name] != ZERO_TIME:
                 yield (self._prefix + name)[:_NAME_CHARACTERS_MAX]
         for child in self._children.values():
-            yield from child.iter_unread()
+            yield from child.iter_unread_fields()
 
     def _get(self, names: tuple[str, ...], kind: type[T]) -> T | None:
         value = self.raw(*names)
@@ -245,14 +245,14 @@ class ProtobufFields:
         """Mark fields as read. Use this only for fields that do not restrict access and that no client can observe."""
         self._read_fields.update(numbers)
 
-    def iter_unread(self) -> Iterator[str]:
+    def iter_unread_fields(self) -> Iterator[str]:
         """Yield the numbers of the fields that are set and were not read, at any depth."""
         for number in self._values.keys() - self._read_fields:
             if any(self._values[number]):
                 yield f"{self._prefix}{number}"
         for children in self._children.values():
             for child in children:
-                yield from child.iter_unread()
+                yield from child.iter_unread_fields()
 
     def _list_delimited(self, number: int) -> Sequence[bytes]:
         self._read_fields.add(number)

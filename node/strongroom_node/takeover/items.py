@@ -1,6 +1,6 @@
 """Items, the unit of converting a Vault backup: a role, a secret or a token is converted completely or not at all.
 
-Each record of the backup is *pending* until it has an *outcome*: *carried* (converted and stored), *obsolete* (not
+Each record of the backup is *pending* until it has an *outcome*: *converted*, *obsolete* (not
 needed) or *omitted* (not converted, and listed in the report). An item *claims* the records that share its outcome.
 """
 
@@ -109,7 +109,7 @@ class Item:
     @property
     def is_converted(self) -> bool:
         """Return whether the block has ended and its writes are stored."""
-        return self.outcome is Outcome.CARRIED
+        return self.outcome is Outcome.CONVERTED
 
     def claim(self, *records: Record) -> None:
         """Make records share the item's outcome, without reading them. Raises Omitted if one is not pending."""
@@ -141,15 +141,15 @@ class Item:
         return fields
 
     def count(self, kind: str, count: int = 1) -> None:
-        """Add `count` to the report's total for `kind` if the item is carried."""
+        """Add `count` to the report's total for `kind` if the item is converted."""
         self._counts[kind] = self._counts.get(kind, 0) + count
 
     def report_change(self, reason: str) -> None:
-        """Report that the item behaves differently from now on. The report lists this only if the item is carried."""
+        """Report that the item behaves differently from now on. The report lists this only if the item is converted."""
         self._changes.append(reason)
 
     def report_rotation(self, time: float) -> None:
-        """Add the time of a scheduled rotation, in Unix seconds, to the report if the item is carried."""
+        """Add the time of a scheduled rotation, in Unix seconds, to the report if the item is converted."""
         self._rotations.append(time)
 
     def report_write_time(self, time: float) -> None:
@@ -158,7 +158,7 @@ class Item:
         report.latest_write_time = max(report.latest_write_time, time)
 
     def defer(self, write: Callable[[Transaction], None]) -> None:
-        """Call `write` in a transaction of its own if the item is carried.
+        """Call `write` in a transaction of its own if the item is converted.
 
         Use this for data that exceeds the 8 MiB limit of one transaction. Validate that data first, because an
         exception in `write` omits the whole mount.
@@ -177,7 +177,7 @@ class Item:
         error = error or self._find_unread_fields()
         self.tx.__exit__(None if error is None else type(error), error, traceback)
         if error is None:
-            self._set_outcome(Outcome.CARRIED)
+            self._set_outcome(Outcome.CONVERTED)
             self._complete()
         elif isinstance(error, Obsolete):
             self._set_outcome(Outcome.OBSOLETE)
@@ -192,7 +192,7 @@ class Item:
         return True
 
     def _find_unread_fields(self) -> Omitted | None:
-        names = {name for fields in self._tracked_fields for name in fields.iter_unread()}
+        names = {name for fields in self._tracked_fields for name in fields.iter_unread_fields()}
         if not names:
             return None
         return Omitted(f"it sets fields that are not supported: {', '.join(sorted(names)[:_REPORTED_FIELDS_MAX])}")

@@ -29,14 +29,17 @@ _PROGRESS_INTERVAL_RECORDS: Final = 2048
 class Outcome(IntEnum):
     """The outcome of converting a source record.
 
-    A *carried* record is converted, an *obsolete* one is dropped because no client can use it, and an *omitted* one
-    cannot be converted, so dropping it needs the operator's consent.
+    An *obsolete* record is dropped because no client can use it. An *omitted* one cannot be converted, so dropping it
+    needs the operator's consent.
     """
 
     PENDING = 0
-    CARRIED = 1
+    CONVERTED = 1
     OBSOLETE = 2
     OMITTED = 3
+
+
+_REPORT_FIELDS: Final = {Outcome.CONVERTED: "carried", Outcome.OBSOLETE: "obsolete", Outcome.OMITTED: "omitted"}
 
 
 class Record:
@@ -139,7 +142,7 @@ class SourceStore:
 
     def count_outcomes(self) -> dict[str, int]:
         """Count the records by outcome, for the report's `records`."""
-        counts = {outcome.name.lower(): self.outcomes.count(outcome) for outcome in Outcome if outcome}
+        counts = {field: self.outcomes.count(outcome) for outcome, field in _REPORT_FIELDS.items()}
         return {"total": len(self.outcomes), **counts}
 
 

@@ -18,20 +18,20 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
     store = cluster.store
     stats = store.log.stats
     durations = {
-        "core.leadership_lost": stats.leadership_seconds,
-        "core.step_down": stats.transfer_seconds,
+        "core.leadership_lost": stats.leadership_duration_seconds,
+        "core.step_down": stats.leadership_transfer_seconds,
         "ha.rpc.client.forward": stats.forward_seconds,
         "raft.commitTime": stats.commit_seconds,
         "raft.fsm.apply": stats.apply_seconds,
         "raft.leader.dispatchLog": stats.sync_seconds,
-        "raft.leader.lastContact": stats.contact_seconds,
-        "raft.read.time": stats.read_seconds,
+        "raft.leader.lastContact": stats.last_contact_seconds,
+        "raft.read.time": stats.read_duration_seconds,
         "raft.replication.installSnapshot": stats.snapshot_send_seconds,
         "raft.rpc.installSnapshot": stats.snapshot_receive_seconds,
     }
     counts = {
         "ha.rpc.client.forward.errors": lambda: stats.forwards_failed,
-        "ha.rpc.client.forward.unknown": lambda: cluster.gateway.unknown_outcomes,
+        "ha.rpc.client.forward.unknown": lambda: cluster.forwarder.unknown_outcomes,
         "raft.apply": lambda: stats.proposed,
         "raft.apply.refused": lambda: stats.rejected,
         "raft.apply.undecided": lambda: stats.undecided,

@@ -58,7 +58,7 @@ class MetricsSettings:
     """0 disables the Prometheus format."""
     usage_gauge_interval_seconds: float = 600.0
     """0 disables the usage gauges."""
-    lease_bucket_seconds: float = 3600.0
+    lease_bucket_width_seconds: float = 3600.0
     lease_bucket_count: int = 168
 
 

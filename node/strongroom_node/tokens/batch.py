@@ -17,7 +17,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.ids import BATCH_PREFIX, TOKEN_CHARACTERS_MAX
-from strongroom_node.tokens.policies import ROOT
+from strongroom_node.tokens.policies import ROOT_POLICY
 from strongroom_storage.crypto.entropy import random_bytes
 
 KEY_BYTES: Final = 32
@@ -100,7 +100,7 @@ def decrypt_token(key: bytes, token: str, token_key: str, namespace_id: str = ""
     except (InvalidTag, msgspec.DecodeError):
         return None
     # Batch tokens are never issued with the root policy, so a token that has it was forged with a stolen key.
-    return None if ROOT in claims.policies else _build_entry(claims, token_key, namespace_id)
+    return None if ROOT_POLICY in claims.policies else _build_entry(claims, token_key, namespace_id)
 
 
 def decode_canonical_base64url(text: str) -> bytes:

@@ -11,7 +11,13 @@ from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duratio
 from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.tokens.policies import DEFAULT, NOT_ASSIGNABLE, ROOT, deduplicate_names, sanitize_policies
+from strongroom_node.tokens.policies import (
+    DEFAULT_POLICY,
+    NON_ASSIGNABLE_POLICIES,
+    ROOT_POLICY,
+    deduplicate_names,
+    sanitize_policies,
+)
 from strongroom_node.tokens.roles import TokenRole
 from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl, min_positive
 
@@ -116,9 +122,9 @@ def restrict_to_namespace(
         return parent
     if not is_sudo:
         raise BadRequest("root or sudo privileges required to directly generate a token in a child namespace")
-    if ROOT in sanitize_policies(token_request.policies, add_default=False):
+    if ROOT_POLICY in sanitize_policies(token_request.policies, add_default=False):
         raise BadRequest("root tokens may not be created from a parent namespace")
-    return replace(parent, policies=(DEFAULT,), entity_id="")
+    return replace(parent, policies=(DEFAULT_POLICY,), entity_id="")
 
 
 def validate_entity_alias(token_request: TokenRequest, role: TokenRole | None) -> str:
@@ -169,7 +175,7 @@ def _apply_lifetime(
     entry: TokenEntry, token_request: TokenRequest, parent: TokenEntry, role: TokenRole | None, context: CreationContext
 ) -> TokenDraft:
     explicit_max, period, warnings = _apply_role_limits(token_request, role)
-    ttl, is_root = token_request.ttl, ROOT in entry.policies
+    ttl, is_root = token_request.ttl, ROOT_POLICY in entry.policies
     expire_time = 0.0
     if period > 0 or ttl > 0 or not is_root:
         granted_ttl = compute_ttl(
@@ -261,13 +267,14 @@ def _resolve_policies(
         if not set(sanitize_policies(token_request.policies, add_default=False)) <= set(parent_policies):
             raise BadRequest("child policies must be subset of parent")
         policies = sanitize_policies(
-            token_request.policies, add_default=DEFAULT in parent_policies and not token_request.no_default_policy
+            token_request.policies,
+            add_default=DEFAULT_POLICY in parent_policies and not token_request.no_default_policy,
         )
-    is_default_requested = DEFAULT in sanitize_policies(token_request.policies, add_default=False)
+    is_default_requested = DEFAULT_POLICY in sanitize_policies(token_request.policies, add_default=False)
     if token_request.no_default_policy or (
         role is not None and role.token_no_default_policy and not is_default_requested
     ):
-        policies = tuple(name for name in policies if name != DEFAULT)
+        policies = tuple(name for name in policies if name != DEFAULT_POLICY)
     return policies
 
 
@@ -275,8 +282,8 @@ def _resolve_role_policies(token_request: TokenRequest, parent: TokenEntry, role
     add_default = (
         not token_request.no_default_policy
         and not role.token_no_default_policy
-        and DEFAULT not in role.disallowed_policies
-        and not matches_any(DEFAULT, role.disallowed_policies_glob)
+        and DEFAULT_POLICY not in role.disallowed_policies
+        and not matches_any(DEFAULT_POLICY, role.disallowed_policies_glob)
     )
     policies = sanitize_policies(token_request.policies, add_default=add_default) if token_request.policies else ()
     if role.allowed_policies or role.allowed_policies_glob:
@@ -299,11 +306,11 @@ def _resolve_role_policies(token_request: TokenRequest, parent: TokenEntry, role
 
 def _require_assignable(policies: tuple[str, ...], parent: TokenEntry, token_type: str) -> None:
     for name in policies:
-        if name in NOT_ASSIGNABLE:
+        if name in NON_ASSIGNABLE_POLICIES:
             raise BadRequest(f'cannot assign policy "{name}"')
-    if ROOT not in policies:
+    if ROOT_POLICY not in policies:
         return
-    if ROOT not in parent.policies:
+    if ROOT_POLICY not in parent.policies:
         # Sudo on auth/token/create must not allow escalation to root.
         raise BadRequest("root tokens may not be created without parent token being root")
     if token_type == "batch":

@@ -9,7 +9,7 @@ from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_node.tokens.creation import TokenDraft
-from strongroom_node.tokens.policies import NOT_ASSIGNABLE, ROOT, sanitize_policies
+from strongroom_node.tokens.policies import NON_ASSIGNABLE_POLICIES, ROOT_POLICY, sanitize_policies
 from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl
 
 _EXPLICIT_TYPES: Final = ("service", "batch")
@@ -72,10 +72,10 @@ def _resolve_token_type(params: TokenParams, mount_token_type: str) -> str:
 
 
 def _require_assignable(policies: tuple[str, ...]) -> None:
-    if ROOT in policies:
+    if ROOT_POLICY in policies:
         raise BadRequest("auth methods cannot create root tokens")
     for name in policies:
-        if name in NOT_ASSIGNABLE:
+        if name in NON_ASSIGNABLE_POLICIES:
             raise BadRequest(f'cannot assign policy "{name}"')
 
 

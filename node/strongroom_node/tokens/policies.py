@@ -3,11 +3,11 @@
 from collections.abc import Iterable
 from typing import Final
 
-ROOT: Final = "root"
-DEFAULT: Final = "default"
-WRAPPING: Final = "response-wrapping"
-CONTROL_GROUP: Final = "control-group"
-NOT_ASSIGNABLE: Final = frozenset({WRAPPING, CONTROL_GROUP})
+ROOT_POLICY: Final = "root"
+DEFAULT_POLICY: Final = "default"
+RESPONSE_WRAPPING_POLICY: Final = "response-wrapping"
+CONTROL_GROUP_POLICY: Final = "control-group"
+NON_ASSIGNABLE_POLICIES: Final = frozenset({RESPONSE_WRAPPING_POLICY, CONTROL_GROUP_POLICY})
 
 
 def sanitize_policies(names: Iterable[str], *, add_default: bool) -> tuple[str, ...]:
@@ -16,10 +16,10 @@ def sanitize_policies(names: Iterable[str], *, add_default: bool) -> tuple[str, 
     `root` replaces all other policies. Otherwise `default` is added if `add_default` is set.
     """
     normalized = {name.strip().lower() for name in names} - {""}
-    if ROOT in normalized:
-        return (ROOT,)
+    if ROOT_POLICY in normalized:
+        return (ROOT_POLICY,)
     if add_default:
-        normalized.add(DEFAULT)
+        normalized.add(DEFAULT_POLICY)
     return tuple(sorted(normalized))
 
 

@@ -298,10 +298,10 @@ class TokenStore:
     def import_in_transaction(self, tx: Transaction, entry: TokenEntry) -> None:
         """Store another cluster's token, whose key is from `compute_key`. Its parent must be stored already."""
         if entry.parent:
-            self.link_owner(tx, entry.parent)
+            self.register_owning_token(tx, entry.parent)
         self._put_records(tx.at(self._view), entry)
 
-    def link_owner(self, tx: Transaction, key: str) -> None:
+    def register_owning_token(self, tx: Transaction, key: str) -> None:
         """Allow a token to own child tokens or leases in this namespace. Raises PermissionDenied if it is not stored.
 
         The token may belong to this namespace or to an ancestor, and it may have expired.

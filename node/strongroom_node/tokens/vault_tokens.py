@@ -22,7 +22,7 @@ from strongroom_node.sdk.parsing.protobuf import ProtobufInvalid, WireValue, dec
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.batch import decode_canonical_base64url
 from strongroom_node.tokens.ids import SERVICE_PREFIX
-from strongroom_node.tokens.policies import NOT_ASSIGNABLE, ROOT, deduplicate_names
+from strongroom_node.tokens.policies import NON_ASSIGNABLE_POLICIES, ROOT_POLICY, deduplicate_names
 
 _LEGACY_BATCH_PREFIX: Final = "b.AA"
 BATCH_PREFIXES: Final = ("hvb.AA", _LEGACY_BATCH_PREFIX)
@@ -93,7 +93,9 @@ class VaultBatchToken:
 
         Vault issues no batch token with the root policy, so such a token was forged with the keys in an old backup.
         """
-        is_assignable = ROOT not in self.entry.policies and NOT_ASSIGNABLE.isdisjoint(self.entry.policies)
+        is_assignable = ROOT_POLICY not in self.entry.policies and NON_ASSIGNABLE_POLICIES.isdisjoint(
+            self.entry.policies
+        )
         return is_assignable and self.inherits_identity_policies and not self.inline_policy
 
     @property

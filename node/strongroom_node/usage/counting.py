@@ -9,14 +9,14 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from strongroom_node.expiration.owners import derive_owner, describe_origin
+from strongroom_node.expiration.owners import derive_owner, get_token_origin
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.usage.totals import (
     ANONYMOUS,
     CHUNK_COUNTERS_MAX,
-    GUEST,
+    GUEST_CALLER,
     LOGIN,
     WATCH,
     Caller,
@@ -63,14 +63,14 @@ class ProcessCounters:
     def __init__(
         self,
         now: Callable[[], float],
-        flush_cluster: Callable[[], Awaitable[CountingCoverage]] | None,
+        flush_all_nodes: Callable[[], Awaitable[CountingCoverage]] | None,
         *,
         is_enabled: bool,
     ) -> None:
         """Create empty counters."""
         self.is_enabled = is_enabled
         self._half_full_listeners: list[Callable[[], None]] = []
-        self.flush_cluster = flush_cluster
+        self.flush_all_nodes = flush_all_nodes
         """A callback that flushes the counters of all nodes to storage; None in a worker."""
         self.by_token: dict[int, tuple[_Counts, str, TokenEntry]] = {}
         """A token's counts and namespace ID, by `id` of its entry. The entry is retained so its `id` is not reused."""
@@ -204,7 +204,7 @@ class RequestCounter:
                 self._by_token.clear()
             cached = self._by_token[-id(entry)] = process.get_counts(home_id, _build_caller(entry, ())), home_id, entry
         process.increment(cached[0], ("", operation, is_allowed, PathKind.PREFIX))
-        return process.get_counts(self._namespace_id, GUEST)
+        return process.get_counts(self._namespace_id, GUEST_CALLER)
 
     def _get_token_counts(self, entry: TokenEntry) -> _Counts:
         cached = self._by_token.get(id(entry))
@@ -224,5 +224,5 @@ class RequestCounter:
 
 
 def _build_caller(entry: TokenEntry, mount_paths: Container[str]) -> Caller:
-    caller = Caller(*derive_owner(describe_origin(entry), mount_paths), entry.policies)
+    caller = Caller(*derive_owner(get_token_origin(entry), mount_paths), entry.policies)
     return caller if len(msgspec.msgpack.encode(caller)) <= CALLER_BYTES_MAX else ANONYMOUS

@@ -18,7 +18,7 @@ TRANSACTION_RECORDS_MAX: Final = 128
 _READ_OPERATIONS: Final = frozenset({"read", WATCH})
 
 
-class SecretID(NamedTuple):
+class KVSecretRef(NamedTuple):
     """A KV secret, identified so that it survives a move of its mount."""
 
     mount_accessor: str
@@ -28,23 +28,23 @@ class SecretID(NamedTuple):
 class SecretLookup(Protocol):
     """The KV secrets of a namespace."""
 
-    def resolve_secret(self, path: str) -> SecretID | None:
+    def resolve_secret(self, path: str) -> KVSecretRef | None:
         """Return the secret whose value an API path serves, whether or not it exists."""
         ...
 
-    def exists(self, secret: SecretID) -> bool:
+    def exists(self, secret: KVSecretRef) -> bool:
         """Return whether a secret exists."""
         ...
 
 
 class _LastRead(msgspec.Struct, array_like=True):
-    secret: SecretID
+    secret: KVSecretRef
     time: int
 
 
 _decode: Final = msgspec.msgpack.Decoder(_LastRead).decode
 
-OVERFLOW: Final = SecretID("", "")
+OVERFLOW_PLACEHOLDER: Final = KVSecretRef("", "")
 """A placeholder for the reads whose exact paths were not recorded because there were too many usage counters."""
 
 
@@ -57,17 +57,17 @@ class LastReads:
         self._secrets = secrets
         self._now = now
 
-    def get(self, secret: SecretID) -> int:
+    def get(self, secret: KVSecretRef) -> int:
         """Return a time on the UTC day of the last stored read, or 0."""
         record = self._view.get(_build_key(secret))
         return 0 if record is None else _decode(record).time
 
-    def iter_reads(self, counters: list[Counter]) -> Iterator[tuple[SecretID, int]]:
+    def iter_reads(self, counters: list[Counter]) -> Iterator[tuple[KVSecretRef, int]]:
         """Yield the secret and its last read time for each usage counter that counts permitted reads."""
         for key, total in counters:
             if key.is_allowed and key.operation in _READ_OPERATIONS:
                 if key.kind is PathKind.OVERFLOW:
-                    yield OVERFLOW, total.last_time
+                    yield OVERFLOW_PLACEHOLDER, total.last_time
                 elif key.kind is PathKind.EXACT and (secret := self._secrets.resolve_secret(key.path)) is not None:
                     yield secret, total.last_time
 
@@ -80,7 +80,9 @@ class LastReads:
         for start in range(0, len(reads), TRANSACTION_RECORDS_MAX):
             with self._view.transaction() as tx:
                 for secret, time in reads[start : start + TRANSACTION_RECORDS_MAX]:
-                    if time // DAY > self.get(secret) // DAY and (secret == OVERFLOW or self._secrets.exists(secret)):
+                    if time // DAY > self.get(secret) // DAY and (
+                        secret == OVERFLOW_PLACEHOLDER or self._secrets.exists(secret)
+                    ):
                         tx.put(_build_key(secret), msgspec.msgpack.encode(_LastRead(secret, time)))
             await tx.commit()
             await asyncio.sleep(0)  # a commit without writes does not yield
@@ -95,12 +97,12 @@ class LastReads:
                     if (
                         read
                         and read.time < cutoff
-                        and read.secret != OVERFLOW
+                        and read.secret != OVERFLOW_PLACEHOLDER
                         and not self._secrets.exists(read.secret)
                     ):
                         tx.delete(key)
             await tx.commit()
 
 
-def _build_key(secret: SecretID) -> str:
+def _build_key(secret: KVSecretRef) -> str:
     return hashlib.sha256(msgspec.msgpack.encode(secret)).hexdigest()[:32]

@@ -46,7 +46,7 @@ class Caller(msgspec.Struct, frozen=True, array_like=True, cache_hash=True, gc=F
 
 ANONYMOUS: Final = Caller()
 
-GUEST: Final = Caller(*GUEST_ORIGIN)
+GUEST_CALLER: Final = Caller(*GUEST_ORIGIN)
 """The placeholder caller for all tokens of ancestor namespaces."""
 
 

@@ -29,7 +29,7 @@ from strongroom_node.verification.boot import boot_mounts
 from strongroom_node.verification.scratch import ScratchStore, open_scratch_store
 from strongroom_storage import codec
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.entry import RESERVED, TENANT_PREFIX, is_bootstrap_key
+from strongroom_storage.entry import RESERVED_PREFIX, TENANT_PREFIX, is_bootstrap_key
 from strongroom_storage.errors import BarrierUninitialized, CodecInvalid, FrameInvalid, RootKeyInvalid, StoreCorrupt
 
 _PROGRESS_INTERVAL_RECORDS: Final = 4096
@@ -120,7 +120,7 @@ def _decrypt_records(store: ScratchStore, verdict: Verdict, on_progress: Callabl
     for position, (key, record) in enumerate(store.scan()):
         if not position % _PROGRESS_INTERVAL_RECORDS:
             on_progress("Decrypting", position / store.record_count)
-        if key.startswith(RESERVED) or is_bootstrap_key(key):
+        if key.startswith(RESERVED_PREFIX) or is_bootstrap_key(key):
             continue
         verdict.records += 1
         try:

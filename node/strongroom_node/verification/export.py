@@ -10,7 +10,7 @@ from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.record import decode_secret
 from strongroom_node.engines.kv.store import list_data_keys
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
-from strongroom_node.ha.snapshots.verifier import ExportedPart, ExportQuery
+from strongroom_node.ha.snapshots.verifier import ExportMessage, ExportQuery
 from strongroom_node.namespaces.store import NamespaceStore
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.verification.checks import VerificationOptions, build_storage_prefix, load_mounts, unseal_snapshot
@@ -19,7 +19,7 @@ from strongroom_storage.errors import FrameInvalid
 
 
 def export_secrets(
-    archive: BinaryIO, options: VerificationOptions, query: ExportQuery, send: Callable[[ExportedPart], object]
+    archive: BinaryIO, options: VerificationOptions, query: ExportQuery, send: Callable[[ExportMessage], object]
 ) -> Verdict:
     """Authenticate an archive, and send the records that the query selects. No other record is verified."""
     try:
@@ -30,7 +30,7 @@ def export_secrets(
             mounts = list(filter(is_versioned_mount, load_mounts(store, namespace_id))) if namespace_id else []
             matches = [mount for mount in mounts if mount.uuid == query.mount_uuid]
             matches += [mount for mount in mounts if mount.path == query.mount_path]
-            send(ExportedPart(created=str(contents.meta.get("created", "")), has_mount=bool(matches)))
+            send(ExportMessage(created=str(contents.meta.get("created", "")), has_mount=bool(matches)))
             if matches:
                 for part in _iter_records(store, build_storage_prefix(namespace_id, matches[0]), query.name):
                     send(part)
@@ -50,7 +50,7 @@ def _find_namespace_id(store: ScratchStore, path: str) -> str:
         return ""
 
 
-def _iter_records(store: ScratchStore, prefix: str, name: str) -> Iterator[ExportedPart]:
+def _iter_records(store: ScratchStore, prefix: str, name: str) -> Iterator[ExportMessage]:
     """Yield the record of each secret, followed by the data of its versions."""
     start = (prefix + METADATA + name).encode()
     is_folder = not name or name.endswith("/")
@@ -59,11 +59,11 @@ def _iter_records(store: ScratchStore, prefix: str, name: str) -> Iterator[Expor
             if not is_folder and key != start:
                 return
             packed = store.barrier.open(key, record)
-            yield ExportedPart(key=key.decode().removeprefix(prefix), value=packed)
+            yield ExportMessage(key=key.decode().removeprefix(prefix), value=packed)
             for data_key in list_data_keys(decode_secret(packed)):
                 body = store.barrier.read((prefix + data_key).encode())
                 if body is None:
                     raise VerificationFailed(FailureReason.MISSING_DATA, "a KV version has no data")
-                yield ExportedPart(key=data_key, value=body)
+                yield ExportMessage(key=data_key, value=body)
     except (FrameInvalid, msgspec.DecodeError) as error:
         raise VerificationFailed(FailureReason.UNREADABLE_RECORDS, "a KV record cannot be decrypted") from error

@@ -22,7 +22,7 @@ SEALED: Final = "this node is sealed or stopping; retry on another node"
 STATE_UNREADABLE: Final = "this node cannot read its state; retry on another node"
 RESTORED: Final = "a snapshot was restored; log in again if the token is rejected, then retry"
 POLICIES_CHANGED: Final = "the policies of this token have changed; retry"
-LOCKED: Final = "the namespace is locked; retry later"
+NAMESPACE_LOCKED: Final = "the namespace is locked; retry later"
 NO_LONGER_ACTIVE: Final = "this node is no longer the active node; retry"
 NO_QUORUM: Final = "this node cannot reach a quorum; retry on another node"
 
@@ -30,11 +30,11 @@ NO_QUORUM: Final = "this node cannot reach a quorum; retry on another node"
 class NodeState(NamedTuple):
     """The parts of a node's cluster state that can end a watch early.
 
-    `era` counts the snapshot restores that replaced the node's state. `is_read_unavailable` means that the node
+    `store_generation` counts the snapshots that replaced the node's state. `is_read_unavailable` means that the node
     cannot serve current reads, usually because it has no quorum.
     """
 
-    era: int
+    store_generation: int
     is_read_unavailable: bool
 
 
@@ -67,6 +67,6 @@ def build_empty_result(end_reason: str = "") -> Result:
 
 def find_end_reason(initial: NodeState, current: NodeState) -> str:
     """Return why watches at this node must end, or "" if they may continue."""
-    if current.era != initial.era:
+    if current.store_generation != initial.store_generation:
         return RESTORED
     return NO_QUORUM if current.is_read_unavailable else ""

@@ -10,7 +10,14 @@ from msgspec.structs import replace
 from strongroom_node.core.services import NodeServices
 from strongroom_node.events.log import EventsLost, LoggedEvent
 from strongroom_node.sdk.concurrency.pacing import pace
-from strongroom_node.webhooks.store import EVENTS_LOST, NO_POSITION, STATES, WebhookStore, create_notice, enqueue
+from strongroom_node.webhooks.store import (
+    EVENTS_LOST,
+    NO_POSITION,
+    WEBHOOK_STATES,
+    WebhookStore,
+    create_notice,
+    enqueue,
+)
 
 BATCH_EVENTS: Final = 256
 """Events per transaction: at most 1 MB."""
@@ -51,7 +58,7 @@ class EventCollector:
     async def run(self) -> None:
         """Collect events until the webhook is deleted."""
         log = self._node.event_log
-        if (state := STATES.get(self._store.view, self._id)) is None:
+        if (state := WEBHOOK_STATES.get(self._store.view, self._id)) is None:
             return
         self._position = self._stored_position = state.position
         while (webhook := self._store.get_webhook(self._name)) and webhook.settings.id == self._id:
@@ -93,7 +100,7 @@ class EventCollector:
         self._skipped_count = 0
         self._store_deadline = None
         with self._store.view.transaction() as tx:
-            before = STATES.get(tx, self._id)
+            before = WEBHOOK_STATES.get(tx, self._id)
             if before is None:
                 return
             if before.position != self._stored_position:  # a write of this node's previous collector was in flight
@@ -101,7 +108,7 @@ class EventCollector:
                 return
             after = replace(before, position=self._position, gaps=before.gaps + gaps)
             after = enqueue(tx, self._id, after, events, self._node.now())
-            STATES.put(tx, self._id, before, after)
+            WEBHOOK_STATES.put(tx, self._id, before, after)
         await tx.commit()
         self._stored_position = self._position
         self._on_queued()

@@ -12,7 +12,7 @@ from strongroom_node.core.services import NodeServices
 from strongroom_node.events.log import LoggedEvent
 from strongroom_node.sdk.web import WebClient, WebRequestFailed
 from strongroom_node.webhooks.message import build_headers, encode_body
-from strongroom_node.webhooks.store import STATES, LoadedWebhook, WebhookStore, dequeue
+from strongroom_node.webhooks.store import WEBHOOK_STATES, LoadedWebhook, WebhookStore, dequeue
 
 BACKOFF: Final = Backoff(1.0, 300.0)
 """The retry backoff. It needs no jitter, because only one node sends, with one request at a time for each webhook."""
@@ -83,7 +83,7 @@ class WebhookSender:
     async def _send_next(self, client: WebClient) -> bool:
         """Make one attempt, or wait for an event. Return False if the webhook was deleted."""
         self.wake.clear()
-        webhook, state = self._store.get_webhook(self._name), STATES.get(self._store.view, self._id)
+        webhook, state = self._store.get_webhook(self._name), WEBHOOK_STATES.get(self._store.view, self._id)
         if webhook is None or state is None:
             return False
         logged_event = self._store.get_oldest_event(self._id, state)
@@ -110,7 +110,7 @@ class WebhookSender:
         """Store the result. Return the event's number of consecutive failures, or 0 if it has left the queue."""
         now = self._node.now()
         with self._store.view.transaction() as tx:
-            before = STATES.get(tx, self._id)
+            before = WEBHOOK_STATES.get(tx, self._id)
             if before is None or before.head != queue_number:
                 return 0
             if attempt.error:
@@ -121,7 +121,7 @@ class WebhookSender:
                 after = dequeue(tx, self._id, replace(before, delivered=before.delivered + 1, last_success=now))
             if is_dropped := after.rejections >= REJECTIONS_MAX:
                 after = dequeue(tx, self._id, replace(after, dropped=after.dropped + 1))
-            STATES.put(tx, self._id, before, after)
+            WEBHOOK_STATES.put(tx, self._id, before, after)
         await tx.commit()
         if is_dropped:
             _log.error(

@@ -13,7 +13,7 @@ from strongroom_node.core.services import NodeServices
 from strongroom_node.telemetry.metrics import MetricReading
 from strongroom_node.webhooks.collector import EventCollector
 from strongroom_node.webhooks.sender import WebhookSender
-from strongroom_node.webhooks.store import STATES, WebhookStore
+from strongroom_node.webhooks.store import WEBHOOK_STATES, WebhookStore
 
 RECONCILE_INTERVAL_SECONDS: Final = 30.0
 """Poll interval for webhook changes. A request that is cancelled during its write never calls `notify_change`."""
@@ -72,5 +72,5 @@ class WebhookService:
 
     def _collect_readings(self) -> Iterator[MetricReading]:
         for webhook_id, webhook in self._running.items():
-            if not self._node.barrier.is_sealed and (state := STATES.get(self.store.view, webhook_id)):
+            if not self._node.barrier.is_sealed and (state := WEBHOOK_STATES.get(self.store.view, webhook_id)):
                 yield MetricReading("webhooks.queued", state.queued, (("webhook", webhook.name),))

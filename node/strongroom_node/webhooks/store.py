@@ -90,7 +90,7 @@ class QueuedEvent(msgspec.Struct, frozen=True, array_like=True):
 
 
 CONFIGS: Final = Records("config/", Webhook)
-STATES: Final = Records("state/", WebhookState)
+WEBHOOK_STATES: Final = Records("state/", WebhookState)
 _QUEUES: Final = Records("queue/", QueuedEvent)
 
 
@@ -139,7 +139,7 @@ class WebhookStore:
         """Delete a webhook with its queue, if it exists."""
         if webhook := CONFIGS.get(tx, name):
             CONFIGS.put(tx, name, webhook, None)
-            STATES.put(tx, webhook.id, None, None)
+            WEBHOOK_STATES.put(tx, webhook.id, None, None)
             tx.delete_tree(f"{_QUEUES.prefix}{webhook.id}/")
 
     def get_oldest_event(self, webhook_id: str, state: WebhookState) -> LoggedEvent | None:

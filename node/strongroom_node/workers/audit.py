@@ -8,7 +8,7 @@ import structlog
 from msgspec import msgpack
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_node.audit.writer import RecordLost
+from strongroom_node.audit.writer import AuditWriteFailed
 from strongroom_storage.write_future import WriteFuture
 
 _log = structlog.get_logger("audit")
@@ -22,7 +22,7 @@ AuditBatch = Sequence[tuple[str, bytes]]
 class AuditForwarder:
     """A worker's `RecordWriter`. Records that arrive while a message is in flight are batched into the next one.
 
-    `send` sends a message and returns once it is stored, or raises RecordLost or ClusterError.
+    `send` sends a message and returns once it is stored, or raises AuditWriteFailed or ClusterError.
     """
 
     def __init__(self, send: Callable[[bytes], Awaitable[None]]) -> None:
@@ -47,11 +47,11 @@ class AuditForwarder:
             try:
                 for part in _split_into_messages(records):
                     await self._send(msgpack.encode(part))
-            except (RecordLost, ClusterError) as error:
-                future.fail(RecordLost(str(error)))
+            except (AuditWriteFailed, ClusterError) as error:
+                future.fail(AuditWriteFailed(str(error)))
             except Exception as error:  # noqa: BLE001  -- if this task ended, every request would wait forever
                 _log.exception("cannot forward audit records")
-                future.fail(RecordLost(f"unexpected {type(error).__name__}"))
+                future.fail(AuditWriteFailed(f"unexpected {type(error).__name__}"))
             else:
                 future.resolve(0)
         self._send_task = None

@@ -9,8 +9,8 @@ from multidict import CIMultiDict, CIMultiDictProxy
 
 from strongroom_cluster.forwarding.frames import truncate_reason
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
-from strongroom_node.audit.writer import RecordLost
-from strongroom_node.ha.gateway import KIND, REDIRECT_FIELD, REQUEST
+from strongroom_node.audit.writer import AuditWriteFailed
+from strongroom_node.ha.forwarder import KIND, REDIRECT_FIELD, REQUEST
 from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
@@ -147,7 +147,7 @@ class WorkerHandlers:
         """Store a worker's audit records in the spool, the node's durable queue of audit records."""
         try:
             await self._core.components.audit.writer.record(msgpack.decode(payload, type=list[tuple[str, bytes]]))
-        except RecordLost as error:
+        except AuditWriteFailed as error:
             return ForwardedResponse({RECORDS_LOST_FIELD: truncate_reason(str(error))}, b"")
         return _EMPTY_RESPONSE
 

@@ -8,7 +8,7 @@ from typing import Any, Final, get_type_hints
 import msgspec
 
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.ha.gateway import KIND
+from strongroom_node.ha.forwarder import KIND
 from strongroom_node.http.server.acceptor import ClientAddress
 from strongroom_node.http.settings import ForwardedFor, ListenerSettings
 
@@ -45,7 +45,7 @@ READ_INDEX_REQUEST: Final = b"q"
 """From a worker: a read index request. Only one is in flight at a time; the response is `READ_INDEX_RESPONSE`."""
 
 READ_INDEX_RESPONSE: Final = Struct(">cq")
-"""To a worker: `a` and the store's era (how often it was replaced), or -1 if the read index could not be confirmed."""
+"""To a worker: `a` and the store generation (its replacement count), or -1 if the read index was not confirmed."""
 
 CONNECTION: Final = Struct(">cBH")
 """In both directions: `c`, the listener index, and the client's port and address. The socket is attached."""

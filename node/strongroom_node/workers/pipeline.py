@@ -10,20 +10,20 @@ from urllib.parse import unquote
 from msgspec import msgpack
 
 from strongroom_cluster.forwarding.sender import LocalProcessSender
-from strongroom_cluster.mirror import MirrorStore
+from strongroom_cluster.read_only import ReadOnlyStore
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.audit.table import DeviceTable
-from strongroom_node.audit.writer import RecordLost
+from strongroom_node.audit.writer import AuditWriteFailed
 from strongroom_node.core.components import Components
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.dispatcher import RequestDispatcher
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
-from strongroom_node.ha.gateway import ForwardFunction, Gateway, GatewayHooks
+from strongroom_node.ha.forwarder import ForwarderHooks, ForwardFunction, RequestForwarder
 from strongroom_node.ha.index_header import RequiredIndex
-from strongroom_node.ha.log import GatewayLog
+from strongroom_node.ha.log import ForwarderLog
 from strongroom_node.http.error_response import build_exception_response
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.server.acceptor import DispatchConnection
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.relay import relay_connection, serialize_request
@@ -63,16 +63,16 @@ AUDIT_TIMEOUT_SECONDS: Final = 30.0
 """Timeout for the core process to store audit records. A node whose disk takes longer cannot serve writes either."""
 
 
-class WorkerGateway(Gateway):
+class WorkerForwarder(RequestForwarder):
     """Forwards to the core process. That is the same node, so a client's forwarding restrictions do not apply."""
 
     def __init__(
-        self, log: GatewayLog, hooks: GatewayHooks, namespaces: NamespaceTree, forward: ForwardFunction
+        self, log: ForwarderLog, hooks: ForwarderHooks, namespaces: NamespaceTree, forward: ForwardFunction
     ) -> None:
         hooks = replace(hooks, is_replayable=lambda _request: False, require_forwardable=None)
         super().__init__(log, hooks, forward, str)
         self._router = namespaces.root.components.router
-        self._find_route = namespaces.boundary.find_route
+        self._find_route = namespaces.router.find_route
 
     def may_forward(self, request: Request) -> bool:  # noqa: ARG002  -- see above
         """Return True: forwarding to the core process is always allowed."""
@@ -131,35 +131,39 @@ class WorkerPipeline(NamedTuple):
 
 
 def build_pipeline(
-    mirror: MirrorStore,
+    read_only_store: ReadOnlyStore,
     config: CoreConfig,
     sender: LocalProcessSender,
     metrics: WorkerMetrics,
     buckets: RateLimitBuckets,
 ) -> WorkerPipeline:
-    """Build a worker's pipeline. It reads from `mirror`, and forwards what it cannot handle through `sender`."""
+    """Build a worker's pipeline. It reads the mapped store, and forwards what it cannot handle through `sender`."""
 
     async def send_audit_records(records: bytes) -> None:
         response = await sender.forward("", "", AUDIT_RECORDS, records, AUDIT_TIMEOUT_SECONDS)
         if response.header:
-            raise RecordLost(response.header.get(RECORDS_LOST_FIELD, ""))
+            raise AuditWriteFailed(response.header.get(RECORDS_LOST_FIELD, ""))
 
-    settings = ClusterSettings(mirror.barrier)
+    settings = ClusterSettings(read_only_store.barrier)
     audit = AuditBroker(
-        DeviceTable(mirror.barrier), AuditForwarder(send_audit_records), partial(settings.read, "audited-headers")
+        DeviceTable(read_only_store.barrier),
+        AuditForwarder(send_audit_records),
+        partial(settings.read, "audited-headers"),
     )
     namespaces = NamespaceTree(
-        NodeServices(mirror.barrier, config, settings, audit, metrics, buckets, _raise_not_active)
+        NodeServices(read_only_store.barrier, config, settings, audit, metrics, buckets, _raise_not_active)
     )
-    namespaces.register(partial(_declare_worker_system_type, SharedSystemState(mirror.barrier)))
-    site = SiteGate(SiteStore(mirror.barrier))
-    create_gateway = partial(WorkerGateway, mirror.log, namespaces=namespaces, forward=partial(sender.forward, "", ""))
-    dispatcher = build_request_path(namespaces, site, mirror.log, create_gateway=create_gateway)
+    namespaces.register(partial(_declare_worker_system_type, SharedSystemState(read_only_store.barrier)))
+    site = SiteGate(SiteStore(read_only_store.barrier))
+    create_forwarder = partial(
+        WorkerForwarder, read_only_store.log, namespaces=namespaces, forward=partial(sender.forward, "", "")
+    )
+    dispatcher = build_request_path(namespaces, site, read_only_store.log, create_forwarder=create_forwarder)
     site.store.reload()
-    mirror.log.on_applied.append(site.store.refresh)
-    mirror.log.on_replaced.append(site.store.reload)
-    mirror.log.on_replaced.append(namespaces.close_engines)
-    return WorkerPipeline(namespaces.root.components, dispatcher, mirror.log.poll_changes, namespaces)
+    read_only_store.log.on_applied.append(site.store.refresh)
+    read_only_store.log.on_replaced.append(site.store.reload)
+    read_only_store.log.on_replaced.append(namespaces.close_engines)
+    return WorkerPipeline(namespaces.root.components, dispatcher, read_only_store.log.poll_changes, namespaces)
 
 
 async def _raise_not_active() -> None:
@@ -193,7 +197,7 @@ class WorkerResponder(Responder):
         `send_socket_to_core` hands a connection to the core process.
         """
         super().__init__(pipeline.dispatcher.handle, pipeline.components, settings)
-        self._gateway = cast("Gateway", pipeline.dispatcher.gateway)  # a worker always has one
+        self._forwarder = cast("RequestForwarder", pipeline.dispatcher.forwarder)  # a worker always has one
         self._poll_changes = pipeline.poll_changes
         self._namespaces = pipeline.namespaces.store
         self._listener_index = listener_index
@@ -209,7 +213,7 @@ class WorkerResponder(Responder):
             and self._is_namespace_streaming_path(head, path)
         ):
             if not head.supports_chunked:  # without chunking, a truncated response would look complete
-                raise WireError(505, "this path requires HTTP/1.1")
+                raise HTTPLayerError(505, "this path requires HTTP/1.1")
             serialized_request = serialize_request(head, body if upload is None else None)
             return self._relay_to_core_process(connection, serialized_request + connection.detach_transport())
         if "Origin" in head.headers:  # CORS is checked before anything else refreshes the state
@@ -256,6 +260,6 @@ class WorkerResponder(Responder):
 
     async def _forward_local_request(self, payload: bytes) -> EncodedResponse:
         try:
-            return await self._gateway.send(LOCAL_ENDPOINT_REQUEST, payload)
+            return await self._forwarder.send(LOCAL_ENDPOINT_REQUEST, payload)
         except Exception as error:  # noqa: BLE001 -- the HTTP edge: every error becomes a response
             return build_exception_response(error)

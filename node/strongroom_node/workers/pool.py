@@ -54,17 +54,17 @@ class WorkerPool:
         self._processes: list[WorkerProcess] = []
         self._connection_count = 0
         self._tasks: set[asyncio.Task[None]] = set()
-        core.cluster.add_change_listener(self._publish_standalone_era)
+        core.cluster.add_change_listener(self._publish_single_node_store_generation)
 
     async def run(self) -> None:
         """Keep the configured number of workers running. On cancellation, seal them all before returning."""
         await self.may_start.wait()
         await asyncio.sleep(START_DELAY_SECONDS)
-        self._publish_standalone_era()
+        self._publish_single_node_store_generation()
         try:
             await asyncio.gather(*(self._supervise_slot() for _ in range(self._worker_count)))
         finally:
-            self._shared_memory.standalone_era = -1
+            self._shared_memory.single_node_store_generation = -1
             processes, self._processes = self._processes, []
             await asyncio.gather(*(process.seal() for process in processes))
 
@@ -139,12 +139,12 @@ class WorkerPool:
         await process.run()
         self._backend.clear_stale_readers()
 
-    def _publish_standalone_era(self) -> None:
-        """Publish the store's era if the workers can skip the read index, and otherwise -1.
+    def _publish_single_node_store_generation(self) -> None:
+        """Publish the store generation if the workers can skip the read index, and otherwise -1.
 
-        The era counts replacements of the entire store, as by a snapshot restore. The workers of an unsealed
+        The generation counts replacements of the entire store, as by a snapshot restore. The workers of an unsealed
         single-node cluster can skip the read index, because the node's store has every acknowledged write.
         """
         core = self._core
         is_sole_writer = core.cluster.is_single_node and not core.components.barrier.is_sealed
-        self._shared_memory.standalone_era = core.store.log.era if is_sole_writer else -1
+        self._shared_memory.single_node_store_generation = core.store.log.store_generation if is_sole_writer else -1

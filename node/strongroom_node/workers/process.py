@@ -139,12 +139,12 @@ class WorkerProcess:
     async def _confirm_read_index(self) -> None:
         """Confirm a read index for all requests that are waiting in the worker.
 
-        The response holds the store's era (how often the whole store was replaced), or -1 if the confirmation failed.
+        The response holds the store generation (how often the store was replaced), or -1 if the confirmation failed.
         """
         try:
             await self._log.read_index()
-            era = self._log.era
+            store_generation = self._log.store_generation
         except ProposalRejected:
-            era = -1
-        if not self._channel.send(READ_INDEX_RESPONSE.pack(b"a", era)):
+            store_generation = -1
+        if not self._channel.send(READ_INDEX_RESPONSE.pack(b"a", store_generation)):
             self.kill()  # a worker that does not read its channel is unusable

@@ -20,7 +20,7 @@ class WorkerReadIndex:
         self._is_scheduled = False
 
     async def request_read_index(self) -> int:
-        """Wait for a read index, and return the store's era, which increases whenever the whole store is replaced.
+        """Wait for a read index, and return the store generation, which counts replacements of the whole store.
 
         Raises ProposalRejected if the core process cannot get a read index.
         """
@@ -32,18 +32,18 @@ class WorkerReadIndex:
             loop.call_soon(self._send_next_request)
         return await future
 
-    def on_response(self, era: int) -> None:
-        """Complete the request in flight with the store's era, or fail it if `era` is -1."""
+    def on_response(self, store_generation: int) -> None:
+        """Complete the request in flight with the store generation, or fail it if `store_generation` is -1."""
         completed, self._in_flight = self._in_flight, []
         if self._queued:
             self._send_next_request()
         for future in completed:
             if future.done():
                 continue
-            if era < 0:
+            if store_generation < 0:
                 future.set_exception(ProposalRejected("the core process cannot get a read index"))
             else:
-                future.set_result(era)
+                future.set_result(store_generation)
 
     def _send_next_request(self) -> None:
         self._is_scheduled = False

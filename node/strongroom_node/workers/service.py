@@ -13,7 +13,7 @@ from msgspec import msgpack
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.sender import LocalProcessSender
-from strongroom_cluster.mirror import MirrorStore
+from strongroom_cluster.read_only import ReadOnlyStore
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.http.server.acceptor import ClientAddress
 from strongroom_node.http.server.listener import Listener
@@ -73,7 +73,7 @@ class WorkerService:
         self._log = ForwardedLog(self._channel.send)
         self._metrics = WorkerMetrics()
         self._shared_memory = shared_memory
-        self._mirror: MirrorStore | None = None
+        self._store: ReadOnlyStore | None = None
         self._pipeline: WorkerPipeline | None = None
         self._listeners: list[Listener] = []
         self._background = LoopSupervisor()
@@ -100,16 +100,18 @@ class WorkerService:
         startup = msgpack.decode(response.payload, type=StartupSettings)
         if startup.locks_memory:
             self._lock_memory(Path(startup.store))
-        mirror = MirrorStore(
-            Path(startup.store), self._read_index.request_read_index, lambda: self._shared_memory.standalone_era
+        read_only_store = ReadOnlyStore(
+            Path(startup.store),
+            self._read_index.request_read_index,
+            lambda: self._shared_memory.single_node_store_generation,
         )
-        mirror.log.on_applied.append(partial(self._refresh_keys, mirror.barrier.keys.refresh))
-        mirror.log.on_replaced.append(partial(self._refresh_keys, mirror.barrier.on_store_replaced))
-        await mirror.start()
-        mirror.barrier.unseal(startup.root_key)
-        self._mirror = mirror
+        read_only_store.log.on_applied.append(partial(self._refresh_keys, read_only_store.barrier.keys.refresh))
+        read_only_store.log.on_replaced.append(partial(self._refresh_keys, read_only_store.barrier.on_store_replaced))
+        await read_only_store.start()
+        read_only_store.barrier.unseal(startup.root_key)
+        self._store = read_only_store
         self._pipeline = pipeline = build_pipeline(
-            mirror, startup.core, self._sender, self._metrics, self._shared_memory.buckets
+            read_only_store, startup.core, self._sender, self._metrics, self._shared_memory.buckets
         )
         for listener_index, encoded in enumerate(startup.settings.listeners):
             responder = WorkerResponder(
@@ -147,11 +149,11 @@ class WorkerService:
     # --- background tasks
 
     async def _poll_store(self) -> None:
-        while self._mirror is not None:
-            self._mirror.log.poll_changes()
-            next_trim_delay_seconds = self._mirror.backend.trim()
-            if self._mirror.barrier.keys.is_root_key_stale:
-                await self._fetch_root_key(self._mirror.barrier)
+        while self._store is not None:
+            self._store.log.poll_changes()
+            next_trim_delay_seconds = self._store.backend.trim()
+            if self._store.barrier.keys.is_root_key_stale:
+                await self._fetch_root_key(self._store.barrier)
             await asyncio.sleep(min(POLL_INTERVAL_SECONDS, next_trim_delay_seconds))
 
     async def _fetch_root_key(self, barrier: Barrier) -> None:
@@ -219,8 +221,8 @@ class WorkerService:
             self._request_exit(*SHUTDOWN.unpack(message)[1:])
 
     def _seal(self) -> None:
-        if self._mirror is not None:
-            self._mirror.barrier.seal()
+        if self._store is not None:
+            self._store.barrier.seal()
         self._request_exit(SEALED_DRAIN_TIMEOUT_SECONDS, 0.0)
 
     def _request_exit(self, timeout_seconds: float, idle_seconds: float) -> None:

@@ -8,13 +8,13 @@ from strongroom_node.quotas.bucket import TABLE_BYTES, RateLimitBuckets
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.memory_file import create_memory_file
 
-_STANDALONE_ERA_INDEX: Final = 0
+_STORE_GENERATION_INDEX: Final = 0
 _BUCKET_HASH_KEY: Final = slice(64, 96)
 _BUCKET_TABLE: Final = slice(mmap.PAGESIZE, mmap.PAGESIZE + TABLE_BYTES)
 
 
 class NodeSharedMemory:
-    """Shared memory: `standalone_era`, written by the core process, and the rate limit buckets, written by all."""
+    """Shared memory: the store generation, written by the core process, and the rate limit buckets, written by all."""
 
     def __init__(self, descriptor: int) -> None:
         """Map the memory of a file descriptor. The caller still owns the descriptor."""
@@ -28,21 +28,21 @@ class NodeSharedMemory:
         descriptor = create_memory_file()
         os.truncate(descriptor, _BUCKET_TABLE.stop)
         memory = cls(descriptor)
-        memory.standalone_era = -1
+        memory.single_node_store_generation = -1
         memory._memory[_BUCKET_HASH_KEY] = random_bytes(_BUCKET_HASH_KEY.stop - _BUCKET_HASH_KEY.start)
         return memory
 
     @property
-    def standalone_era(self) -> int:
-        """Return the store's era while only this node can acknowledge writes, otherwise -1. See `MirrorLog`.
+    def single_node_store_generation(self) -> int:
+        """Return the store generation while only this node can acknowledge writes, otherwise -1. See `ReadOnlyLog`.
 
-        The era counts replacements of the entire store, as by a snapshot restore.
+        The generation counts replacements of the entire store, as by a snapshot restore.
         """
-        return self._int64_view[_STANDALONE_ERA_INDEX]
+        return self._int64_view[_STORE_GENERATION_INDEX]
 
-    @standalone_era.setter
-    def standalone_era(self, era: int) -> None:
-        self._int64_view[_STANDALONE_ERA_INDEX] = era
+    @single_node_store_generation.setter
+    def single_node_store_generation(self, store_generation: int) -> None:
+        self._int64_view[_STORE_GENERATION_INDEX] = store_generation
 
     @property
     def buckets(self) -> RateLimitBuckets:

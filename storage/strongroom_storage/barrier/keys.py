@@ -8,7 +8,7 @@ from typing import Final
 from strongroom_storage.backend import Backend
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.barrier.root_key_transfer import (
-    SUCCESSOR_RECORD_KEY,
+    NEW_ROOT_KEY_STORAGE_KEY,
     RootKeyCandidates,
     decrypt_successor_key,
     encrypt_successor_key,
@@ -171,7 +171,7 @@ class BarrierKeys:
 
     def _decrypt_with_successor(self) -> tuple[bytes, Keyring]:
         """Return the successor root key that decrypts the stored keyring, together with that keyring."""
-        for root_key in self._candidates.iter_keys(self.ciphers_by_term, self._backend.get(SUCCESSOR_RECORD_KEY)):
+        for root_key in self._candidates.iter_keys(self.ciphers_by_term, self._backend.get(NEW_ROOT_KEY_STORAGE_KEY)):
             try:
                 return root_key, self._decrypt_keyring(root_key)
             except RootKeyInvalid:

@@ -16,7 +16,7 @@ from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER
 from strongroom_storage.errors import CodecInvalid, FrameInvalid, RootKeyInvalid
 
 # This storage key is nested under the keyring's storage key, so that only the barrier can read or write the record.
-SUCCESSOR_RECORD_KEY: Final = b"core/keyring/root-key"
+NEW_ROOT_KEY_STORAGE_KEY: Final = b"core/keyring/root-key"
 
 KEY_TRANSFER_FORMAT: Final = 2
 """The first node format in which members send each other a new root key. Older nodes read it from the store."""
@@ -27,13 +27,15 @@ CANDIDATES_MAX: Final = 4
 
 def encrypt_successor_key(keys: Mapping[int, AEAD], root_key: bytes) -> bytes:
     """Encrypt `root_key` once under each of `keys`, which are indexed by term."""
-    return codec.pack([[term, key.seal(root_key, SUCCESSOR_RECORD_KEY)] for term, key in keys.items()])
+    return codec.pack([[term, key.seal(root_key, NEW_ROOT_KEY_STORAGE_KEY)] for term, key in keys.items()])
 
 
 def decrypt_successor_key(keys: Mapping[int, AEAD], sealed: bytes) -> bytes:
     """Decrypt the output of `encrypt_successor_key`. Raises RootKeyInvalid if none of `keys` decrypts it."""
     try:
-        return next(keys[term].open(body, SUCCESSOR_RECORD_KEY) for term, body in codec.unpack(sealed) if term in keys)
+        return next(
+            keys[term].open(body, NEW_ROOT_KEY_STORAGE_KEY) for term, body in codec.unpack(sealed) if term in keys
+        )
     except (CodecInvalid, FrameInvalid, StopIteration, TypeError, ValueError) as error:
         raise RootKeyInvalid("the root key was replaced, and its successor cannot be decrypted") from error
 

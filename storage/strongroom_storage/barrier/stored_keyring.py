@@ -12,7 +12,7 @@ from strongroom_storage.barrier.keys import BarrierKeys, build_record_prefix
 from strongroom_storage.barrier.plain import build_plain_operations
 from strongroom_storage.barrier.root_key_transfer import (
     KEY_TRANSFER_FORMAT,
-    SUCCESSOR_RECORD_KEY,
+    NEW_ROOT_KEY_STORAGE_KEY,
     build_successor_record,
 )
 from strongroom_storage.barrier.write_fence import WriteFence
@@ -139,7 +139,7 @@ class StoredKeyring:
                 root_key,
                 [
                     *build_plain_operations(plain_records or {}),
-                    (SUCCESSOR_RECORD_KEY, record),
+                    (NEW_ROOT_KEY_STORAGE_KEY, record),
                     *_encrypt_records(keyring.active, encrypted_records or {}),
                 ],
             )

@@ -37,7 +37,7 @@ def create_backend(records=RECORDS):
 
 def write_archive(records=RECORDS, root_key=ROOT_KEY):
     archive = ArchiveWriter(
-        create_backend(records).open_read_view(), (77, 5), MEMBERS, ORIGIN, layout.SumsSealer(root_key)
+        create_backend(records).open_read_view(), (77, 5), MEMBERS, ORIGIN, layout.ChecksumAuthenticator(root_key)
     )
     return b"".join(archive.iter_chunks())
 
@@ -118,7 +118,7 @@ def test_writer_yields_empty_keepalive_chunks_while_it_computes_the_state_size(m
     monkeypatch.setattr(snapshot, "BLOCK_BYTES", 200)
     chunks = list(
         ArchiveWriter(
-            create_backend().open_read_view(), (77, 5), MEMBERS, ORIGIN, layout.SumsSealer(ROOT_KEY)
+            create_backend().open_read_view(), (77, 5), MEMBERS, ORIGIN, layout.ChecksumAuthenticator(ROOT_KEY)
         ).iter_chunks()
     )
     assert sum(chunk == writer._EMPTY_BLOCK for chunk in chunks) > 50
@@ -220,9 +220,9 @@ def test_wrong_checksums_are_rejected():
 
 
 def test_sealed_checksums_authenticate_only_with_the_same_key_and_checksums():
-    sums, sealed = b"sums", layout.SumsSealer(ROOT_KEY).seal(b"sums")
+    sums, sealed = b"sums", layout.ChecksumAuthenticator(ROOT_KEY).seal(b"sums")
     assert layout.is_authenticated_by(ROOT_KEY, sums, sealed)
-    assert layout.SumsSealer(ROOT_KEY).seal(sums) != sealed
+    assert layout.ChecksumAuthenticator(ROOT_KEY).seal(sums) != sealed
     assert not layout.is_authenticated_by(ROOT_KEY[::-1], sums, sealed)
     assert not layout.is_authenticated_by(ROOT_KEY, b"Sums", sealed)
     for offset in range(len(sealed)):

@@ -51,7 +51,9 @@ def build_archive(store, root=ROOT, position=None, version=OLDEST_FORMAT):
     position = position or (store.applied_index, 1)
     members = Members({"n": "a:1"}, format=version)
     return b"".join(
-        ArchiveWriter(store.backend.open_read_view(), position, members, ORIGIN, layout.SumsSealer(root)).iter_chunks()
+        ArchiveWriter(
+            store.backend.open_read_view(), position, members, ORIGIN, layout.ChecksumAuthenticator(root)
+        ).iter_chunks()
     )
 
 
@@ -152,7 +154,7 @@ async def test_modified_archive_is_rejected_without_force(stage):
     with pytest.raises(ArchiveInvalid, match="failed authentication"):
         stage.unpack(build_tar_with_recomputed_sums(edited))
     assert stage.unpack(build_tar_with_recomputed_sums(edited), is_forced=True).has_same_keys
-    other = {**files, layout.SEALED_SUMS_FILE: layout.SumsSealer(OTHER_ROOT).seal(files[layout.SUMS_FILE])}
+    other = {**files, layout.SEALED_SUMS_FILE: layout.ChecksumAuthenticator(OTHER_ROOT).seal(files[layout.SUMS_FILE])}
     with pytest.raises(ArchiveInvalid, match="failed authentication"):
         stage.unpack(build_tar(other))
 
@@ -181,7 +183,7 @@ def forge_archive(store, records, position=None):
             layout.META_FILE: meta,
             layout.STATE_FILE: state,
             layout.SUMS_FILE: sums,
-            layout.SEALED_SUMS_FILE: layout.SumsSealer(ROOT).seal(sums),
+            layout.SEALED_SUMS_FILE: layout.ChecksumAuthenticator(ROOT).seal(sums),
         }
     )
 

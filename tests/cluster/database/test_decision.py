@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 from strongroom_cluster.database.decision import (
     LEASE_SECONDS,
     RECONNECT_GRACE_SECONDS,
-    CopyPosition,
     LeaderRow,
+    LocalCopyPosition,
     LogExtent,
     describe_divergence,
     is_leadership_free,
@@ -44,7 +44,7 @@ entries = st.lists(st.integers(1, 3), min_size=1, max_size=8).map(sorted)  # the
 def test_local_copy_matches_only_if_its_last_entry_is_in_the_database(local_terms, database_terms, applied, first):
     """Logs with the same term at an index are identical up to that index, because each term has one leader."""
     applied = min(applied, len(local_terms))
-    position = CopyPosition(applied, local_terms[applied - 1] if applied else 0, "h")
+    position = LocalCopyPosition(applied, local_terms[applied - 1] if applied else 0, "h")
     is_in_log = first < applied <= len(database_terms)
     extent = LogExtent("h", len(database_terms), database_terms[applied - 1] if is_in_log else None)
     reason = describe_divergence(position, extent, "/vault/data")
@@ -59,5 +59,5 @@ def test_local_copy_matches_only_if_its_last_entry_is_in_the_database(local_term
 
 
 def test_local_copy_of_another_database_is_reported_as_diverged():
-    assert "different database" in describe_divergence(CopyPosition(3, 1, "h"), LogExtent("g", 9, 1), "/d")
-    assert not describe_divergence(CopyPosition(0, 0, ""), LogExtent("g", 9, None), "/d")
+    assert "different database" in describe_divergence(LocalCopyPosition(3, 1, "h"), LogExtent("g", 9, 1), "/d")
+    assert not describe_divergence(LocalCopyPosition(0, 0, ""), LogExtent("g", 9, None), "/d")

@@ -36,7 +36,7 @@ async def test_restore_replaces_the_state_on_every_node(harness: DatabaseHarness
         await wait_until(lambda store=store: store.applied_index >= next_index)
         records = {key: store.backend.get(key) for key in (b"before", b"restored", b"after")}
         assert records == {b"before": None, b"restored": bytes(8) + b"\x01w", b"after": leader.backend.get(b"after")}
-    assert [store.log.era for store in (leader, other, late_node)] == [1, 1, 1]
+    assert [store.log.store_generation for store in (leader, other, late_node)] == [1, 1, 1]
     assert not harness.failures
 
 

@@ -9,7 +9,7 @@ from support.harness.polling import wait_until
 from strongroom_cluster.database import compaction
 from strongroom_cluster.database.compaction import is_snapshot_due
 from strongroom_cluster.database.snapshots import PART_BYTES, DatabaseSnapshots, _split_into_parts
-from strongroom_storage.entry import RESERVED
+from strongroom_storage.entry import RESERVED_PREFIX
 from strongroom_storage.errors import StoreCorrupt
 
 
@@ -50,7 +50,7 @@ async def test_log_is_compacted_and_a_new_node_loads_a_snapshot(harness: Databas
     new = await harness.start("b", campaigns=False)
     assert new.applied_index >= index
     leader_records = {
-        key: record for key, record in leader.backend.scan_records(b"")(99) if not key.startswith(RESERVED)
+        key: record for key, record in leader.backend.scan_records(b"")(99) if not key.startswith(RESERVED_PREFIX)
     }
     assert leader_records
     assert {key: new.backend.get(key) for key in leader_records} == leader_records
@@ -85,7 +85,7 @@ async def test_local_store_is_replaced_by_a_snapshot_if_its_last_entry_cannot_be
         session.terminate()
     await harness.sql(f"DELETE FROM {{log}} WHERE index <= {index}")
     other = await harness.start("b", campaigns=False)
-    assert other.log.era == 1
+    assert other.log.store_generation == 1
     assert other.backend.get(b"k")[9:] == b"kept"
 
 

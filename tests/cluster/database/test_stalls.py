@@ -36,8 +36,8 @@ async def test_standby_takes_over_an_expired_lease_only_when_stall_notices_stop(
     standby = await harness.start("b")
     leader.set_isolated(is_isolated=True)
     try:
-        standby.log.on_peer_stalled("a", leader.log.stall_term)
-        standby.log.on_peer_stalled("removed", leader.log.stall_term)
+        standby.log.on_peer_stalled("a", leader.log.term_for_stall_notices)
+        standby.log.on_peer_stalled("removed", leader.log.term_for_stall_notices)
         await harness.sql("UPDATE {lead} SET renewed = '2020-01-01 00:00:00'")
         for _ in range(2):  # a read makes the standby poll
             await standby.log.read_index()
@@ -54,6 +54,6 @@ async def test_standby_takes_over_an_expired_lease_only_when_stall_notices_stop(
 async def test_leader_without_a_database_session_reports_no_stall(harness):
     await harness.start("a")
     leader = await harness.leader()
-    assert leader.log.stall_term
+    assert leader.log.term_for_stall_notices
     leader.log._leader_lease._session.terminate()
-    assert not leader.log.stall_term
+    assert not leader.log.term_for_stall_notices

@@ -35,7 +35,11 @@ OLD_SEMISYNC = {"rpl_semi_sync_master_enabled": "ON", "rpl_semi_sync_master_time
 def test_safely_configured_server_gets_no_durability_warning(changes, are_reads_durable, is_synchronous):
     assert (SAFE | changes).keys() <= set(VARIABLES)
     profile = assess_server(SAFE | changes)
-    assert (profile.risks, profile.are_reads_durable, profile.is_synchronous) == ((), are_reads_durable, is_synchronous)
+    assert (profile.durability_risks, profile.are_reads_durable, profile.is_synchronous) == (
+        (),
+        are_reads_durable,
+        is_synchronous,
+    )
 
 
 @pytest.mark.parametrize(
@@ -52,7 +56,7 @@ def test_safely_configured_server_gets_no_durability_warning(changes, are_reads_
 )
 def test_setting_that_can_lose_writes_is_reported(changes, name):
     assert changes.keys() <= set(VARIABLES)
-    (risk,) = assess_server(SAFE | changes).risks
+    (risk,) = assess_server(SAFE | changes).durability_risks
     assert name in risk
 
 

@@ -20,7 +20,12 @@ from strongroom_cluster.tls import certificates
 from strongroom_cluster.tls.credentials import NodeCredentials
 
 # All nodes share one thread, and other tests share the machine, so short timeouts would cause spurious elections.
-TIMINGS = RaftTimings(election_seconds_min=0.6, election_seconds_max=0.9, quorum_timeout_seconds=0.6, tick_seconds=0.01)
+TIMINGS = RaftTimings(
+    election_timeout_seconds_min=0.6,
+    election_timeout_seconds_max=0.9,
+    quorum_timeout_seconds=0.6,
+    tick_interval_seconds=0.01,
+)
 
 
 class Cluster:
@@ -43,7 +48,7 @@ class Cluster:
             store.log.core.bootstrap(self.initial_members)
         self.stores[name] = store
         await store.start()
-        await store.enter(self.credentials(name))
+        await store.start_raft(self.credentials(name))
         return store
 
     def credentials(self, name: str) -> NodeCredentials:

@@ -15,7 +15,7 @@ async def log(tmp_path):
     """Return the log of an active node that is the only member."""
     store = open_raft_store(tmp_path, RaftSettings("a", "127.0.0.1", 0, "127.0.0.1:1"))
     store.bootstrap()
-    await store.enter(None)
+    await store.start_raft(None)
     await store.start()
     await wait_until(lambda: store.log.is_active)
     yield store.log

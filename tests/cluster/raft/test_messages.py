@@ -23,7 +23,7 @@ SAMPLES = [
     wire.NotMember(),
     wire.StagePart(4, bytes(16), 0, b"part", False, 1),
     wire.StageAck(4, bytes(16), 4, False, False, 1),
-    wire.StageEnd(4, bytes(16)),
+    wire.StageCancel(4, bytes(16)),
 ]
 
 

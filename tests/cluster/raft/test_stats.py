@@ -39,7 +39,7 @@ async def test_proposals_reads_elections_and_traffic_are_counted(cluster):
     assert leader.group_commit.batch_sizes.total >= 100
     assert leader.group_commit.queued_count == 0
     assert stats.elections_started >= stats.elections_won >= 1
-    assert stats.read_seconds.count == 5
+    assert stats.read_duration_seconds.count == 5
     assert 0 < stats.read_rounds <= 9
     assert (stats.reads_rejected, stats.rejected, stats.undecided, stats.quorums_lost) == (0, 0, 0, 0)
     for store in cluster.stores.values():
@@ -55,11 +55,11 @@ async def test_proposals_reads_elections_and_traffic_are_counted(cluster):
     assert all(size > 1000 for size in sent.values())
     assert all(traffic.messages_received and not traffic.dropped for traffic in stats.traffic.values())
     assert await leader.log.transfer_leadership()
-    assert (stats.transfer_seconds.count, stats.leadership_seconds.count) == (1, 1)
-    assert 0 < stats.transfer_seconds.total < stats.leadership_seconds.total
+    assert (stats.leadership_transfer_seconds.count, stats.leadership_duration_seconds.count) == (1, 1)
+    assert 0 < stats.leadership_transfer_seconds.total < stats.leadership_duration_seconds.total
     await wait_until(lambda: any(store.log.is_active for store in others))
     successor = next(store for store in others if store.log.is_active)
-    await wait_until(lambda: successor.log.stats.contact_seconds.count >= 2)
+    await wait_until(lambda: successor.log.stats.last_contact_seconds.count >= 2)
     await successor.log.change_members(lambda members: members.without(name))
     await wait_until(lambda: name not in successor.log.stats.traffic)
     await asyncio.sleep(0)

@@ -151,7 +151,7 @@ async def test_single_node_bootstraps_without_opening_the_cluster_port(tmp_path)
     store.bootstrap()
     with pytest.raises(ProposalRejected):
         store.bootstrap()
-    await store.enter(None)
+    await store.start_raft(None)
     await wait_until(lambda: store.log.is_active)
     await fill(store, 3)
     assert await store.log.read_index() == store.applied_index
@@ -164,12 +164,12 @@ async def test_node_below_its_disk_reserve_rejects_writes_and_serves_reads(tmp_p
     settings = RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1")
     store = open_raft_store(tmp_path / "n0", settings)
     store.bootstrap()
-    await store.enter(None)
+    await store.start_raft(None)
     await wait_until(lambda: store.log.is_active)
     await fill(store, 3)
     await store.close()
     store = open_raft_store(tmp_path / "n0", replace(settings, reserve_bytes=1 << 62))
-    await store.enter(None)
+    await store.start_raft(None)
     await wait_until(lambda: store.log.is_active)
     assert store.log.is_full
     with pytest.raises(LogFull):
@@ -196,8 +196,8 @@ async def test_store_does_not_open_on_a_full_disk(tmp_path, monkeypatch):
 
 
 NO_TICKS = RaftTimings(
-    election_seconds_min=9e3, election_seconds_max=1e4, heartbeat_seconds=1e3, quorum_timeout_seconds=9e3,
-    tick_seconds=1e3,
+    election_timeout_seconds_min=9e3, election_timeout_seconds_max=1e4, heartbeat_interval_seconds=1e3, quorum_timeout_seconds=9e3,
+    tick_interval_seconds=1e3,
     commit_timeout_seconds=1e4, read_timeout_seconds=1e4,
 )  # fmt: skip
 
@@ -205,7 +205,7 @@ NO_TICKS = RaftTimings(
 async def test_requests_that_arrive_during_an_fsync_are_handled_before_its_entry_is_applied(tmp_path, monkeypatch):
     store = open_single_node(tmp_path, NO_TICKS)
     store.bootstrap()
-    await store.enter(None)
+    await store.start_raft(None)
     await wait_until(lambda: store.log.is_active)
     await fill(store, 1)
     loop, journal, events = asyncio.get_running_loop(), store.log.core.journal, []
@@ -233,7 +233,7 @@ async def test_requests_that_arrive_during_an_fsync_are_handled_before_its_entry
 async def test_sole_voter_runs_one_raft_step_per_write(tmp_path, monkeypatch):
     store = open_single_node(tmp_path, NO_TICKS)
     store.bootstrap()
-    await store.enter(None)
+    await store.start_raft(None)
     await wait_until(lambda: store.log.is_active)
     await fill(store, 1)
     run_iteration, passes = store.log.core.run_iteration, []
@@ -274,7 +274,7 @@ async def test_write_commits_without_a_tick_whichever_node_syncs_last(cluster, m
 async def test_queued_writes_are_rejected_immediately_when_the_disk_fills_up(tmp_path, monkeypatch):
     store = open_single_node(tmp_path, RaftTimings(commit_timeout_seconds=3600))  # so that no write fails by timeout
     store.bootstrap()
-    await store.enter(None)
+    await store.start_raft(None)
     await wait_until(lambda: store.log.is_active)
     await fill(store, 1)
     disk = FullDisk(monkeypatch)
@@ -315,7 +315,7 @@ async def test_node_leaves_the_cluster_and_rejoins(cluster):
     successor = await cluster.leader(others)
     await fill(successor, 5, start=5)
     assert read(leader, 9) is None
-    await leader.enter(cluster.credentials(name))
+    await leader.start_raft(cluster.credentials(name))
     await wait_until(lambda: leader.applied_index >= successor.applied_index)
     await leader.log.read_index()
     assert read(leader, 9) is not None
@@ -325,7 +325,7 @@ async def test_node_leaves_the_cluster_and_rejoins(cluster):
 async def test_a_rewrapped_root_key_survives_a_power_cut(tmp_path):
     store = open_single_node(tmp_path)
     store.bootstrap()
-    await store.enter(None)
+    await store.start_raft(None)
     await wait_until(lambda: store.log.is_active)
     await fill(store, 3)
     await store.barrier.put_plain({"core/hsm/barrier-unseal-keys": b"under the new seal"})
@@ -341,7 +341,7 @@ async def test_a_rewrapped_root_key_survives_a_power_cut(tmp_path):
 async def test_sealed_node_has_its_latest_keys_after_a_power_cut(tmp_path):
     store = open_single_node(tmp_path)
     store.bootstrap()
-    await store.enter(None)
+    await store.start_raft(None)
     await wait_until(lambda: store.log.is_active)
     await fill(store, 3)
     await store.barrier.keyring.rekey(ROOT_KEY[::-1], {"core/seal-config": b"new"})
@@ -355,7 +355,7 @@ async def test_sealed_node_has_its_latest_keys_after_a_power_cut(tmp_path):
     assert restarted.applied_index == commit_index
     assert restarted.barrier.get_plain("core/seal-config") == b"new"
     restarted.barrier.unseal(ROOT_KEY[::-1])
-    await restarted.enter(None)
+    await restarted.start_raft(None)
     await wait_until(lambda: restarted.log.is_active)
     assert read(restarted, 5) is not None
     await restarted.close()

@@ -5,10 +5,14 @@ import os
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from strongroom_cluster.shipping.envelope import KEYS_BYTES, REQUEST, RESPONSE, EnvelopeInvalid, LinkKeys
+from strongroom_cluster.shipping.envelope import LINK_KEYS_BYTES, REQUEST, RESPONSE, EnvelopeInvalid, LinkKeys
 
-OTHER_PRIVATE = os.urandom(KEYS_BYTES)
-EAST, WEST, OTHER = LinkKeys(os.urandom(KEYS_BYTES)), LinkKeys(os.urandom(KEYS_BYTES)), LinkKeys(OTHER_PRIVATE)
+OTHER_PRIVATE = os.urandom(LINK_KEYS_BYTES)
+EAST, WEST, OTHER = (
+    LinkKeys(os.urandom(LINK_KEYS_BYTES)),
+    LinkKeys(os.urandom(LINK_KEYS_BYTES)),
+    LinkKeys(OTHER_PRIVATE),
+)
 MESSAGE = EAST.seal(WEST.public, REQUEST, b"secret/name")
 
 
@@ -43,7 +47,7 @@ def test_ciphertext_that_a_third_site_signed_as_its_own_is_rejected():
 
 def test_a_public_key_of_low_order_is_rejected():
     with pytest.raises(EnvelopeInvalid):
-        EAST.seal(bytes(KEYS_BYTES), REQUEST, b"")
+        EAST.seal(bytes(LINK_KEYS_BYTES), REQUEST, b"")
 
 
 def test_message_that_names_the_sender_but_is_signed_by_a_third_site_is_rejected():

@@ -8,7 +8,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from strongroom_cluster.shipping.envelope import KEYS_BYTES, EnvelopeInvalid, read_header
+from strongroom_cluster.shipping.envelope import LINK_KEYS_BYTES, EnvelopeInvalid, read_header
 from strongroom_cluster.shipping.session import (
     SESSION_TTL_SECONDS,
     SESSIONS_PER_LINK_MAX,
@@ -16,7 +16,7 @@ from strongroom_cluster.shipping.session import (
     SessionCache,
 )
 
-CLIENT, SERVER, OTHER = (os.urandom(KEYS_BYTES) for _ in range(3))
+CLIENT, SERVER, OTHER = (os.urandom(LINK_KEYS_BYTES) for _ in range(3))
 NOW = 1000.0
 
 

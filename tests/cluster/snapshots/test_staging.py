@@ -42,7 +42,7 @@ class Node:
             for index in range(1, 11):
                 changes = [(b"old%d" % index, b"x"), (MEMBERS_KEY, b"members"), (POLICY, index.to_bytes(8, "big"))]
                 self.machine.advance(index, 1, changes)
-            self.directory.write_marker(is_clean=False)
+            self.directory.write_state_marker(is_clean=False)
         self.stages = FileStagedStates(self.directory, self.backend)
 
     def install(self) -> None:

@@ -174,7 +174,7 @@ async def install(tmp_path: Path, steps: CrashInjector | None = None, crash_at: 
         journal.append(index, 1, b"\x01old")
         machine.advance(index, 1, [(b"old%d" % index, b"x")])
     journal.sync()
-    directory.write_marker(is_clean=False)
+    directory.write_state_marker(is_clean=False)
     snapshots = FileSnapshots(directory, backend, machine)
     writer = await receive(source, memory, snapshots, machine)
     assert machine.applied_index == 10

@@ -22,4 +22,4 @@ def test_stall_is_tolerated_if_it_lasts_from_two_heartbeat_intervals_to_five_sec
 
 @given(st.floats(0, 60))
 def test_stall_reporter_check_interval_is_at_most_half_an_election_timeout(seconds_since_heartbeat):
-    assert 0 < compute_check_delay(seconds_since_heartbeat) <= RaftTimings().election_seconds_min / 2
+    assert 0 < compute_check_delay(seconds_since_heartbeat) <= RaftTimings().election_timeout_seconds_min / 2

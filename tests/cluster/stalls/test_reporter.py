@@ -19,7 +19,7 @@ from strongroom_cluster.forwarding.outcome import reject_request
 from strongroom_cluster.network.listener import ClusterListener
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.stalls import supervisor
-from strongroom_cluster.stalls.notices import NOTICE, PROTOCOL
+from strongroom_cluster.stalls.notices import NOTICE_STRUCT, PROTOCOL
 from strongroom_cluster.stalls.reporter import StallReporter, is_paused
 from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
 from strongroom_cluster.tls.credentials import create_tls_context
@@ -36,7 +36,7 @@ def issue(name, ca=CA):
 
 class Node:
     def __init__(self, name):
-        self.stall_term = 7
+        self.term_for_stall_notices = 7
         self.peer_addresses = []
         self.notices = []
         self.connections = PeerConnections("127.0.0.1", 0, None, reject_request, lambda _node: True, self)
@@ -85,7 +85,7 @@ async def test_stall_that_holds_the_interpreter_lock_is_reported(pair):
 async def test_no_stall_notice_arrives_from_a_node_without_a_raft_role_or_during_a_silence_drill(pair, reason):
     sender, receiver = pair
     if reason == "no role":
-        sender.stall_term = 0
+        sender.term_for_stall_notices = 0
     else:
         (sender if reason == "silent sender" else receiver).connections.set_isolated(is_isolated=True)
     await connect(sender, receiver)
@@ -134,7 +134,7 @@ async def test_stall_notice_split_across_two_reads_is_reassembled(pair):
     _, receiver = pair
     context = create_tls_context(issue("c"), is_server=False, protocols=[PROTOCOL])
     _, writer = await asyncio.open_connection("127.0.0.1", receiver.connections.port, ssl=context)
-    data = NOTICE.pack(1) + NOTICE.pack(2)
+    data = NOTICE_STRUCT.pack(1) + NOTICE_STRUCT.pack(2)
     writer.write(data[:11])
     await wait_until(lambda: receiver.notices == [("c", 1)])
     writer.write(data[11:])

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from support.samples.certificates import SampleCA
 from support.servers.moto import ACCOUNT, REGION, encoded, running_moto, sign_login_request
 from support.takeover.estates import estate
-from support.takeover.logins import assert_carried, build_token_fields, log_in, renew, try_login, write_all
+from support.takeover.logins import assert_converted, build_token_fields, log_in, renew, try_login, write_all
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 
@@ -52,7 +52,7 @@ def principals(source):
 @pytest.mark.parametrize("role", ["ann", "team", "web"])
 def test_iam_principal_logs_in_and_renews_only_while_its_arn_is_bound_to_the_role(server, principals, role):
     reads, logins, tokens = principals
-    assert_carried(server, {path: data for path, data in reads.items() if "role/" not in path or role in path})
+    assert_converted(server, {path: data for path, data in reads.items() if "role/" not in path or role in path})
     assert try_login(server, "auth/iam/login", role=role, **sign_login_request(logins[role])) != 200
     after = log_in(server, "auth/iam/login", role=role, **sign_login_request(logins[role], **SERVER_ID))
     assert (after["policies"], after["entity_id"]) == (tokens[role]["policies"], tokens[role]["entity_id"])
@@ -104,7 +104,7 @@ def instances(source):
 
 def test_ec2_nonce_role_tag_and_deny_list_apply_after_the_takeover(server, instances):
     reads, documents, auth, entry, before = instances
-    assert_carried(server, reads | {entry: before}, "creation_time", "expiration_time", "last_updated_time")
+    assert_converted(server, reads | {entry: before}, "creation_time", "expiration_time", "last_updated_time")
     assert server.get(entry)["expiration_time"][:19] == before["expiration_time"][:19]
     assert try_login(server, "auth/ec2/login", nonce="other", **documents["allowed"]) != 200
     assert try_login(server, "auth/ec2/login", nonce="first", **documents["denied"]) != 200

@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from support.fakes.vault import FakeResponse, running_fake
 from support.samples.certificates import SampleCA
 from support.takeover.estates import estate
-from support.takeover.logins import assert_carried, build_token_fields, log_in, try_login, write_all
+from support.takeover.logins import assert_converted, build_token_fields, log_in, try_login, write_all
 
 pytestmark = pytest.mark.interop
 
@@ -44,7 +44,7 @@ def certificates(source):
 
 def test_certificate_logs_in_unless_it_is_revoked_or_not_allowed(server, certificates):
     reads, _, clients, before = certificates
-    assert_carried(server, reads, "role_cache_size")
+    assert_converted(server, reads, "role_cache_size")
     after = log_in(server.with_certificate(clients["ann"]), "auth/machines/login", name="web")
     for name in ("policies", "metadata", "entity_id"):
         assert after[name] == before[name]

@@ -13,7 +13,7 @@ from support.samples.certificates import SampleCA
 from support.servers import slapd
 from support.servers.freeradius import running_freeradius
 from support.takeover.estates import estate
-from support.takeover.logins import assert_carried, build_token_fields, log_in, renew, try_login, write_all
+from support.takeover.logins import assert_converted, build_token_fields, log_in, renew, try_login, write_all
 
 pytestmark = pytest.mark.interop
 
@@ -75,7 +75,7 @@ def jwts(source):
 
 def test_jwt_logs_in_only_with_the_bound_claims(server, jwts):
     reads, provider, auth = jwts
-    assert_carried(server, reads, "status")
+    assert_converted(server, reads, "status")
     assert_same_login(server, auth, "auth/ci/login", jwt=provider.sign(team="dev1", groups=[]))
     for wrong in ({"team": "sales"}, {"sub": "bob"}, {"aud": "other"}, {"iss": "other"}):
         assert try_login(server, "auth/ci/login", jwt=provider.sign(**{"team": "ops", "groups": []} | wrong)) == 400
@@ -120,7 +120,7 @@ def pods(source):
 
 def test_only_the_bound_service_account_logs_in(server, pods):
     reads, cluster, auth = pods
-    assert_carried(server, reads)
+    assert_converted(server, reads)
     assert_same_login(server, auth, "auth/pods/login", role="web", jwt=cluster.token())
     assert try_login(server, "auth/pods/login", role="web", jwt=cluster.token(name="db")) == 403
 
@@ -143,7 +143,7 @@ def members(source):
 
 def test_github_token_renews_only_while_its_owner_is_a_member(server, members):
     reads, github, token, auth = members
-    assert_carried(server, reads, "key")
+    assert_converted(server, reads, "key")
     assert_same_login(server, auth, "auth/members/login", token=token)
     github.users[token]["orgs"] = []
     assert renew(server, auth) != 200
@@ -192,7 +192,7 @@ def directory(source):
 @pytest.mark.slow
 def test_ldap_user_gets_the_same_policies_after_the_takeover(server, directory):
     reads, auth = directory
-    assert_carried(server, reads)
+    assert_converted(server, reads)
     assert_same_login(server, auth, "auth/staff/login/ann", password="ann-pw")
     server.post("auth/staff/groups/local%20team", policies="other")
     assert renew(server, auth) != 200
@@ -211,7 +211,7 @@ def radius(source):
 
 @pytest.mark.slow
 def test_radius_user_gets_the_same_policies_after_the_takeover(server, radius):
-    assert_carried(server, radius)
+    assert_converted(server, radius)
     if not server.is_reference:  # this RADIUS server ignores Vault's requests, which are not signed
         assert log_in(server, "auth/vpn/login/ann", password="ann-pw")["policies"] == ["a", "b", "c"]
 
@@ -257,4 +257,4 @@ def cloud_settings(source):
 
 
 def test_okta_azure_and_gcp_settings_are_unchanged_by_the_takeover(server, cloud_settings):
-    assert_carried(server, cloud_settings)
+    assert_converted(server, cloud_settings)

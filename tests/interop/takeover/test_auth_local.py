@@ -2,7 +2,7 @@
 
 import pytest
 from support.takeover.estates import estate
-from support.takeover.logins import assert_carried, build_token_fields, log_in, renew, try_login, write_all
+from support.takeover.logins import assert_converted, build_token_fields, log_in, renew, try_login, write_all
 from support.takeover.servers import retry
 
 pytestmark = pytest.mark.interop
@@ -21,7 +21,7 @@ def users(source):
 
 def test_password_works_and_bound_cidrs_apply_after_the_takeover(server, users):
     reads, before = users
-    assert_carried(server, reads)
+    assert_converted(server, reads)
     after = log_in(server, "auth/passwords/login/ann", password="secret")
     for name in ("policies", "metadata", "lease_duration", "num_uses", "entity_id"):
         assert after[name] == before[name]
@@ -68,7 +68,7 @@ def approles(source):
 
 def test_secret_id_keeps_its_accessor_expiry_and_remaining_uses(server, approles):
     reads, before, auth = approles
-    assert_carried(server, reads)
+    assert_converted(server, reads)
     path = "auth/apps/role/web/secret-id-accessor/lookup"
     after = server.post(path, secret_id_accessor=before["secret_id_accessor"])["data"]
     for name, value in before.items():

@@ -35,7 +35,7 @@ def start_source(tmp_path):
         yield start
 
 
-def assert_carried(server, seal_type, storage_type):
+def assert_converted(server, seal_type, storage_type):
     """The harness has unsealed the server and generated its token with shares that the command has not read."""
     assert server.get("kv/data/a%20b/%C3%BC")["data"] == {"value": "x" * 300_000}
     status = server.call("GET", "sys/seal-status")
@@ -68,7 +68,7 @@ def test_consul_with_tls_and_shamir_is_converted_to_postgresql_with_a_static_sea
     tls = f'address = "127.0.0.1:{consul.tls_port}"\nscheme = "https"\ntls_ca_file = "{tmp_path}/ca.pem"'
     source = start_source(storage=f'storage "consul" {{\n{tls}\ntoken = "{ADMIN_TOKEN}"\npath = "/old/vault"\n}}')
     storage = "storage " + format_stanza(postgres.url, "from_consul", path=str(tmp_path / "new"))
-    assert_carried(source.take_over(storage, STATIC_SEAL), "static", "postgresql")
+    assert_converted(source.take_over(storage, STATIC_SEAL), "static", "postgresql")
 
 
 def test_mysql_with_awskms_is_converted_to_file_storage_with_shamir(mariadb, moto, start_source, tmp_path):
@@ -80,13 +80,13 @@ def test_mysql_with_awskms_is_converted_to_file_storage_with_shamir(mariadb, mot
         seal=format_aws_seal(moto, "alias/old"),
     )
     moto.make_key("alias/old")  # the blobs name the earlier key
-    assert_carried(source.take_over(f'storage "file" {{ path = "{tmp_path}/new" }}', ""), "shamir", "file")
+    assert_converted(source.take_over(f'storage "file" {{ path = "{tmp_path}/new" }}', ""), "shamir", "file")
 
 
 def test_snapshot_with_awskms_is_converted_to_mysql_with_the_same_seal(mariadb, moto, start_source, tmp_path):
     source = start_source(seal=format_aws_seal(moto, moto.make_key()))
     storage = "storage " + format_stanza(mariadb.url, "from_raft", path=str(tmp_path / "new"))
-    assert_carried(source.take_over(storage), "awskms", "mysql")
+    assert_converted(source.take_over(storage), "awskms", "mysql")
 
 
 def test_takeover_accepts_the_key_shares_of_a_source_after_a_rekey_and_a_seal_migration(moto, start_source):
@@ -94,7 +94,7 @@ def test_takeover_accepts_the_key_shares_of_a_source_after_a_rekey_and_a_seal_mi
     nonce = source.post("sys/rekey/init", secret_shares=5, secret_threshold=2)["nonce"]
     source.keys = [source.post("sys/rekey/update", key=key, nonce=nonce) for key in source.keys[:2]][-1]["keys"]
     source.migrate_seal(format_aws_seal(moto, moto.make_key()))
-    assert_carried(source.take_over(seal=""), "shamir", "raft")
+    assert_converted(source.take_over(seal=""), "shamir", "raft")
 
 
 def test_large_consul_listing_is_read_in_several_requests_without_losing_a_key(consul, monkeypatch):

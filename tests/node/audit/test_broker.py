@@ -7,7 +7,7 @@ import json
 import pytest
 from support.harness.node import running_node
 
-from strongroom_node.audit.writer import RecordLost
+from strongroom_node.audit.writer import AuditWriteFailed
 from strongroom_node.sdk import errors
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.path import Path, Where
@@ -25,7 +25,7 @@ class FakeWriter:
         future = WriteFuture()
         entries = [json.loads(body) for _, body in records]
         if any(entry["type"] == self.fails_on for entry in entries) and not is_urgent:
-            future.fail(RecordLost("told to"))
+            future.fail(AuditWriteFailed("told to"))
         else:
             self.entries += entries
             future.resolve(0)

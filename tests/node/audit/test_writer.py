@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongroom_node.audit.writer import RecordLost, SpoolWriter
+from strongroom_node.audit.writer import AuditWriteFailed, SpoolWriter
 
 RECORDS = [("device", b"{}")]
 
@@ -12,7 +12,7 @@ RECORDS = [("device", b"{}")]
 async def test_full_spool_accepts_only_urgent_records():
     written = []
     writer = SpoolWriter(SimpleNamespace(is_full=True, encode_records=list, write=written.extend), list)
-    with pytest.raises(RecordLost):
+    with pytest.raises(AuditWriteFailed):
         await writer.record(RECORDS)
     await writer.record(RECORDS, is_urgent=True)
     assert written == RECORDS
@@ -25,6 +25,6 @@ async def test_failed_write_is_not_acknowledged(is_on_thread):
 
     writer = SpoolWriter(SimpleNamespace(is_full=False, encode_records=list, write=fail, close=list), list)
     writer._sync_speed = SimpleNamespace(is_slow=is_on_thread)
-    with pytest.raises(RecordLost):
+    with pytest.raises(AuditWriteFailed):
         await writer.record(RECORDS)
     await writer.close()

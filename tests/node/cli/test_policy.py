@@ -77,4 +77,4 @@ def test_unknown_capability_error_lists_the_valid_ones(strongroom, vault: FakeVa
     outcome = strongroom("policy", "write", "app", "-", stdin=b'path "x" { capabilities = ["reed"] }')
     assert outcome.code == 2
     assert outcome.err.endswith(f'invalid capability "reed"\n\nCapabilities are: {CAPABILITIES}.\n')
-    assert set(CAPABILITIES.split(", ")) == set(capability.BITS)
+    assert set(CAPABILITIES.split(", ")) == set(capability.BITS_BY_NAME)

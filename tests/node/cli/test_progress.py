@@ -43,7 +43,7 @@ def test_progress_is_printed_every_ten_seconds_without_a_terminal():
         (lambda line, _: line.show_count("Stalled", 1, "keys", 2), "Stalled: 50%, 1 of 2 keys, 10s elapsed"),
         (lambda line, n: line.show_bytes("Sending", n * 10**7, 5 * 10**7), "Sending: 20%, 10.0 MB of 50.0 MB, 1.0 MB/s, 40s left"),
         (lambda line, n: line.show_bar("Decrypting", n / 4), "Decrypting: 25%, 30s left"),
-        (lambda line, _: line.show_wait("Restoring"), "Restoring: 10s elapsed"),
+        (lambda line, _: line.show_elapsed_time("Restoring"), "Restoring: 10s elapsed"),
     ],
 )  # fmt: skip
 def test_progress_line_shows_the_count_the_rate_and_the_remaining_time(show, line):
@@ -69,7 +69,7 @@ def test_progress_line_is_printed_while_the_command_is_blocked():
     log = io.StringIO()
     log.flush = written.set
     with ProgressLine(log, clock) as progress:
-        progress.show_wait("Restoring")
+        progress.show_elapsed_time("Restoring")
         clock.now = 10
         assert written.wait(60)
     assert log.getvalue() == "Restoring: 10s elapsed\n"
@@ -92,7 +92,7 @@ def test_progress_updates_on_a_terminal_are_throttled_except_for_a_new_phase(tmp
 def test_cleared_line_is_not_redrawn_during_a_prompt():
     terminal, clock = Terminal(), FakeClock(0.0)
     progress = ProgressLine(terminal, clock)
-    progress.show_wait("Reading")
+    progress.show_elapsed_time("Reading")
     progress.clear()
     clock.now = 60
     progress.refresh()
@@ -112,7 +112,7 @@ def test_a_broken_pipe_does_not_abort_the_command():
 
     terminal = BrokenTerminal()
     with ProgressLine(terminal) as progress:
-        progress.show_wait("Reading")
+        progress.show_elapsed_time("Reading")
     assert terminal.list_lines() == ["Reading", ""]
 
 
@@ -132,7 +132,7 @@ def test_slow_request_shows_a_waiting_indicator_unless_the_command_shows_its_pro
 def test_progress_is_not_shown_on_a_terminal_until_its_delay_has_elapsed():
     terminal, clock = Terminal(), FakeClock(0.0)
     progress = ProgressLine(terminal, clock, delay_seconds=2)
-    progress.show_wait("Waiting")
+    progress.show_elapsed_time("Waiting")
     clock.now = 2
     progress.refresh()
     assert terminal.list_lines() == ["Waiting: 2s elapsed"]

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from support.fakes.vault import FakeVault
 
-from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
+from strongroom_cluster.archive.layout import ArchiveOrigin, ChecksumAuthenticator
 from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.membership import Members
 from strongroom_node.cli.archive import CorruptArchive, read_archive
@@ -30,7 +30,7 @@ def build_archive() -> bytes:
     backend = InmemBackend()
     backend.apply([(b"logical/%04d" % number, bytes([number % 256]) * 90) for number in range(400)])
     members = Members({"n1": "a:1", "n0": "b:1"})
-    archive = ArchiveWriter(backend.open_read_view(), (77, 5), members, ORIGIN, SumsSealer(bytes(32)))
+    archive = ArchiveWriter(backend.open_read_view(), (77, 5), members, ORIGIN, ChecksumAuthenticator(bytes(32)))
     return b"".join(archive.iter_chunks())
 
 

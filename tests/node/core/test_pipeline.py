@@ -478,7 +478,7 @@ async def test_deposed_node_does_not_run_an_active_only_operation(node, monkeypa
         calls.append(1)
 
     monkeypatch.setattr(
-        node.core, "cluster", SimpleNamespace(gateway=SimpleNamespace(obtain_read_index=depose), step_down=step_down)
+        node.core, "cluster", SimpleNamespace(forwarder=SimpleNamespace(obtain_read_index=depose), step_down=step_down)
     )
     with pytest.raises(NotActive):
         await node.request("update", "sys/step-down")

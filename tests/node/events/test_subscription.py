@@ -245,7 +245,9 @@ async def test_subscription_closes_with_1013_after_a_seal_a_restore_or_a_loss_of
         elif cause == "restored":
             node.core.on_state_replaced()
         else:
-            monkeypatch.setattr("strongroom_node.runtime.core.NodeState", lambda era, _: NodeState(era, True))
+            monkeypatch.setattr(
+                "strongroom_node.runtime.core.NodeState", lambda store_generation, _: NodeState(store_generation, True)
+            )
         assert await subscriber.expect_close() == 1013
 
 

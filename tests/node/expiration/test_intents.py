@@ -140,7 +140,7 @@ async def test_mount_being_disabled_issues_no_lease(harness, owner):
     def raise_not_found():
         raise NotFound("no handler for route")
 
-    harness.require_live = raise_not_found
+    harness.require_mounted = raise_not_found
     for step in (harness.intend(owner).begin(), harness.intend(owner).settle({})):
         with pytest.raises(NotFound):
             await step

@@ -3,11 +3,11 @@ import itertools
 
 import pytest
 
-from strongroom_node.lease_index.time_slices import SLICE_INTERVAL_SECONDS, CommitPipeline, Pacer
+from strongroom_node.lease_index.time_slices import SLICE_INTERVAL_SECONDS, CommitPipeline, SliceRateLimiter
 
 
 async def test_shared_pacer_enforces_its_interval_across_concurrent_tasks(monkeypatch):
-    pacer, starts = Pacer(), []
+    pacer, starts = SliceRateLimiter(), []
     loop, sleep = asyncio.get_running_loop(), asyncio.sleep
     now = 100.0
 

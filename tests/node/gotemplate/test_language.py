@@ -6,7 +6,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.gotemplate import BUILTINS, Budget, Evaluator, FunctionError, Syntax, TemplateError, parse
+from strongroom_node.gotemplate import (
+    BUILTINS,
+    EvaluationBudget,
+    Evaluator,
+    FunctionError,
+    Syntax,
+    TemplateError,
+    parse,
+)
 from strongroom_node.gotemplate.formatting import sprintf
 from strongroom_node.gotemplate.literals import format_float, quote
 from strongroom_node.gotemplate.values import from_bytes
@@ -15,7 +23,7 @@ pytestmark = pytest.mark.integration
 
 
 def render(text, data=None, functions=BUILTINS, syntax=Syntax()):
-    return Evaluator(parse(text, functions, "t", syntax), functions, Budget(10_000)).render(data)
+    return Evaluator(parse(text, functions, "t", syntax), functions, EvaluationBudget(10_000)).render(data)
 
 
 WORDS = [

@@ -9,8 +9,8 @@ from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_node.ha.address_change import find_address_conflicts
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.components import ClusterNodeInfo, CoreHooks
-from strongroom_node.ha.gateway import GatewayHooks
-from strongroom_node.ha.roster import build_own_record
+from strongroom_node.ha.forwarder import ForwarderHooks
+from strongroom_node.ha.node_records import build_own_record
 
 pytestmark = pytest.mark.integration
 
@@ -23,11 +23,11 @@ async def cluster(tmp_path):
     """Yield a single-voter cluster with one learner."""
     store = open_raft_store(tmp_path, RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1"))
     node_info = ClusterNodeInfo("n0", "https://127.0.0.1:2", "https://127.0.0.1:1", "1")
-    gateway_hooks = GatewayHooks(
-        run=NOWHERE, select_node=NOWHERE, is_replayable=NOWHERE, cluster_id=str, wait_for_foreign_index=NOWHERE
+    forwarder_hooks = ForwarderHooks(
+        run=NOWHERE, select_node=NOWHERE, is_replayable=NOWHERE, cluster_id=str, wait_for_other_cluster_index=NOWHERE
     )
     hooks = CoreHooks(
-        gateway=gateway_hooks,
+        forwarder=forwarder_hooks,
         seal_info=NOWHERE,
         get_snapshot_source=NOWHERE,
         get_snapshot_observer=NOWHERE,
@@ -47,7 +47,7 @@ async def cluster(tmp_path):
 async def test_raft_member_address_is_updated_even_if_the_node_record_is_unchanged(cluster) -> None:
     """An earlier attempt, by this or the previous active node, stored the record but failed to change the membership."""
     record = build_own_record("https://127.0.0.1:4", "https://127.0.0.1:5", "1")
-    await cluster.roster.store_record("n1", record)
+    await cluster.node_records.store_record("n1", record)
     await cluster.store_node_record("n1", record)
     assert cluster.log.members.learners == {"n1": "127.0.0.1:5"}
 
@@ -57,7 +57,7 @@ async def test_member_cannot_take_the_address_of_the_active_node(cluster) -> Non
     record = build_own_record("https://127.0.0.1:4", "https://127.0.0.1:1", "1")
     await cluster.store_node_record("n1", record)
     assert cluster.log.members.addresses == {"n0": "127.0.0.1:1", "n1": "127.0.0.1:3"}
-    assert cluster.roster.find("n1").cluster_address == ""
+    assert cluster.node_records.find("n1").cluster_address == ""
 
 
 async def test_member_can_take_the_former_address_of_another_member(cluster) -> None:

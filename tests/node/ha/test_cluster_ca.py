@@ -21,7 +21,7 @@ from strongroom_node.ha.cluster_ca import (
     find_signing_ca,
     is_rotation_due,
 )
-from strongroom_node.ha.roster import NodeRecord
+from strongroom_node.ha.node_records import NodeRecord
 
 DAY = 86_400.0
 NODE = NodeRecord()
@@ -87,7 +87,7 @@ async def test_current_cluster_cas_are_available_after_an_unclean_restart(tmp_pa
     root_key, settings = bytes(range(32)), RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1")
     store = open_raft_store(tmp_path, settings)
     store.bootstrap()
-    await store.enter(None)
+    await store.start_raft(None)
     while not store.log.is_active:
         await store.log.wait_for_change(1.0)
     await store.barrier.keyring.initialize(root_key)

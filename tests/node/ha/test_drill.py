@@ -9,7 +9,7 @@ from support.harness.node import running_node
 from support.harness.polling import wait_until
 
 from strongroom_node.ha import drill
-from strongroom_node.ha.drill import Drills
+from strongroom_node.ha.drill import DrillManager
 from strongroom_node.ha.drill_record import MOUNT_PATH, Standbys
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.system.mounts.entries import build_mount_entry
@@ -28,8 +28,8 @@ class FakeCluster:
         self.barrier, self.log = node.core.store.barrier, node.core.store.log
         self.settings = SimpleNamespace(node_id="n0")
         self.restorer = SimpleNamespace(is_busy=False)
-        self.roster = None
-        self.drills = Drills(self, node.core.mount_manager, node.core.components.mounts.get, node.now)
+        self.node_records = None
+        self.drills = DrillManager(self, node.core.mount_manager, node.core.components.mounts.get, node.now)
 
     def list_standbys(self):
         return Standbys({"n1": "one:8201", "n2": "two:8201"}, 2, self.unhealthy)

@@ -11,8 +11,8 @@ import pytest
 from support.harness.raft_node import running_raft_node
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown
-from strongroom_node.ha import gateway as module
-from strongroom_node.ha.gateway import TERM_FIELD, Gateway, GatewayHooks
+from strongroom_node.ha import forwarder as module
+from strongroom_node.ha.forwarder import TERM_FIELD, ForwarderHooks, RequestForwarder
 from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.response import encode_response
@@ -48,16 +48,16 @@ class Standby:
     def __init__(self, node, before_crash) -> None:
         self._node, self.before_crash = node, before_crash
         self._log = node.store.log
-        self.traceable_term = self._log.active_term
-        boundary = node.core.namespaces.boundary
-        hooks = GatewayHooks(
-            run=boundary.handle,
-            select_node=boundary.select_node,
-            is_replayable=boundary.is_replayable,
+        self.term_if_leader_tags_writes = self._log.active_term
+        namespace_router = node.core.namespaces.router
+        hooks = ForwarderHooks(
+            run=namespace_router.handle,
+            select_node=namespace_router.select_node,
+            is_replayable=namespace_router.is_replayable,
             cluster_id=str,
-            wait_for_foreign_index=node.core.replication.gate.wait_for_foreign_index,
+            wait_for_other_cluster_index=node.core.replication.gate.wait_for_other_cluster_index,
         )
-        self.gateway = Gateway(self, hooks, self._forward, str, node.store.traces)
+        self.forwarder = RequestForwarder(self, hooks, self._forward, str, node.store.traces)
         self.forward_count = 0
 
     def __getattr__(self, name: str):
@@ -71,12 +71,13 @@ class Standby:
         if before_crash is None:
             return pack_response(encode_response(request.id, await self.execute(request)), request.index)
         await before_crash(request)
-        self.traceable_term += 1
-        self._node.store.traces.on_new_leader(self.traceable_term)  # as the first entry of the next leader does
+        self.term_if_leader_tags_writes += 1
+        # The first entry of the next leader makes the same call.
+        self._node.store.traces.on_new_leader(self.term_if_leader_tags_writes)
         raise ForwardOutcomeUnknown("the connection was lost")
 
     async def execute(self, request: Request):
-        return await self._node.core.cluster.gateway.handle_forwarded(request)
+        return await self._node.core.cluster.forwarder.handle_forwarded(request)
 
     async def request(self, operation: str, path: str, data, token: str = ""):
         body = msgspec.json.encode(data)
@@ -84,7 +85,7 @@ class Standby:
             Operation(operation), path, {}, id=random_uuid(), token=token or self._node.token,
             remote_address="127.0.0.1", body=body, unread=defer_forwarded_body(body),
         )  # fmt: skip
-        response = encode_response(request.id, await self.gateway.handle(request))
+        response = encode_response(request.id, await self.forwarder.handle(request))
         return response.status, msgspec.json.decode(response.body)["data"] if response.body else {}, request.index
 
 
@@ -162,7 +163,7 @@ async def test_partially_executed_request_has_an_unknown_outcome(node) -> None:
     with pytest.raises(CommitUnknown):
         await standby.request("update", "kv/data/x", {"data": {}}, created.auth.client_token)
     assert standby.forward_count == 1
-    assert standby.gateway.unknown_outcomes == 1
+    assert standby.forwarder.unknown_outcomes == 1
 
 
 async def test_outcome_is_unknown_without_a_new_leader(node, monkeypatch) -> None:

@@ -13,7 +13,7 @@ from strongroom_node.ha.autopilot import Autopilot
 from strongroom_node.ha.cluster_ca import ClusterCAStore
 from strongroom_node.ha.join.admission import JoinAdmission
 from strongroom_node.ha.members import Membership
-from strongroom_node.ha.roster import NodeRecord, Roster
+from strongroom_node.ha.node_records import NodeRecord, NodeRecordStore
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.errors import NotActive
 from strongroom_storage.seal.shares import SharePlan
@@ -53,11 +53,13 @@ class ActiveNode:
         self.time = 1_700_000_000.0
         self.barrier = barrier
         self.log = FakeLog()
-        self.roster = Roster(barrier, self.now)
-        self.membership = Membership("a", self.log, self.roster)
+        self.node_records = NodeRecordStore(barrier, self.now)
+        self.membership = Membership("a", self.log, self.node_records)
         self.ca_store = ClusterCAStore(barrier, self.now)
         seal = SimpleNamespace(build_join_record=lambda: ("shamir", SharePlan(1, 1), b""))
-        self.admission = JoinAdmission(barrier, self.log, self.membership, self.ca_store, self.roster, seal, self.now)
+        self.admission = JoinAdmission(
+            barrier, self.log, self.membership, self.ca_store, self.node_records, seal, self.now
+        )
 
     def now(self):
         return self.time
@@ -88,7 +90,7 @@ async def test_node_is_added_only_with_a_valid_proof_and_only_as_a_learner(activ
     challenge, proof = active.solve(NEW_NODE)
     with pytest.raises(BadRequest, match="response is invalid"):
         await active.admission.admit_node(NEW_NODE, challenge, base64.b64encode(bytes(32)).decode())
-    assert (active.log.history, active.roster.all()) == ([], {})
+    assert (active.log.history, active.node_records.all()) == ([], {})
     assert (await active.admission.admit_node(NEW_NODE, challenge, proof))["grant"]
     assert "new" in active.log.members.learners
 
@@ -106,7 +108,7 @@ async def test_rekey_invalidates_the_join_key_and_its_challenges(active):
 async def test_join_with_the_id_of_a_responding_voter_changes_nothing(active):
     with pytest.raises(BadRequest, match="responded recently"):
         await active.join(JoinCandidate("b", "other:8201"))
-    assert (active.log.history, active.roster.all()) == ([], {})
+    assert (active.log.history, active.node_records.all()) == ([], {})
 
 
 @pytest.mark.parametrize("node_id", ["b", "x"])
@@ -142,7 +144,7 @@ async def test_no_node_joins_or_changes_its_voter_status_during_a_restore(active
     for change in (active.membership.promote, active.membership.demote):
         with pytest.raises(Unavailable, match="being restored"):
             await change("b")
-    assert (active.log.history, active.roster.all()) == ([], {})
+    assert (active.log.history, active.node_records.all()) == ([], {})
 
 
 async def test_voter_status_of_a_non_member_cannot_be_changed(active):
@@ -160,15 +162,15 @@ async def test_active_node_never_removes_or_demotes_itself(active, operation, vo
     active.log.has_successor = has_successor
     with pytest.raises(error):
         await getattr(active.membership, operation)("a")
-    assert (active.log.history, active.roster.all()) == ([], {})
+    assert (active.log.history, active.node_records.all()) == ([], {})
 
 
 async def test_autopilot_never_promotes_a_non_voter_or_a_demoted_node_even_if_it_reports_non_voter_false(active):
     await active.join(JoinCandidate("reader", "reader:8201", non_voter=True))
     await active.membership.demote("c")
     for node_id in ("reader", "c"):
-        await active.roster.store_record(node_id, NodeRecord(version="2", non_voter=False))
-    autopilot = Autopilot(active.barrier, active.log, active.membership, active.roster, active.now, active.now)
+        await active.node_records.store_record(node_id, NodeRecord(version="2", non_voter=False))
+    autopilot = Autopilot(active.barrier, active.log, active.membership, active.node_records, active.now, active.now)
     for _ in range(5):
         await autopilot._reconcile_members()
         active.time += 60

@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
+from strongroom_node.ha.node_records import NodeRecord, decode_echo
 from strongroom_node.ha.node_status import STALE_SECONDS, NodeStatus, StatusTracker, encode_echo
-from strongroom_node.ha.roster import NodeRecord, decode_echo
 
 RECORD = NodeRecord(hostname="b")
 

@@ -12,7 +12,7 @@ from multidict import CIMultiDict, CIMultiDictProxy
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_node.ha import wire
 from strongroom_node.ha.wire import (
-    WireInvalid,
+    ForwardedMessageInvalid,
     convert_to_legacy_ceremony,
     decode_request,
     encode_request,
@@ -154,20 +154,20 @@ def test_repr_hides_secrets() -> None:
 @given(st.binary(max_size=80))
 @settings(max_examples=200)
 def test_arbitrary_bytes_decode_or_raise_wire_invalid(data: bytes) -> None:
-    with contextlib.suppress(WireInvalid):
+    with contextlib.suppress(ForwardedMessageInvalid):
         decode_request(data)
 
 
 def test_request_with_wrong_field_types_is_rejected() -> None:
     fields = msgpack.unpackb(encode_request(Request(Operation.READ, "p")))
     for position in range(len(fields)):
-        with pytest.raises(WireInvalid):
+        with pytest.raises(ForwardedMessageInvalid):
             decode_request(msgpack.packb([*fields[:position], [[[1]], {"a": 1}], *fields[position + 1 :]]))
-    with pytest.raises(WireInvalid):
+    with pytest.raises(ForwardedMessageInvalid):
         decode_request(msgpack.packb(fields[:-1]))
     bad_body = [*fields]
     bad_body[2], bad_body[10] = None, b"[1]"
-    with pytest.raises(WireInvalid):
+    with pytest.raises(ForwardedMessageInvalid):
         decode_request(msgpack.packb(bad_body))
 
 
@@ -176,12 +176,12 @@ def test_unencodable_or_oversized_request_is_rejected(monkeypatch) -> None:
     for _ in range(5000):
         deep = [deep]
     for value in ("\ud800", 1 << 70, deep):
-        with pytest.raises(WireInvalid):
+        with pytest.raises(ForwardedMessageInvalid):
             encode_request(Request(Operation.READ, "p", {"a": value}))
     monkeypatch.setattr(wire, "PAYLOAD_BYTES_MAX", 200)
-    with pytest.raises(WireInvalid):
+    with pytest.raises(ForwardedMessageInvalid):
         encode_request(Request(Operation.UPDATE, "p", {"a": "x" * 200}))
-    with pytest.raises(WireInvalid):
+    with pytest.raises(ForwardedMessageInvalid):
         decode_request(bytes(201))
 
 
@@ -223,5 +223,5 @@ BAD_HEADERS = (
 
 @pytest.mark.parametrize("header", BAD_HEADERS)
 def test_response_with_an_invalid_status_or_index_is_rejected(header) -> None:
-    with pytest.raises(WireInvalid):
+    with pytest.raises(ForwardedMessageInvalid):
         unpack_response(ForwardedResponse(header, b""))

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from strongroom_node.http.cors import evaluate_cors
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.settings import CORSSettings
 
 SETTINGS = CORSSettings(("https://a.test", "https://b.test"))
@@ -19,12 +19,12 @@ def evaluate(origin, **headers):
     "origin", ["https://a.test.evil", "https://a.tes", "http://a.test", "http://v.test.evil", "https://v.test", "null"]
 )
 def test_origin_must_match_exactly(origin):
-    with pytest.raises(WireError):
+    with pytest.raises(HTTPLayerError):
         evaluate(origin)
 
 
 def test_sec_fetch_site_same_site_is_not_treated_as_same_origin():
-    with pytest.raises(WireError):
+    with pytest.raises(HTTPLayerError):
         evaluate("http://v.test", **{"Sec-Fetch-Site": "same-site"})
 
 

@@ -10,7 +10,7 @@ from support.harness.edge import decode_body, edge, message
 from support.harness.node import running_node
 
 from strongroom_node.http.decode import build_request, extract_token, parse_query, split_target
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.fields import FORM_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits, ListenerSettings
 from strongroom_node.http.wire.head import RequestHead
@@ -20,7 +20,7 @@ FORM = "application/x-www-form-urlencoded"
 
 
 def get_error_status(call, *arguments):
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(HTTPLayerError) as raised:
         call(*arguments)
     return raised.value.status
 
@@ -131,7 +131,7 @@ def test_invalid_json_body_is_rejected(body):
 
 def test_errors_do_not_quote_the_body():
     for body in (b'{"password":"hunter2"', b'{"password":hunter2}', b'["hunter2"]', b'{"a":"hunter2\xff"}'):
-        with pytest.raises(WireError) as raised:
+        with pytest.raises(HTTPLayerError) as raised:
             decode_body(body, "", LIMITS)
         assert "hunter2" not in str(raised.value)
 
@@ -299,7 +299,7 @@ def expect_400(error):
 def test_arbitrary_target_decodes_to_a_safe_path_or_is_rejected_with_400(target):
     try:
         path, _ = split_target(target)
-    except WireError as error:
+    except HTTPLayerError as error:
         expect_400(error)
         return
     assert path.startswith("/")
@@ -311,7 +311,7 @@ def test_arbitrary_target_decodes_to_a_safe_path_or_is_rejected_with_400(target)
 def test_arbitrary_body_decodes_to_a_dict_or_is_rejected_with_400(body, content_type):
     try:
         assert isinstance(decode_body(body, content_type, JSONLimits(3, 5, 5)), dict)
-    except WireError as error:
+    except HTTPLayerError as error:
         expect_400(error)
 
 

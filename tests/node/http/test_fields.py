@@ -5,7 +5,7 @@ import time
 import pytest
 from support.harness.edge import decode_body
 
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.fields import decode_unauthenticated_body
 from strongroom_node.http.forms import UNAUTHENTICATED_BYTES_MAX as FORM_BYTES_MAX
 from strongroom_node.http.json_limits import UNAUTHENTICATED_BYTES_MAX
@@ -60,7 +60,7 @@ def measure_decoding(body, content_type):
         before = time.thread_time()
         try:
             decode_unauthenticated_body(body, content_type)
-        except WireError as error:
+        except HTTPLayerError as error:
             assert error.status == 400  # noqa: PT017  -- some are taken, some refused, none too slowly
         durations.append(time.thread_time() - before)
     return min(durations)
@@ -78,7 +78,7 @@ def test_worst_case_unauthenticated_bodies_decode_in_milliseconds(body, content_
 
 def test_large_unauthenticated_body_cannot_have_many_entries():
     assert decode_unauthenticated_body(build_list_body(b"9" * 9), "")
-    with pytest.raises(WireError, match="entries in a large unauthenticated request"):
+    with pytest.raises(HTTPLayerError, match="entries in a large unauthenticated request"):
         decode_unauthenticated_body(build_list_body(b"9" * 20), "")
 
 
@@ -87,7 +87,7 @@ def test_oversized_body_is_rejected_only_without_a_token():
         (b'{"a":"' + b"x" * UNAUTHENTICATED_BYTES_MAX + b'"}', ""),
         (b"a=" + b"x" * FORM_BYTES_MAX, FORM),
     ):
-        with pytest.raises(WireError) as raised:
+        with pytest.raises(HTTPLayerError) as raised:
             decode_unauthenticated_body(body, content_type)
         assert raised.value.status == 413
         assert decode_body(body, content_type, JSONLimits())["a"]
@@ -110,7 +110,7 @@ def test_json_fractions_decode_as_floats_but_as_strings_in_unauthenticated_reque
     ],
 )
 def test_invalid_json_is_rejected_with_its_reason(body, reason):
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(HTTPLayerError) as raised:
         decode_body(body, "", JSONLimits())
     assert raised.value.messages == (f"failed to decode JSON input: {reason}",)
 

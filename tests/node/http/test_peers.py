@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
-from strongroom_node.ha.gateway import KIND, TERM_FIELD
+from strongroom_node.ha.forwarder import KIND, TERM_FIELD
 from strongroom_node.ha.wire import encode_request
 from strongroom_node.http.peers import PeerRequestHandler
 from strongroom_node.sdk.request import Operation, Request
@@ -20,7 +20,7 @@ class FakeCore:
         self.is_active = is_active
         self.error = error
         self.requests = []
-        self.cluster = SimpleNamespace(peer_handlers=self, gateway=self)
+        self.cluster = SimpleNamespace(peer_handlers=self, forwarder=self)
         self.dispatcher = self
 
     async def handle_forwarded(self, request):

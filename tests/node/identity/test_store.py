@@ -312,7 +312,7 @@ async def test_alias_renamed_by_an_operator_is_case_sensitive_unless_the_user_ty
 
     def rename(tx):
         entity = entities.get(tx, entity_id)
-        alias = msgspec.structs.replace(entity.aliases[0], name="chief", spelling="")
+        alias = msgspec.structs.replace(entity.aliases[0], name="chief", exact_case_name="")
         entities.put_alias(tx, entity, alias, identity.now())
 
     await run_in_transaction(identity, rename)

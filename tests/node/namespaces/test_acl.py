@@ -33,7 +33,11 @@ def allow(path, *capabilities):
 
 async def test_same_rules_apply_to_all_keys_under_a_prefix_only_if_they_do_in_every_namespace_acl(build_acl):
     acl = await build_acl(allow("a/kv/home/x", "deny"), allow("kv/group/x", "deny"))
-    assert [acl.is_uniform(f"kv/{name}/") for name in ("home", "group", "other")] == [False, False, True]
+    assert [acl.has_same_rules_for_children(f"kv/{name}/") for name in ("home", "group", "other")] == [
+        False,
+        False,
+        True,
+    ]
 
 
 async def test_grant_in_either_namespace_acl_makes_a_mount_accessible(build_acl):

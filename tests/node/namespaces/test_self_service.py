@@ -10,7 +10,7 @@ from support.harness.namespaces import create_namespaces, create_token
 from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied, TooManyRequests
 from strongroom_node.system.events.watch import NAMESPACES_MAX
 from strongroom_node.watch import registry
-from strongroom_node.watch.protocol import LOCKED
+from strongroom_node.watch.protocol import NAMESPACE_LOCKED
 
 DENIED = "permission denied"
 
@@ -71,7 +71,7 @@ async def test_a_watch_needs_the_permission_in_the_namespace_of_the_path(node):
 async def test_locking_or_deleting_a_namespace_terminates_its_watches(node):
     inside, above = await start_watch(node, "a/c/", "root", "kv/x"), await start_watch(node, "", "root", "a/kv/x")
     await node.request("update", "sys/namespaces/api-lock/lock/a")
-    assert ((await inside)["ended"], (await above)["refused"]) == (LOCKED, {"a/kv/x": DENIED})
+    assert ((await inside)["ended"], (await above)["refused"]) == (NAMESPACE_LOCKED, {"a/kv/x": DENIED})
     assert isinstance(await node.expect_error("update", "sys/explain", path="a/kv/x"), NamespaceLocked)
     deleted = await start_watch(node, "b/", "root", "kv/x")
     await node.request("delete", "sys/namespaces/b")

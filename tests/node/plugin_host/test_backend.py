@@ -210,7 +210,7 @@ async def test_request_that_crashes_the_plugin_is_not_retried(node):
     assert len((await node.request("list", "fake/items/exits")).data["keys"]) == 1
     request = Request(Operation.READ, "fake/describe", token="root")
     await node.core.dispatcher.handle(request)
-    assert request.has_effect  # so the gateway does not forward it again
+    assert request.has_effect  # so the forwarder does not forward it again
 
 
 async def test_failed_call_does_not_hang_if_the_health_check_is_cancelled_before_starting(node, monkeypatch):
@@ -243,9 +243,9 @@ async def test_plugin_cannot_write_to_storage_after_a_leadership_change_or_once_
     entry = EntryMessage(StorageEntry("a", b"{}"))
     await put(entry)
     for target, name, value in [
-        (type(node.core.store.log), "era", 99),
+        (type(node.core.store.log), "store_generation", 99),
         (type(node.core.store.log), "is_active", False),
-        (node.core.cluster, "gateway", SimpleNamespace(active_term=2)),
+        (node.core.cluster, "forwarder", SimpleNamespace(active_term=2)),
         (node.core.store.barrier.fence, "prefixes", ()),
         (components.mounts, "get_by_accessor", lambda _: None),
     ]:

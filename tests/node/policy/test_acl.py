@@ -9,7 +9,7 @@ from support.suites.acl_oracle import oracle_capabilities
 
 from strongroom_node.policy import capability, segments
 from strongroom_node.policy.acl import PolicySet, compile_policies
-from strongroom_node.policy.builtin import BUILTIN_TEXTS
+from strongroom_node.policy.builtin import BUILTIN_POLICY_TEXTS
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.policy.template import IdentityContext
@@ -45,7 +45,7 @@ NAMES = st.sets(st.sampled_from(["read", "list", "create", "deny", "sudo", "upda
 @example([("a*", {"deny"}), ("a/b/*", {"list"})], "a/b/")
 def test_acl_matches_the_reference_model(rules, path):
     policies = [
-        Policy(f"p{n}", (PathRule(pattern, sum(capability.BITS[name] for name in names)),))
+        Policy(f"p{n}", (PathRule(pattern, sum(capability.BITS_BY_NAME[name] for name in names)),))
         for n, (pattern, names) in enumerate(rules)
     ]
     acl = compile_policies(policies)
@@ -67,7 +67,8 @@ GRANTS = st.sets(st.sampled_from(["read", "list"]), min_size=1)
 @given(st.lists(st.tuples(PATTERN, GRANTS), max_size=6), PATH.map(lambda p: p.strip("/") + "/"), PATH)
 def test_capability_below_a_mount_gives_mount_access(rules, mount, below):
     policies = [
-        Policy("p", (PathRule(pattern, sum(capability.BITS[name] for name in names)),)) for pattern, names in rules
+        Policy("p", (PathRule(pattern, sum(capability.BITS_BY_NAME[name] for name in names)),))
+        for pattern, names in rules
     ]
     acl = compile_policies(policies)
     if mount != "/" and acl.capabilities(mount + below) != ["deny"]:
@@ -147,7 +148,7 @@ def test_root_policy_allows_everything_and_the_help_operation_needs_no_rule():
     root = compile_policies([Policy("root", ())])
     assert root.check(Operation.DELETE, "anything").sudo
     assert root.capabilities("x") == ["root"]
-    assert root.describe_resultant() == {"root": True}
+    assert root.describe_resultant_acl() == {"root": True}
     assert root.has_mount_access("kv/")
     empty = compile_policies([])
     assert empty.check(Operation.HELP, "sys/mounts").allowed
@@ -266,7 +267,7 @@ def test_resultant_acl_lists_exact_and_glob_paths():
     acl = compile_acl(
         format_rule("mira/x", "read", "list") + format_rule("mira/g/*", "create") + format_rule("no", "deny") + plus
     )
-    assert acl.describe_resultant() == {
+    assert acl.describe_resultant_acl() == {
         "root": False,
         "exact_paths": {"mira/x": {"capabilities": ["list", "read"]}, "no": {"capabilities": ["deny"]}},
         "glob_paths": {
@@ -341,7 +342,11 @@ def test_check_cost_is_independent_of_the_number_of_matching_rules():
         prefix = "kv/" + "a/" * 9
         assert acl.find_permission(Operation.READ, prefix + "x").pattern == prefix + "+"
         return count_calls(
-            lambda: (acl.capabilities(prefix + "x"), acl.is_uniform(prefix), acl.may_grant_below(prefix))
+            lambda: (
+                acl.capabilities(prefix + "x"),
+                acl.has_same_rules_for_children(prefix),
+                acl.may_grant_below(prefix),
+            )
         )
 
     assert count_steps(512) == count_steps(2)
@@ -351,7 +356,7 @@ def test_check_cost_is_independent_of_the_number_of_matching_rules():
 def test_acl_result_does_not_depend_on_the_block_size_for_rules_with_plus_wildcards(rules, path):
     def decide():
         acl = compile_acl(*(format_rule(pattern, *names) for pattern, names in rules))
-        return acl.capabilities(path), acl.is_uniform(path + "/"), acl.has_mount_access(path + "/")
+        return acl.capabilities(path), acl.has_same_rules_for_children(path + "/"), acl.has_mount_access(path + "/")
 
     expected = decide()
     with pytest.MonkeyPatch.context() as patch:
@@ -390,7 +395,7 @@ def test_templated_rule_merges_with_an_equal_literal_rule():
 
 
 def test_default_policy_grants_the_same_as_in_vault():
-    acl = compile_acl(BUILTIN_TEXTS["default"])
+    acl = compile_acl(BUILTIN_POLICY_TEXTS["default"])
     expected = {
         "auth/token/create": ["deny"],
         "auth/token/lookup-self": ["read"],

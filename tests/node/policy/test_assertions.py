@@ -8,7 +8,7 @@ from support.harness.node import running_node
 
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
-from strongroom_node.policy.assertions import TestsInvalid, run_policy_tests
+from strongroom_node.policy.assertions import PolicyTestsInvalid, run_policy_tests
 from strongroom_node.sdk.errors import BadRequest
 
 APP = """path "secret/data/app/*" { capabilities = ["read", "create"] }
@@ -67,12 +67,12 @@ def test_policy_tests_can_be_written_in_json():
     ],
 )
 def test_invalid_test_file_is_an_error_and_never_passes(text, message):
-    with pytest.raises(TestsInvalid, match=message):
+    with pytest.raises(PolicyTestsInvalid, match=message):
         run_policy_tests({"app.hcl": APP, "t.hcl": text}, 0)
 
 
 def test_two_policies_with_one_name_are_rejected():
-    with pytest.raises(TestsInvalid, match=r"b/App.json: .* already exists in a/app.hcl"):
+    with pytest.raises(PolicyTestsInvalid, match=r"b/App.json: .* already exists in a/app.hcl"):
         run_policy_tests({"a/app.hcl": APP, "b/App.json": "{}", "t.hcl": PASSING}, 0)
 
 

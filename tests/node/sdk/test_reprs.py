@@ -4,7 +4,7 @@ import pytest
 
 from strongroom_node.core.ceremonies.endpoints import CeremonyRequest
 from strongroom_node.identity.mfa.records import DuoSettings, OktaSettings, PingIDSettings
-from strongroom_node.identity.mfa.services.service import ServiceUser
+from strongroom_node.identity.mfa.services.service import MFAServiceUser
 from strongroom_node.sdk.crypto.certificates import Block
 from strongroom_node.seals.transit.client import TransitResponse
 
@@ -14,7 +14,7 @@ from strongroom_node.seals.transit.client import TransitResponse
     [
         CeremonyRequest("POST", {"key": "hidden"}, is_authorized=False),
         Block("PRIVATE KEY", b"hidden"),
-        ServiceUser("ann", "127.0.0.1", "hidden"),
+        MFAServiceUser("ann", "127.0.0.1", "hidden"),
         DuoSettings(secret_key="hidden", integration_key="hidden", api_hostname="duo.example"),
         OktaSettings(org_name="acme", api_token="hidden"),
         PingIDSettings(key=b"hidden", token="hidden", org_alias="acme", idp_url="https://ping.example"),

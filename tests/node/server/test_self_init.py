@@ -14,7 +14,7 @@ from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.bodies import InitBody
 from strongroom_node.core.ceremonies.unseal import ShareUnsealer
-from strongroom_node.ha.join.founder import NodeReport, NodeState
+from strongroom_node.ha.join.bootstrap_election import NodeReport, NodeState
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.server.diagnosis import CHECKS, diagnose

@@ -5,7 +5,7 @@ import os
 import pytest
 from msgspec.structs import replace
 
-from strongroom_cluster.shipping.envelope import KEYS_BYTES, LinkKeys
+from strongroom_cluster.shipping.envelope import LINK_KEYS_BYTES, LinkKeys
 from strongroom_cluster.shipping.timelines import Position
 from strongroom_node.sites import sender
 from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected
@@ -17,7 +17,7 @@ from strongroom_node.sites.messages import (
     CopyRequest,
     LossReportRequest,
     Pull,
-    Shipment,
+    PullResponse,
     UsageReport,
     decode_token,
 )
@@ -25,7 +25,7 @@ from strongroom_node.sites.state import Link
 
 pytestmark = pytest.mark.integration
 
-RESPONSE_TYPES = {Pull: Shipment, CopyRequest: CopyPart}
+RESPONSE_TYPES = {Pull: PullResponse, CopyRequest: CopyPart}
 
 
 class Peer:
@@ -34,7 +34,7 @@ class Peer:
     def __init__(self, pair, token):
         self.client = pair.west.core.replication.client
         self.activation = Activate(token.secret)
-        private_keys = os.urandom(KEYS_BYTES)
+        private_keys = os.urandom(LINK_KEYS_BYTES)
         self.link = Link(
             id="east",
             own_id=token.secondary_id,

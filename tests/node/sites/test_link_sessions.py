@@ -8,7 +8,7 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.shipping import session as session_module
-from strongroom_cluster.shipping.envelope import KEYS_BYTES, REQUEST, RESPONSE, SESSION_VERSION, LinkKeys
+from strongroom_cluster.shipping.envelope import LINK_KEYS_BYTES, REQUEST, RESPONSE, SESSION_VERSION, LinkKeys
 from strongroom_cluster.shipping.session import KeyAgreement
 from strongroom_cluster.shipping.timelines import Position, Timeline
 from strongroom_node.sdk.errors import BadRequest, Sealed
@@ -23,7 +23,7 @@ from strongroom_node.sites.messages import (
     LinkResponse,
     LossReportRequest,
     Pull,
-    Shipment,
+    PullResponse,
     UsageReport,
     decode_token,
 )
@@ -39,7 +39,7 @@ class Peer:
         self.east = pair.east
         self.client = pair.west.core.replication.client
         self.site_status = pair.west.core.replication.context.build_site_status()
-        private_keys = os.urandom(KEYS_BYTES)
+        private_keys = os.urandom(LINK_KEYS_BYTES)
         self.keys = LinkKeys(private_keys)
         self.link = Link(
             id="east",
@@ -55,7 +55,7 @@ class Peer:
     async def call(self, body):
         """Return the kind of envelope of each message that the client needed for a request."""
         self.envelopes = []
-        await self.client.call(self.link, body, Shipment if isinstance(body, Pull) else Acknowledgment)
+        await self.client.call(self.link, body, PullResponse if isinstance(body, Pull) else Acknowledgment)
         return self.envelopes
 
     async def send(self, body, session=None, key_share=b""):

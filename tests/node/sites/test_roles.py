@@ -30,7 +30,7 @@ async def create_token(site, parent=None, **data):
 async def reconnect(pair, primary):
     """End the partition, and return the loss report once the new primary has it."""
     pair.is_partitioned = False
-    await pair.until(lambda: primary.core.replication.store.state.merged_report)
+    await pair.until(lambda: primary.core.replication.store.state.merged_loss_report_id)
     return await primary.read(LOST)
 
 

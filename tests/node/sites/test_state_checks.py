@@ -14,10 +14,10 @@ from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.sites.admission import CoreSiteGate
 from strongroom_node.sites.fencing import apply_peer_status, is_superseded
 from strongroom_node.sites.link_server import TOKEN_USED, UNKNOWN_LINK, LinkServer
-from strongroom_node.sites.messages import Activate, Announce, LinkRequest, Shipment, SiteStatus
+from strongroom_node.sites.messages import Activate, Announce, LinkRequest, PullResponse, SiteStatus
 from strongroom_node.sites.receiver import LogReceiver
 from strongroom_node.sites.roles import promote
-from strongroom_node.sites.state import Link, Phase, Progress, SiteState
+from strongroom_node.sites.state import Link, Phase, ReplicationProgress, SiteState
 
 NOW = 1000.0
 FIRST = Timeline(1, Position("east"))
@@ -29,11 +29,11 @@ PENDING = replace(LINK, peer_keys=b"", secret_hash=hashlib.sha256(b"secret").dig
 class MemorySiteStore:
     """A site's records, whose writes are applied at once."""
 
-    is_applying = False
+    is_applying_remote_writes = False
 
     def __init__(self, state):
         self.state = state
-        self.progress = Progress()
+        self.progress = ReplicationProgress()
         self.on_changed = []
 
     def read_latest(self):
@@ -60,7 +60,7 @@ def create_site(phase, link=LINK, **fields):
         cluster_format=3,
         caught_up_at=-math.inf,
         now=lambda: NOW,
-        get_contact=lambda _link_id: SimpleNamespace(),
+        get_link_status=lambda _link_id: SimpleNamespace(),
         get_keyring=lambda: None,
         count_encryptions=lambda: 0,
         build_end_position=lambda: Position("east", 9),
@@ -78,7 +78,7 @@ def build_site_status(*timelines, phase=Phase.RUNNING):
 
 def create_gate(site, rule=OnSecondary.DEFAULT, *, knows_later_timeline=False):
     declaration = SimpleNamespace(on_secondary=rule, on_secondary_write=None)
-    router = SimpleNamespace(find_built_in=lambda _path, _operation: declaration)
+    router = SimpleNamespace(find_built_in_declaration=lambda _path, _operation: declaration)
     site.namespaces = SimpleNamespace(root=SimpleNamespace(components=SimpleNamespace(router=router)))
     return CoreSiteGate(site, SimpleNamespace(knows_later_timeline=knows_later_timeline), None)
 
@@ -107,7 +107,7 @@ async def test_former_primary_becomes_a_secondary_without_a_full_copy_only_after
     await apply_peer_status(site, LINK, build_site_status(FIRST, latest))
     state = site.store.state
     assert state.phase is expected
-    assert state.needs_snapshot == state.needs_report == (expected is Phase.FENCED)
+    assert state.needs_snapshot == state.needs_loss_report == (expected is Phase.FENCED)
 
 
 @pytest.mark.parametrize("link", [None, replace(LINK, peer_keys=b"successor")], ids=["revoked", "ID reused"])
@@ -142,9 +142,9 @@ async def test_activation_deletes_the_activation_secret_and_keeps_the_configured
 
 @pytest.mark.parametrize(("merged", "offered"), [("current", ""), ("earlier", "current")])
 async def test_loss_report_is_resent_until_the_peer_has_merged_that_report(merged, offered):
-    site = create_site(Phase.FENCED, own_report="current")
+    site = create_site(Phase.FENCED, offered_loss_report_id="current")
     await LinkServer(site, None)._dispatch(LINK, LinkRequest(b"", b"", build_site_status(), Announce(merged)))
-    assert site.store.state.own_report == offered
+    assert site.store.state.offered_loss_report_id == offered
 
 
 async def test_replay_nonce_of_one_link_is_invalid_on_another():
@@ -207,29 +207,29 @@ async def test_primary_issues_no_operation_token():
         await create_gate(create_site(Phase.RUNNING)).create_operation_token()
 
 
-async def pull(site, shipment, meanwhile=lambda: None):
+async def pull(site, pull_response, meanwhile=lambda: None):
     async def call(*_arguments):
         meanwhile()
-        return shipment, build_site_status(FIRST)
+        return pull_response, build_site_status(FIRST)
 
     return await LogReceiver(site, SimpleNamespace(call=call)).pull(LINK, may_wait=False)
 
 
-SHIPMENT = Shipment("commands", position=Position("west", 5), is_complete=True, phase=Phase.RUNNING, time=NOW)
+PULL_RESPONSE = PullResponse("commands", position=Position("west", 5), is_complete=True, phase=Phase.RUNNING, time=NOW)
 
 
 @pytest.mark.parametrize("is_complete", [False, True])
-async def test_only_a_shipment_that_reaches_the_end_of_the_log_resets_the_staleness_of_a_secondary(is_complete):
+async def test_only_a_pull_that_reaches_the_end_of_the_log_resets_the_staleness_of_a_secondary(is_complete):
     site = create_site(Phase.STREAMING)
-    await pull(site, replace(SHIPMENT, is_complete=is_complete))
-    assert site.store.progress == Progress(SHIPMENT.position, NOW if is_complete else 0.0)
+    await pull(site, replace(PULL_RESPONSE, is_complete=is_complete))
+    assert site.store.progress == ReplicationProgress(PULL_RESPONSE.position, NOW if is_complete else 0.0)
     assert math.isfinite(site.caught_up_at) == is_complete
 
 
 async def test_staleness_is_measured_from_when_the_pull_was_sent(monkeypatch):
     site, times = create_site(Phase.STREAMING), [1.0]
     monkeypatch.setattr("strongroom_node.sites.receiver.time", SimpleNamespace(monotonic=lambda: times[-1]))
-    await pull(site, SHIPMENT, lambda: times.append(2.0))
+    await pull(site, PULL_RESPONSE, lambda: times.append(2.0))
     assert site.caught_up_at == 1.0
 
 
@@ -238,15 +238,15 @@ async def test_staleness_is_measured_from_when_the_pull_was_sent(monkeypatch):
     [({"phase": Phase.RUNNING}, 0), ({"links": {"west": replace(LINK, peer_keys=b"new")}}, 0), ({}, 7)],
     ids=["promoted", "other primary", "other position"],
 )
-async def test_shipment_and_its_keyring_are_discarded_if_the_replication_state_changed_during_the_pull(fields, index):
+async def test_pulled_commands_and_keyring_are_discarded_if_replication_state_changed_during_the_pull(fields, index):
     site = create_site(Phase.STREAMING)
     site.adopt_keyring = lambda _keyring: pytest.fail("the keyring was adopted")
 
     def change():
         site.store.state = replace(site.store.state, **fields)
-        site.store.progress = Progress(Position(index=index))
+        site.store.progress = ReplicationProgress(Position(index=index))
 
-    assert not (await pull(site, replace(SHIPMENT, keyring=b"next"), change)).is_complete
+    assert not (await pull(site, replace(PULL_RESPONSE, keyring=b"next"), change)).is_complete
     assert (site.store.progress.position.index, site.caught_up_at) == (index, -math.inf)
 
 

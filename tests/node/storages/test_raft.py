@@ -35,7 +35,7 @@ async def test_data_directory_is_not_opened_with_another_node_id(tmp_path):
     await unused.close()
     store = open_node_store(tmp_path, "one")  # the first ID was never a member, so it can change
     store.bootstrap()
-    await store.enter(None)
+    await store.start_raft(None)
     if not store.log.is_active:
         await store.log.wait_for_change(20)
     await store.close()

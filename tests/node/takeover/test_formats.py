@@ -22,14 +22,14 @@ def test_unread_json_fields_are_reported_unless_they_have_a_go_zero_value():
     text = b'{"ttl":0,"TTL":2000000000,"at":"0001-01-01T00:00:00Z","n":%d,"a":{"b":1,"c":{"d":""}},"e":true}' % 7**1400
     fields = JSONFields.decode(text)
     assert (fields.seconds("ttl", "TTL"), fields.integer("n"), fields.object("a").integer("b")) == (2, 7**1400, 1)
-    fields.ignore_default("e", False)
-    assert sorted(fields.iter_unread()) == ["a.c", "e"]
+    fields.ignore_if_default("e", False)
+    assert sorted(fields.iter_unread_fields()) == ["a.c", "e"]
 
 
 def test_unread_protobuf_fields_are_reported_at_any_depth():
     fields = ProtobufFields(encode_protobuf({1: -1, 2: {1: "a", 9: 1}, 3: 0, 400: "x"}))
     assert (fields.integer(1), fields.message(2).text(1)) == (-1, "a")
-    assert sorted(fields.iter_unread()) == ["2.9", "400"]
+    assert sorted(fields.iter_unread_fields()) == ["2.9", "400"]
 
 
 def test_snappy_decodes_a_copy_that_overlaps_its_output():

@@ -66,11 +66,11 @@ def test_signal_during_the_commit_is_ignored(command, storage, tmp_path, monkeyp
 
 
 def test_failure_of_the_last_write_leaves_the_directory_empty(command, tmp_path, monkeypatch):
-    def write_and_fail(self, *, is_clean, write=StoreDirectory.write_marker):
+    def write_and_fail(self, *, is_clean, write=StoreDirectory.write_state_marker):
         write(self, is_clean=is_clean)
         raise OSError("the directory cannot be synced")
 
-    monkeypatch.setattr(StoreDirectory, "write_marker", write_and_fail)
+    monkeypatch.setattr(StoreDirectory, "write_state_marker", write_and_fail)
     assert command("-yes")[0] == 1
     assert [path.name for path in (tmp_path / "data").iterdir()] == ["lock"]
 

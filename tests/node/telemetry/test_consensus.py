@@ -31,7 +31,7 @@ class Autopilot:
 async def node(tmp_path):
     store = open_raft_store(tmp_path, RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1"))
     store.bootstrap()
-    await store.enter(None)
+    await store.start_raft(None)
     async with asyncio.timeout(60):
         while not store.log.is_active:
             await asyncio.sleep(0.01)
@@ -40,7 +40,7 @@ async def node(tmp_path):
         store=store,
         autopilot=Autopilot(),
         auto_snapshots=SimpleNamespace(names=list),
-        gateway=SimpleNamespace(unknown_outcomes=3),
+        forwarder=SimpleNamespace(unknown_outcomes=3),
         is_active=True,
     )
     await store.close()

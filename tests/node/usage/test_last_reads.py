@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from support.harness.node import running_node
 
-from strongroom_node.usage.last_reads import OVERFLOW, LastReads, SecretID
+from strongroom_node.usage.last_reads import OVERFLOW_PLACEHOLDER, KVSecretRef, LastReads
 from strongroom_node.usage.rollup import DAY, RETENTION_SECONDS
 from strongroom_node.usage.totals import PathKind
 
@@ -16,7 +16,7 @@ def build_counter(path, time, *, operation="read", is_allowed=True, kind=PathKin
 
 def create_last_reads(view, existing, now):
     secrets = SimpleNamespace(
-        resolve_secret=lambda path: SecretID("kv", path), exists=lambda secret: secret.name in existing
+        resolve_secret=lambda path: KVSecretRef("kv", path), exists=lambda secret: secret.name in existing
     )
     return LastReads(view, secrets, lambda: now)
 
@@ -27,7 +27,7 @@ def test_last_read_time_ignores_writes_and_denied_reads():
         build_counter("denied", DAY, is_allowed=False),
         build_counter("written", DAY, operation="update"),
     ]
-    assert list(create_last_reads(None, (), 0).iter_reads(counters)) == [(SecretID("kv", "read"), DAY)]
+    assert list(create_last_reads(None, (), 0).iter_reads(counters)) == [(KVSecretRef("kv", "read"), DAY)]
 
 
 async def test_pruning_deletes_only_old_last_read_times_of_deleted_secrets():
@@ -39,5 +39,5 @@ async def test_pruning_deletes_only_old_last_read_times_of_deleted_secrets():
         await last_reads.record([*counters, build_counter("", DAY, kind=PathKind.OVERFLOW)])
         existing -= {"deleted", "recently deleted"}
         await last_reads.prune()
-        assert [last_reads.get(SecretID("kv", name)) for name in times] == [DAY, 0, DAY + 1]
-        assert last_reads.get(OVERFLOW) == DAY
+        assert [last_reads.get(KVSecretRef("kv", name)) for name in times] == [DAY, 0, DAY + 1]
+        assert last_reads.get(OVERFLOW_PLACEHOLDER) == DAY

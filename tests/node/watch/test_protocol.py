@@ -46,5 +46,5 @@ def test_invalid_indexes_are_rejected(paths):
     st.builds(NodeState, INDEXES, st.booleans()),
 )
 def test_watch_is_terminated_only_by_a_restore_or_a_partition(before, now):
-    stays = now.era == before.era and not now.is_read_unavailable
+    stays = now.store_generation == before.store_generation and not now.is_read_unavailable
     assert (find_end_reason(before, now) == "") == stays

@@ -144,7 +144,7 @@ async def test_watches_per_token_are_limited_and_each_slot_is_released(node):
 
 
 async def test_restore_or_quorum_loss_terminates_only_watches_that_started_before_it():
-    node_state = NodeState(era=1, is_read_unavailable=False)
+    node_state = NodeState(store_generation=1, is_read_unavailable=False)
     watchers = WatchRegistry()
     registry_task = asyncio.create_task(watchers.run(lambda: node_state))
     await asyncio.sleep(0)
@@ -156,12 +156,12 @@ async def test_restore_or_quorum_loss_terminates_only_watches_that_started_befor
         return new_watch
 
     before = await register()
-    node_state = NodeState(era=2, is_read_unavailable=False)
+    node_state = NodeState(store_generation=2, is_read_unavailable=False)
     after = await register()
     watchers.notify_write(1)
     assert "snapshot" in (await before.result)["ended"]
     assert not after.result.done()
-    node_state = NodeState(era=2, is_read_unavailable=True)
+    node_state = NodeState(store_generation=2, is_read_unavailable=True)
     watchers.notify_write(2)
     assert "quorum" in (await after.result)["ended"]
     registry_task.cancel()

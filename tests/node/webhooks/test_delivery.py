@@ -20,7 +20,7 @@ LOST = "webhook/events-lost"
 
 def get_state(hook):
     webhooks = hook.node.core.webhooks.store
-    return store.STATES.get(webhooks.view, webhooks.list_ids()["chat"])
+    return store.WEBHOOK_STATES.get(webhooks.view, webhooks.list_ids()["chat"])
 
 
 async def test_webhook_delivers_new_matching_events_in_order_with_a_signature_and_no_secret_values(hook):
@@ -166,7 +166,7 @@ async def test_late_dequeue_by_the_previous_active_node_does_not_drop_the_next_e
         await hook.wait_for_status(queued=2)
         webhook_id, state = webhooks.list_ids()["chat"], get_state(hook)
         with webhooks.view.transaction() as tx:
-            store.STATES.put(tx, webhook_id, state, store.dequeue(tx, webhook_id, state))
+            store.WEBHOOK_STATES.put(tx, webhook_id, state, store.dequeue(tx, webhook_id, state))
         await tx.commit()
         return respond(200)
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec import msgpack
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown
-from strongroom_node.audit.writer import RecordLost
+from strongroom_node.audit.writer import AuditWriteFailed
 from strongroom_node.workers.audit import MESSAGE_BYTES_MAX, AuditForwarder
 
 
@@ -23,7 +23,7 @@ async def test_large_records_are_split_across_messages() -> None:
     assert [[device for device, _ in part] for part in sent] == [["0", "1"], ["2"], ["3"], ["4", "5"]]
 
 
-@pytest.mark.parametrize("error", [RecordLost("full"), ForwardOutcomeUnknown("lost")])
+@pytest.mark.parametrize("error", [AuditWriteFailed("full"), ForwardOutcomeUnknown("lost")])
 async def test_batch_split_into_messages_raises_record_lost_if_a_later_message_is_not_stored(error) -> None:
     outcomes = [None, error]
 
@@ -31,7 +31,7 @@ async def test_batch_split_into_messages_raises_record_lost_if_a_later_message_i
         if (outcome := outcomes.pop(0)) is not None:
             raise outcome
 
-    with pytest.raises(RecordLost):
+    with pytest.raises(AuditWriteFailed):
         await AuditForwarder(send).record([("a", bytes(MESSAGE_BYTES_MAX)), ("b", b"{}")])
 
 
@@ -40,12 +40,12 @@ async def test_audit_record_queued_while_a_message_is_in_flight_is_not_acknowled
 
     async def send(_message: bytes) -> None:
         if later:
-            raise RecordLost("full")
+            raise AuditWriteFailed("full")
         later.append(forwarder.record([("b", b"{}")]))
 
     forwarder = AuditForwarder(send)
     await forwarder.record([("a", b"{}")])
-    with pytest.raises(RecordLost):
+    with pytest.raises(AuditWriteFailed):
         await later[0]
 
 
@@ -59,7 +59,7 @@ async def test_unexpected_exception_fails_its_batch_and_later_records_are_still_
 
     forwarder = AuditForwarder(send)
     async with asyncio.timeout(5):
-        with pytest.raises(RecordLost, match="ValueError") as raised:
+        with pytest.raises(AuditWriteFailed, match="ValueError") as raised:
             await forwarder.record([("a", b"{}")])
         await later[0]
         await forwarder.record([("c", b"{}")])

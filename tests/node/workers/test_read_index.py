@@ -50,16 +50,19 @@ async def test_read_fails_if_its_read_index_request_cannot_be_sent_and_later_rea
 
 
 @pytest.mark.parametrize(
-    ("is_single_node", "is_sealed", "standalone_era"), [(True, False, 4), (False, False, -1), (True, True, -1)]
+    ("is_single_node", "is_sealed", "single_node_store_generation"),
+    [(True, False, 4), (False, False, -1), (True, True, -1)],
 )
-def test_workers_skip_the_read_index_only_on_an_unsealed_single_node(is_single_node, is_sealed, standalone_era) -> None:
+def test_workers_skip_the_read_index_only_on_an_unsealed_single_node(
+    is_single_node, is_sealed, single_node_store_generation
+) -> None:
     listeners = []
     core = SimpleNamespace(
         cluster=SimpleNamespace(is_single_node=is_single_node, add_change_listener=listeners.append),
         components=SimpleNamespace(barrier=SimpleNamespace(is_sealed=is_sealed)),
-        store=SimpleNamespace(log=SimpleNamespace(era=4)),
+        store=SimpleNamespace(log=SimpleNamespace(store_generation=4)),
     )
-    shared_memory = SimpleNamespace(standalone_era=3)
+    shared_memory = SimpleNamespace(single_node_store_generation=3)
     WorkerPool(core, None, None, shared_memory, 1)
     listeners[0]()
-    assert shared_memory.standalone_era == standalone_era
+    assert shared_memory.single_node_store_generation == single_node_store_generation

@@ -154,7 +154,7 @@ class FakePlugin:
             entry = (await self.call_storage(backend, "Get", TextMessage(key), messages.EntryMessage)).entry
             return messages.RequestReply() if entry is None else build_reply(json.loads(entry.value))
         if operation == "list":
-            keys = await self.call_storage(backend, "List", TextMessage(key), messages.Strings)
+            keys = await self.call_storage(backend, "List", TextMessage(key), messages.StringList)
             return build_reply({"keys": keys.values})
         if operation == "delete":
             await self.call_storage(backend, "Delete", TextMessage(key))

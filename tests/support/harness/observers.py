@@ -4,7 +4,7 @@ from functools import partial
 from unittest import mock
 
 from strongroom_cluster.group_commit import GroupCommit
-from strongroom_cluster.mirror import MirrorLog
+from strongroom_cluster.read_only import ReadOnlyLog
 from strongroom_node.core.services import NodeServices
 from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
@@ -64,7 +64,7 @@ class Observer:
 
     def __init__(self, core, backend) -> None:
         self._core = core
-        self.log = MirrorLog(backend, self._era, lambda: core.store.log.era)
+        self.log = ReadOnlyLog(backend, self._get_store_generation, lambda: core.store.log.store_generation)
         self.barrier = Barrier(backend, GroupCommit(self.log), core.now)
         self.log.on_applied.append(partial(self._follow, self.barrier.keys.refresh))
         self.log.on_replaced.append(partial(self._follow, self.barrier.on_store_replaced))
@@ -79,8 +79,8 @@ class Observer:
         self.dispatcher = worker_pipeline.dispatcher
         return self
 
-    async def _era(self) -> int:
-        return self._core.store.log.era
+    async def _get_store_generation(self) -> int:
+        return self._core.store.log.store_generation
 
     def _follow(self, reload_keys) -> None:
         try:

@@ -142,13 +142,13 @@ class TokenHarness:
         request = Request(operation=Operation.READ, path=path, mount=mount, auth=entry)
         secret = Secret(kind="creds", **{"ttl": 600.0, **more})
         intents = IntentStore(self.barrier, self.index, self.tokens, self.clock, self.require_active, lambda: None)
-        return intents.intend(request, secret, limits, self.require_live, pending_creation, system)
+        return intents.intend(request, secret, limits, self.require_mounted, pending_creation, system)
 
     async def lease(self, entry, **more):
         """Register a secret's lease, and return the response."""
         return await self.intend(entry, **more).settle({"password": "x"})
 
-    def require_live(self):
+    def require_mounted(self):
         """The harness never removes a mount."""
 
     async def require_active(self):

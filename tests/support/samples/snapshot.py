@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 from support.harness.raft_node import RaftNode, running_raft_node
 
-from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
+from strongroom_cluster.archive.layout import ArchiveOrigin, ChecksumAuthenticator
 from strongroom_cluster.archive.unpack import read_archive_records
 from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.membership import Members
@@ -61,9 +61,9 @@ class SampleSnapshot:
         barrier = Barrier(backend, None)
         barrier.unseal(self.root_key)
         change(SnapshotEditor(barrier))
-        sealer = SumsSealer(mac_key or self.root_key)
+        authenticator = ChecksumAuthenticator(mac_key or self.root_key)
         position = (contents.index, contents.term)
-        writer = ArchiveWriter(backend.open_read_view(), position, Members({"n0": "a:1"}), _ORIGIN, sealer)
+        writer = ArchiveWriter(backend.open_read_view(), position, Members({"n0": "a:1"}), _ORIGIN, authenticator)
         return b"".join(writer.iter_chunks())
 
 

@@ -4,9 +4,16 @@ import json
 
 from support.samples.template_corpus import APP, ENVIRONMENT, TYPES
 
-from strongroom_node.agent.template import Inputs, Options, SecretRead, TemplateError, parse_secret, parse_template
+from strongroom_node.agent.template import (
+    EvaluationInputs,
+    SecretRead,
+    TemplateError,
+    TemplateOptions,
+    parse_secret,
+    parse_template,
+)
 
-INPUTS = Inputs(ENVIRONMENT, 1_767_409_445.25, lambda bound: bound - 1)  # 2026-01-03 03:04:05 UTC
+INPUTS = EvaluationInputs(ENVIRONMENT, 1_767_409_445.25, lambda bound: bound - 1)  # 2026-01-03 03:04:05 UTC
 
 
 def build_secret(**data):
@@ -22,7 +29,7 @@ VALUES = {
 
 def render(text: str, values=VALUES, **options) -> bytes:
     """Render a template whose dependencies all have values. Raises TemplateError."""
-    result = parse_template(text, Options(**options)).evaluate(values, INPUTS)
+    result = parse_template(text, TemplateOptions(**options)).evaluate(values, INPUTS)
     assert not result.missing
     return result.output
 
@@ -30,6 +37,6 @@ def render(text: str, values=VALUES, **options) -> bytes:
 def render_or_fail(text: str, values=VALUES, **options) -> bytes | TemplateError:
     """Return the output, which is empty if a dependency is missing, or the error."""
     try:
-        return parse_template(text, Options(**options)).evaluate(values, INPUTS).output
+        return parse_template(text, TemplateOptions(**options)).evaluate(values, INPUTS).output
     except TemplateError as error:
         return error

@@ -29,7 +29,7 @@ def write_all(source, mount, bodies):
     return {f"{mount}/{path}": source.get(f"{mount}/{path}") for path in bodies}
 
 
-def assert_carried(server, reads, *different):
+def assert_converted(server, reads, *different):
     """Assert that nothing was omitted, and that each field reads as before. Empty values are all equal."""
     for path, before in reads.items():
         assert server.list_omitted("/".join(path.split("/")[:2]) + "/") == {}

@@ -193,7 +193,7 @@ class RaftJournal:
         return self._member_entries[-1] if self._member_entries else None
 
     @property
-    def members_index(self) -> int:
+    def configuration_index(self) -> int:
         """Return the index of the latest configuration in the log, or 0 if there is none."""
         return self._member_entries[-1][0] if self._member_entries else 0
 

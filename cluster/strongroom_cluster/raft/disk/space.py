@@ -32,7 +32,7 @@ RETRY_SECONDS: Final = 1.0
 TRANSFER_RETRY_SECONDS: Final = 10.0
 
 
-def compute_reserve(disk_bytes: int) -> int:
+def compute_reserved_disk_bytes(disk_bytes: int) -> int:
     """Return the reserve for a disk of `disk_bytes`."""
     return min(RESERVE_BYTES, disk_bytes // _RESERVE_DIVISOR)
 

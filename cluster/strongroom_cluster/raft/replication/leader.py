@@ -52,7 +52,7 @@ class LeaderReplication:
             return True
         return (
             commit_index != self._raft.commit_index
-            and current_time >= self._sent_at + self._context.timings.tick_seconds
+            and current_time >= self._sent_at + self._context.timings.tick_interval_seconds
         )
 
     def send_round(self) -> None:
@@ -174,7 +174,7 @@ class LeaderReplication:
         voter_rounds = [progress[name].round for name in members.voters if name in progress]
         acks_needed = len(members.voters) // 2
         acked_round = sorted(voter_rounds, reverse=True)[acks_needed - 1] if acks_needed else self._round
-        self.reads.complete_ready(acked_round, self._raft.applied_index)
+        self.reads.complete_ready_reads(acked_round, self._raft.applied_index)
 
     def record_last_contact(self) -> None:
         """Record the time since each other voter last responded. Called every second on the leader."""
@@ -182,4 +182,4 @@ class LeaderReplication:
         for name in self._configuration.members.voters:
             if name != self._context.name:
                 seconds_since_contact = current_time - self._raft.get_last_response_time(name, current_time)
-                self._context.stats.contact_seconds.observe(seconds_since_contact)
+                self._context.stats.last_contact_seconds.observe(seconds_since_contact)

@@ -88,7 +88,7 @@ class ReadIndexProtocol:
 
         The followers that responded most recently are chosen. If one does not respond, the next heartbeat reaches all.
         """
-        contact_cutoff = current_time - 2 * self._context.timings.heartbeat_seconds
+        contact_cutoff = current_time - 2 * self._context.timings.heartbeat_interval_seconds
         voters, progress = self._configuration.members.voters, self._configuration.progress
         contacts = [
             (self._raft.get_last_response_time(name, 0.0), name)
@@ -110,7 +110,7 @@ class ReadIndexProtocol:
         if self._follower_reads.is_idle or leader is None or leader == self._context.name:
             return
         request_number = self._follower_reads.start_request_if_due(
-            current_time, self._context.timings.election_seconds_min
+            current_time, self._context.timings.election_timeout_seconds_min
         )
         if request_number:
             self._context.network.send(leader, wire.ReadRequest(self._raft.term, request_number))
@@ -163,4 +163,4 @@ class ReadIndexProtocol:
             raft.advance_commit_index(index)
             self._wake()
         self._follower_reads.on_read_reply(request_number, index)
-        self._follower_reads.complete_ready(raft.applied_index)
+        self._follower_reads.complete_ready_reads(raft.applied_index)

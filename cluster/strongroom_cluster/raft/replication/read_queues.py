@@ -50,7 +50,7 @@ class LeaderReads:
             read.round = number
         self._unsent = 0
 
-    def complete_ready(self, acked_round: int, applied_index: int) -> None:
+    def complete_ready_reads(self, acked_round: int, applied_index: int) -> None:
         """Complete the reads whose index is applied and whose round a majority has acknowledged."""
         queue = self._queue
         while queue and 0 < queue[0].round <= acked_round and queue[0].index <= applied_index:
@@ -121,7 +121,7 @@ class FollowerReads:
                 read.index = index
                 self._confirmed.append(read)
 
-    def complete_ready(self, applied_index: int) -> None:
+    def complete_ready_reads(self, applied_index: int) -> None:
         """Complete the reads whose index is applied."""
         if self._confirmed:
             ready = [read for read in self._confirmed if read.index <= applied_index]

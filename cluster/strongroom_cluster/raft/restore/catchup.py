@@ -94,7 +94,7 @@ class SnapshotCatchup:
             self._outgoing_timers[peer] = _ProgressTimer(now())
             self._context.events.log(RaftEvent.SNAPSHOT_STARTED, peer=peer, index=outgoing.reader.index)
         else:
-            outgoing.count_round()
+            outgoing.count_heartbeat_round()
         self._send_parts(peer, outgoing, round_number)
 
     def _probe_disk_status(self, peer: str, round_number: int) -> None:

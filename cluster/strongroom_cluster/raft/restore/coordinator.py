@@ -156,7 +156,7 @@ class RestoreCoordinator:
         for peer in [peer for peer, outgoing in self._outgoing.items() if outgoing.stage == request.stage]:
             self._stop_sending(peer)
         for peer in self._configuration.progress:
-            self._context.network.send(peer, wire.StageEnd(self._raft.term, request.stage))
+            self._context.network.send(peer, wire.StageCancel(self._raft.term, request.stage))
         self.delete_unreferenced_staged_states()
         request.on_failed(reason)
 
@@ -270,7 +270,7 @@ class RestoreCoordinator:
             outgoing = self._outgoing[peer] = _OutgoingState(stage, OutgoingSnapshot(self._stages.open(stage)))
         else:
             outgoing.rounds_without_response += 1
-            outgoing.snapshot.count_round()
+            outgoing.snapshot.count_heartbeat_round()
         self._send_parts(peer, outgoing, round_number)
 
     def _find_missing_stage_id(self, peer: str, progress: FollowerProgress) -> bytes | None:
@@ -339,7 +339,7 @@ class RestoreCoordinator:
                     return structs.replace(message, entries=message.entries[:position])
         return message
 
-    def receive(self, peer: str, message: wire.StagePart | wire.StageAck | wire.StageEnd) -> None:
+    def receive(self, peer: str, message: wire.StagePart | wire.StageAck | wire.StageCancel) -> None:
         """Handle a message about a staged state."""
         if isinstance(message, wire.StageAck):
             self._on_ack(peer, message)

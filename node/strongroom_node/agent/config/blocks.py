@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from typing import Any
 
-from strongroom_node.config.decode import Readers, collect_readers, decode_block, iter_stanzas
+from strongroom_node.config.decode import SettingReaders, build_dataclass_readers, decode_block, iter_stanzas
 from strongroom_node.config.hints import suggest_name
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, Kind, Literal, ObjectValue
@@ -36,11 +36,11 @@ def decode_fields(
     config_type: type[Any], body: ObjectValue, collector: NoticeCollector, nested_blocks: Collection[str] = ()
 ) -> dict[str, Any]:
     """Decode the settings that the dataclass `config_type` declares. An unknown key causes a warning."""
-    return decode_block(collect_readers(config_type), body, collector, nested_blocks)
+    return decode_block(build_dataclass_readers(config_type), body, collector, nested_blocks)
 
 
 def decode_strictly(
-    readers: Readers, body: ObjectValue, collector: NoticeCollector, nested_blocks: Collection[str] = ()
+    readers: SettingReaders, body: ObjectValue, collector: NoticeCollector, nested_blocks: Collection[str] = ()
 ) -> dict[str, Any]:
     """Decode a block in which Vault rejects unknown keys. Raises HCLError."""
     valid_keys = {*readers, *nested_blocks}

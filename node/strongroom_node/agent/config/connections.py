@@ -12,7 +12,7 @@ from strongroom_node.agent.config.schema import (
     VaultConfig,
 )
 from strongroom_node.config import values
-from strongroom_node.config.decode import Parameter, build_readers, decode_block
+from strongroom_node.config.decode import Parameter, build_parameter_readers, decode_block
 from strongroom_node.config.listener import decode_listener
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError
@@ -44,7 +44,11 @@ def decode_vault(block: Block, collector: NoticeCollector) -> VaultConfig:
     """Decode the `vault` block. `num_retries` is 0 for the default and -1 for none. Raises HCLError."""
     fields = decode_fields(VaultConfig, block.body, collector, ("retry",))
     retry = find_block(block.body, "retry")
-    retries = 0 if retry is None else decode_block(build_readers(_RETRY), retry.body, collector).get("num_retries", 0)
+    retries = (
+        0
+        if retry is None
+        else decode_block(build_parameter_readers(_RETRY), retry.body, collector).get("num_retries", 0)
+    )
     return VaultConfig(**fields, retries_max=max(retries or RETRIES_DEFAULT, 0))
 
 
@@ -53,7 +57,7 @@ def decode_agent_listener(block: Block, collector: NoticeCollector) -> AgentList
     fields: dict[str, Any] = {}
     for name in _API_BLOCKS:
         for api in list_blocks(block.body, name):
-            fields |= decode_block(build_readers(_API), api.body, collector)
+            fields |= decode_block(build_parameter_readers(_API), api.body, collector)
     config = decode_listener(block._replace(body=drop_items(block.body, _API_BLOCKS)), collector)
     if config.tls_pki_path:
         raise HCLError(block.position, "tls_pki_path is supported only in a server listener; use tls_cert_file")

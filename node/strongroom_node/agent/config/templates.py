@@ -14,12 +14,12 @@ from strongroom_node.agent.config.schema import (
     Wait,
 )
 from strongroom_node.config import values
-from strongroom_node.config.decode import Parameter, build_readers, collect_readers
+from strongroom_node.config.decode import Parameter, build_dataclass_readers, build_parameter_readers
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, Kind, Literal, ObjectValue, Position
 
 _TEMPLATE_READERS: Final = {
-    **collect_readers(TemplateConfig),
+    **build_dataclass_readers(TemplateConfig),
     "command": ("command", agent_values.read_command),
     "command_timeout": ("timeout", values.read_duration),
 }
@@ -84,12 +84,16 @@ def _build_template(block: Block, fields: dict[str, Any], collector: NoticeColle
 
 
 def _decode_command(block: Block, base: CommandConfig, collector: NoticeCollector) -> CommandConfig:
-    fields = decode_strictly(collect_readers(CommandConfig), block.body, collector, ("env", *_IGNORED_COMMAND_SETTINGS))
+    fields = decode_strictly(
+        build_dataclass_readers(CommandConfig), block.body, collector, ("env", *_IGNORED_COMMAND_SETTINGS)
+    )
     for item in block.body.items:
         if item.name.lower() in _IGNORED_COMMAND_SETTINGS:
             collector.warn(f"{item.name} has no effect on a template's command", item.position)
     for env in list_blocks(block.body, "env"):
-        fields["env"] = CommandEnvironment(**decode_strictly(collect_readers(CommandEnvironment), env.body, collector))
+        fields["env"] = CommandEnvironment(
+            **decode_strictly(build_dataclass_readers(CommandEnvironment), env.body, collector)
+        )
     return replace(base, **fields)
 
 
@@ -104,7 +108,7 @@ def _decode_wait(body: ObjectValue, collector: NoticeCollector) -> Wait | None:
             fields[name] = values.read_duration("wait", Literal(Kind.STRING, text, text.strip(), value.position))
     else:
         for block in list_blocks(body, "wait"):
-            fields = decode_strictly(build_readers(_WAIT_PARAMETERS), block.body, collector)
+            fields = decode_strictly(build_parameter_readers(_WAIT_PARAMETERS), block.body, collector)
     if not fields.get("enabled", True) or not fields.get("min"):
         return None
     wait = Wait(fields["min"], fields.get("max") or fields["min"] * _WAIT_MAX_FACTOR)
@@ -125,7 +129,7 @@ def decode_template_settings(block: Block, collector: NoticeCollector) -> Templa
 
 def decode_exec(block: Block, collector: NoticeCollector) -> ExecConfig:
     """Decode the top-level `exec` block. Raises HCLError."""
-    config = ExecConfig(**decode_strictly(collect_readers(ExecConfig), block.body, collector))
+    config = ExecConfig(**decode_strictly(build_dataclass_readers(ExecConfig), block.body, collector))
     if not config.command:
         raise HCLError(block.position, 'exec requires a non-empty "command"')
     if config.restart_on_secret_changes not in ("", "always", "never"):

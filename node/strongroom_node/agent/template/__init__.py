@@ -1,7 +1,7 @@
 """The agent's templates: Go's template language with the functions of Vault's agent.
 
     template = parse_template('{{ with secret "secret/app" }}{{ .Data.data.password }}{{ end }}')
-    result = template.evaluate(values, Inputs(os.environ, time.time(), secrets.randbelow))
+    result = template.evaluate(values, EvaluationInputs(os.environ, time.time(), secrets.randbelow))
 
 Evaluation is pure. While `result.missing` is not empty, fetch those dependencies into `values` and evaluate again.
 """
@@ -19,19 +19,18 @@ from strongroom_node.agent.template.dependencies import (
     SecretWrite,
 )
 from strongroom_node.agent.template.evaluation import Result, Template, parse_template
-from strongroom_node.agent.template.inputs import DependencyValue, Inputs, Options
+from strongroom_node.agent.template.inputs import DependencyValue, EvaluationInputs, TemplateOptions
 from strongroom_node.agent.template.responses import PEMBundle, Secret, parse_secret
 from strongroom_node.gotemplate import TemplateError
 
 __all__ = [
     "Dependency",
     "DependencyValue",
+    "EvaluationInputs",
     "FileContents",
     "FileWrite",
     "HostAddress",
-    "Inputs",
     "LocalDependency",
-    "Options",
     "PEMBundle",
     "PKICertificate",
     "PluginOutput",
@@ -42,6 +41,7 @@ __all__ = [
     "SecretWrite",
     "Template",
     "TemplateError",
+    "TemplateOptions",
     "parse_secret",
     "parse_template",
 ]

@@ -12,11 +12,11 @@ from strongroom_node.agent.template.dependencies import Dependency, FileWrite, P
 from strongroom_node.agent.template.functions import CONTEXT_FUNCTIONS, FUNCTION_NAMES, PURE_FUNCTIONS
 from strongroom_node.agent.template.functions.context import FunctionContext
 from strongroom_node.agent.template.functions.external import ExternalFunctions
-from strongroom_node.agent.template.inputs import DependencyValue, Inputs, Options
+from strongroom_node.agent.template.inputs import DependencyValue, EvaluationInputs, TemplateOptions
 from strongroom_node.agent.template.responses import PEMBundle
 from strongroom_node.gotemplate import (
     BUILTINS,
-    Budget,
+    EvaluationBudget,
     Evaluator,
     FunctionError,
     MissingKey,
@@ -28,7 +28,7 @@ from strongroom_node.gotemplate import (
 from strongroom_node.gotemplate.evaluator import MissingValue
 from strongroom_node.gotemplate.values import from_bytes, to_bytes
 
-_DEFAULT_OPTIONS: Final = Options()
+_DEFAULT_OPTIONS: Final = TemplateOptions()
 _WARNINGS_MAX: Final = 10
 """The limit on `<no value>` warnings per evaluation, so that a template with many missing keys cannot flood the log."""
 
@@ -58,17 +58,17 @@ class Result:
 class Template:
     """A parsed template."""
 
-    def __init__(self, tree: Tree, options: Options) -> None:
+    def __init__(self, tree: Tree, options: TemplateOptions) -> None:
         self._tree = tree
         self.options = options
 
-    def evaluate(self, values: Mapping[Dependency, DependencyValue], inputs: Inputs) -> Result:
+    def evaluate(self, values: Mapping[Dependency, DependencyValue], inputs: EvaluationInputs) -> Result:
         """Evaluate the template. Raises TemplateError.
 
         Errors are suppressed while a dependency is missing, because its value is nil until then, which can cause an
         error that the real value would not.
         """
-        budget = Budget()
+        budget = EvaluationBudget()
         functions = dict(PURE_FUNCTIONS)
         missing_key = MissingKey.ERROR if self.options.error_on_missing_key else MissingKey.ZERO
         evaluator = Evaluator(self._tree, functions, budget, missing_key)
@@ -136,7 +136,7 @@ def _deny(*_arguments: Any) -> str:
     raise FunctionError("function is disabled")
 
 
-def parse_template(source: str | bytes, options: Options = _DEFAULT_OPTIONS) -> Template:
+def parse_template(source: str | bytes, options: TemplateOptions = _DEFAULT_OPTIONS) -> Template:
     """Parse a template. Bytes that are not UTF-8 reach the output unchanged. Raises TemplateError."""
     text = from_bytes(source) if isinstance(source, bytes) else source
     syntax = Syntax(options.left_delimiter or "{{", options.right_delimiter or "}}")

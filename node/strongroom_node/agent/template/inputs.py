@@ -9,7 +9,7 @@ DependencyValue = Secret | PEMBundle | Sequence[str] | str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Options:
+class TemplateOptions:
     """The settings of a `template` block. `name` identifies the template in errors; delimiters default to Go's."""
 
     name: str = ""
@@ -23,7 +23,7 @@ class Options:
 
 
 @dataclass(frozen=True, slots=True)
-class Inputs:
+class EvaluationInputs:
     """The environment variables, the time in Unix seconds, and a source of random integers from 0 up to a bound."""
 
     environment: Mapping[str, str] = field(repr=False)

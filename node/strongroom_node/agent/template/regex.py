@@ -9,7 +9,7 @@ from typing import Any, Final
 import re2
 
 from strongroom_node.gotemplate.errors import Excerpt, FunctionError
-from strongroom_node.gotemplate.limits import COPIED_BYTES_PER_STEP, Budget, check_size, replace_matches
+from strongroom_node.gotemplate.limits import COPIED_BYTES_PER_STEP, EvaluationBudget, check_size, replace_matches
 
 _OPERATIONS_PER_STEP: Final = 256
 """RE2 operations per budget step. An operation (one instruction on one byte) takes about 10 ns."""
@@ -37,7 +37,7 @@ _GO_MESSAGES: Final = {
 class Regex:
     """A compiled pattern whose work is charged to the budget of one evaluation. Raises FunctionError."""
 
-    def __init__(self, pattern: str, budget: Budget) -> None:
+    def __init__(self, pattern: str, budget: EvaluationBudget) -> None:
         budget.spend(len(pattern))
         self._compiled = _compile(pattern)
         self._group_numbers = {name.decode(): number for name, number in self._compiled.groupindex.items()}

@@ -9,7 +9,7 @@ from strongroom_node.auth.aws.api import create_account_client
 from strongroom_node.auth.aws.documents import IdentityDocument, verify_identity_document
 from strongroom_node.auth.aws.engine import EC2, ROLES, AWSAuthEngine, Role
 from strongroom_node.auth.aws.instances import check_instance
-from strongroom_node.auth.aws.lists import ACCESS_LIST, ListEntry, load_entry, put_entry
+from strongroom_node.auth.aws.lists import ACCESS_LIST, AccessOrDenyListEntry, load_entry, put_entry
 from strongroom_node.auth.aws.tags import RoleTag, verify_instance_tag
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.login import Login, Renewal, require_unchanged
@@ -63,8 +63,8 @@ def _compute_entry_ttl(engine: AWSAuthEngine, role: Role, max_ttl: float) -> flo
 
 
 def authorize_instance_login(
-    before: ListEntry | None, document: IdentityDocument, nonce: str, role: Role, tag: RoleTag
-) -> ListEntry:
+    before: AccessOrDenyListEntry | None, document: IdentityDocument, nonce: str, role: Role, tag: RoleTag
+) -> AccessOrDenyListEntry:
     """Return the access list entry for an instance, or raise PermissionDenied if it may not log in.
 
     An empty nonce disables reauthentication for the instance. A new nonce is accepted only after the instance was
@@ -73,7 +73,7 @@ def authorize_instance_login(
     """
     is_single_login = role.disallow_reauthentication or tag.disallow_reauthentication or not nonce
     if before is None:
-        return ListEntry(
+        return AccessOrDenyListEntry(
             created=0,
             expires=0,
             nonce="" if is_single_login else nonce,
@@ -163,7 +163,7 @@ async def renew(engine: AWSAuthEngine, request: Request, role: Role, login_data:
     return Response(login=Renewal(token=_cap_max_ttl(role.token, login_data["max_ttl"])))
 
 
-def _require_access_entry(source: Any, instance_id: str) -> ListEntry:
+def _require_access_entry(source: Any, instance_id: str) -> AccessOrDenyListEntry:
     """Return an instance's access list entry from a view or transaction. Raise PermissionDenied if it has none."""
     entry = load_entry(source, ACCESS_LIST, instance_id)
     if entry is None:

@@ -32,7 +32,7 @@ DENY_LIST: Final = "roletag-denylist"
 _OLD_NAMES: Final = {ACCESS_LIST: "identity-whitelist", DENY_LIST: "roletag-blacklist"}
 
 
-class ListEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class AccessOrDenyListEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An instance that has logged in, or a denied role tag, which uses only the time fields (Unix seconds).
 
     `disallow_reauthentication` means that the instance may not log in again, in which case it has no nonce.
@@ -48,7 +48,7 @@ class ListEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def __repr__(self) -> str:
         """Omit the nonce, which is a credential."""
-        return f"<ListEntry {self.role}>"
+        return f"<AccessOrDenyListEntry {self.role}>"
 
 
 class TidyConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -63,13 +63,13 @@ TIDY_CONFIGS: Final = {
 }
 
 
-def load_entry(source: Any, list_name: str, name: str) -> ListEntry | None:
+def load_entry(source: Any, list_name: str, name: str) -> AccessOrDenyListEntry | None:
     """Return an entry as a view or transaction sees it, or None."""
-    entry: ListEntry | None = source.get_checked(_build_entry_key(list_name, name), _decode)
+    entry: AccessOrDenyListEntry | None = source.get_checked(_build_entry_key(list_name, name), _decode)
     return entry
 
 
-def put_entry(tx: Transaction, list_name: str, name: str, entry: ListEntry) -> None:
+def put_entry(tx: Transaction, list_name: str, name: str, entry: AccessOrDenyListEntry) -> None:
     """Write an entry and its expiry index key."""
     remove_entry(tx, list_name, name)
     tx.put(_build_entry_key(list_name, name), _encode(entry))
@@ -132,7 +132,7 @@ def _build_expiry_key(list_name: str, expires_at: float, name: str) -> str:
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(ListEntry).decode
+_decode = msgspec.msgpack.Decoder(AccessOrDenyListEntry).decode
 
 
 async def _list_entries(list_name: str, engine: AWSAuthEngine, _request: Request) -> Response | None:

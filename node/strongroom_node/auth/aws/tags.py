@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.auth.aws.engine import AWSAuthEngine, Role
-from strongroom_node.auth.aws.lists import DENY_LIST, ListEntry, declare_list_paths, load_entry, put_entry
+from strongroom_node.auth.aws.lists import DENY_LIST, AccessOrDenyListEntry, declare_list_paths, load_entry, put_entry
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Duration, Name, StringList, Text
 from strongroom_node.sdk.names.validation import validate_name
@@ -121,7 +121,7 @@ async def deny_tag(engine: AWSAuthEngine, value: str) -> None:
     now = engine.system.now()
     with engine.view.transaction() as tx:
         expiry = now + max(tag.max_ttl, engine.system.max_lease_ttl())
-        put_entry(tx, DENY_LIST, value, ListEntry(created=now, expires=expiry))
+        put_entry(tx, DENY_LIST, value, AccessOrDenyListEntry(created=now, expires=expiry))
     await tx.commit()
 
 

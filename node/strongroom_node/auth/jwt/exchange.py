@@ -11,7 +11,7 @@ import structlog
 
 from strongroom_node.auth.jwt import claims, state
 from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
-from strongroom_node.auth.jwt.record import DEVICE, Role
+from strongroom_node.auth.jwt.record import CALLBACK_MODE_DEVICE, Role
 from strongroom_node.auth.jwt.state import OAuthState
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.jwt.claims import Claims, ExpectedClaims, read_audiences
@@ -145,7 +145,9 @@ async def verify_id_token(
         raise BadRequest(f"{VERIFICATION_FAILED_PREFIX} The token was issued to another client.")
     nonce, expected_nonce = str(id_claims.pop("nonce", "")), derive_nonce(issuer, pending_login)
     # The device flow has no nonce. Its token comes straight from the provider, for this login's device code.
-    if pending_login.callback_mode != DEVICE and not hmac.compare_digest(nonce.encode(), expected_nonce.encode()):
+    if pending_login.callback_mode != CALLBACK_MODE_DEVICE and not hmac.compare_digest(
+        nonce.encode(), expected_nonce.encode()
+    ):
         raise BadRequest(f"{VERIFICATION_FAILED_PREFIX} Invalid ID token nonce.")
     claims.check_auth_age(id_claims, role, now)
     return id_claims

@@ -10,7 +10,7 @@ import structlog
 
 from strongroom_node.auth.jwt import exchange, polling, state
 from strongroom_node.auth.jwt.engine import JWTEngine
-from strongroom_node.auth.jwt.record import CLIENT, DEVICE, DIRECT
+from strongroom_node.auth.jwt.record import CALLBACK_MODE_CLIENT, CALLBACK_MODE_DEVICE, CALLBACK_MODE_DIRECT
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UnsupportedOperation
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.parsing.encoding import encode_base64url
@@ -30,11 +30,12 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
         raise BadRequest("OIDC login is not configured for this mount")
     name, role = engine.require_login_role(request)
     redirect_uri, client_nonce = str(request.get("redirect_uri", "")), str(request.get("client_nonce", ""))
-    if role.callback_mode != CLIENT and not client_nonce:  # otherwise the state alone could fetch the token
+    # Without a client nonce, the state alone could fetch the token.
+    if role.callback_mode != CALLBACK_MODE_CLIENT and not client_nonce:
         raise BadRequest("missing client_nonce")
     now = engine.system.now()
-    if role.role_type == "oidc" and role.callback_mode == DEVICE:
-        pending_login = state.create_state(config.state_key, name, "", client_nonce, now, DEVICE)
+    if role.role_type == "oidc" and role.callback_mode == CALLBACK_MODE_DEVICE:
+        pending_login = state.create_state(config.state_key, name, "", client_nonce, now, CALLBACK_MODE_DEVICE)
         return await polling.start_device_login(issuer, pending_login, role)
     if not redirect_uri:
         raise BadRequest("missing redirect_uri")
@@ -46,7 +47,7 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
     metadata = await issuer.metadata.get()
     pending_login = state.create_state(config.state_key, name, redirect_uri, client_nonce, now, role.callback_mode)
     data: dict[str, Any] = {}
-    if role.callback_mode == DIRECT:
+    if role.callback_mode == CALLBACK_MODE_DIRECT:
         pending_login = msgspec.structs.replace(pending_login, client_address=request.remote_address)
         data = polling.build_polling_fields(issuer, pending_login, role.poll_interval)
     parameters = {
@@ -74,7 +75,7 @@ async def handle_callback(engine: JWTEngine, request: Request) -> Response | Non
     if _is_direct_mode(engine, request):
         return await polling.handle_direct_callback(engine, request)
     issuer = engine.require_issuer()
-    pending_login, role = exchange.load_state_and_role(engine, request, (CLIENT,))
+    pending_login, role = exchange.load_state_and_role(engine, request, (CALLBACK_MODE_CLIENT,))
     exchange.require_same_client(issuer, pending_login, role, request)
     posted_token = (engine.view.get(pending_login.storage_key) or b"").decode()
     login = await exchange.redeem_code(engine, issuer, pending_login, role, request.get("code", ""), posted_token)
@@ -94,7 +95,7 @@ async def handle_form_post(engine: JWTEngine, request: Request) -> Response | No
         raise UnsupportedOperation(verbs=["GET"])
     if _is_direct_mode(engine, request):
         return await polling.handle_direct_callback(engine, request)
-    pending_login, role = exchange.load_state_and_role(engine, request, (CLIENT,))
+    pending_login, role = exchange.load_state_and_role(engine, request, (CALLBACK_MODE_CLIENT,))
     if not role.token.allows_address(request.remote_address):
         raise PermissionDenied
     token = str(request.get("id_token", ""))
@@ -109,7 +110,7 @@ async def handle_form_post(engine: JWTEngine, request: Request) -> Response | No
 
 def _is_direct_mode(engine: JWTEngine, request: Request) -> bool:
     pending_login = exchange.find_state(engine, request)
-    return pending_login is not None and pending_login.callback_mode == DIRECT
+    return pending_login is not None and pending_login.callback_mode == CALLBACK_MODE_DIRECT
 
 
 async def run_periodic_cleanup(engine: JWTEngine) -> float:

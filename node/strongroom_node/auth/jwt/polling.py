@@ -12,7 +12,7 @@ import msgspec
 from strongroom_node.auth.jwt import exchange, pages, state
 from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
 from strongroom_node.auth.jwt.exchange import LOGIN_FAILED_PREFIX, STATE_EXPIRED_MESSAGE
-from strongroom_node.auth.jwt.record import DEVICE, DIRECT, ROLES, Role
+from strongroom_node.auth.jwt.record import CALLBACK_MODE_DEVICE, CALLBACK_MODE_DIRECT, ROLES, Role
 from strongroom_node.auth.jwt.state import OAuthState
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 from strongroom_node.sdk.login import Login, require_unchanged
@@ -68,7 +68,7 @@ async def handle_direct_callback(engine: JWTEngine, request: Request) -> Respons
 
 async def _confirm_direct_login(engine: JWTEngine, request: Request) -> Response:
     issuer = engine.require_issuer()
-    pending_login, role = exchange.load_state_and_role(engine, request, (DIRECT,))
+    pending_login, role = exchange.load_state_and_role(engine, request, (CALLBACK_MODE_DIRECT,))
     if error := request.get("error", ""):
         # `error` is untrusted. Show only an error code, or an attacker could put any text on this server's page.
         is_code = error.isascii() and error.isidentifier() and len(error) <= exchange.ERROR_CODE_CHARACTERS_MAX
@@ -108,9 +108,9 @@ async def poll(engine: JWTEngine, request: Request) -> Response | None:
     Raises BadRequest (`authorization_pending`) until the user confirms.
     """
     issuer = engine.require_issuer()
-    pending_login, role = exchange.load_state_and_role(engine, request, (DIRECT, DEVICE))
+    pending_login, role = exchange.load_state_and_role(engine, request, (CALLBACK_MODE_DIRECT, CALLBACK_MODE_DEVICE))
     exchange.require_same_client(issuer, pending_login, role, request)
-    if pending_login.callback_mode == DEVICE:
+    if pending_login.callback_mode == CALLBACK_MODE_DEVICE:
         login = await _poll_provider(engine, issuer, pending_login, role)
     else:
         login = _load_confirmed_login(engine, pending_login)

@@ -7,9 +7,9 @@ import msgspec
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 
-CLIENT: Final = "client"
-DIRECT: Final = "direct"
-DEVICE: Final = "device"
+CALLBACK_MODE_CLIENT: Final = "client"
+CALLBACK_MODE_DIRECT: Final = "direct"
+CALLBACK_MODE_DEVICE: Final = "device"
 """The callback modes: the browser is redirected to the client, or directly to the server; `device` is RFC 8628."""
 
 
@@ -78,7 +78,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     user_claim_json_pointer: bool = False
     verbose_oidc_logging: bool = False
     token: TokenParams = TokenParams()
-    callback_mode: str = CLIENT
+    callback_mode: str = CALLBACK_MODE_CLIENT
     poll_interval: int = 0
     oidc_disable_confirmation: bool = False
 

@@ -5,7 +5,13 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.auth.jwt.engine import JWTEngine
-from strongroom_node.auth.jwt.record import CLIENT, DEVICE, DIRECT, ROLES, Role
+from strongroom_node.auth.jwt.record import (
+    CALLBACK_MODE_CLIENT,
+    CALLBACK_MODE_DEVICE,
+    CALLBACK_MODE_DIRECT,
+    ROLES,
+    Role,
+)
 from strongroom_node.auth.jwt.state import STATE_TTL_SECONDS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, Map, Name, SignedDuration, StringList, Text
@@ -71,7 +77,10 @@ def _describe_role(role: Role) -> dict[str, Any]:
 
 async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Create a role or update the provided fields. As in Vault, omitting `role_type` resets it to `oidc`."""
-    if request.get("callback_mode") in {DIRECT, DEVICE} and not engine.view.is_format_readable(_CALLBACK_MODE_FORMAT):
+    if request.get("callback_mode") in {
+        CALLBACK_MODE_DIRECT,
+        CALLBACK_MODE_DEVICE,
+    } and not engine.view.is_format_readable(_CALLBACK_MODE_FORMAT):
         raise BadRequest(
             f"this callback_mode requires storage format {_CALLBACK_MODE_FORMAT}, which not all nodes of this cluster"
             " support yet: upgrade them first"
@@ -87,7 +96,7 @@ def update_role(before: Role | None, request: Request) -> Role:
         role,
         request,
         role_type=request.get("role_type") or "oidc",
-        callback_mode=request.get("callback_mode") or CLIENT,
+        callback_mode=request.get("callback_mode") or CALLBACK_MODE_CLIENT,
         oidc_disable_confirmation=bool(request.get("oidc_disable_confirmation")),
     )
     if not role.user_claim:
@@ -96,7 +105,7 @@ def update_role(before: Role | None, request: Request) -> Role:
     if role.role_type not in {"jwt", "oidc"}:
         raise BadRequest("invalid 'role_type': must be jwt or oidc")
     _check_callback(role)
-    if role.role_type == "oidc" and role.callback_mode != DEVICE and not role.allowed_redirect_uris:
+    if role.role_type == "oidc" and role.callback_mode != CALLBACK_MODE_DEVICE and not role.allowed_redirect_uris:
         raise BadRequest("'allowed_redirect_uris' must be set if 'role_type' is 'oidc' or unspecified.")
     if role.role_type == "jwt" and not (
         role.bound_audiences or role.bound_subject or role.bound_claims or role.token.bound_cidrs
@@ -107,7 +116,7 @@ def update_role(before: Role | None, request: Request) -> Role:
 
 
 def _check_callback(role: Role) -> None:
-    if role.callback_mode not in {CLIENT, DIRECT, DEVICE}:
+    if role.callback_mode not in {CALLBACK_MODE_CLIENT, CALLBACK_MODE_DIRECT, CALLBACK_MODE_DEVICE}:
         raise BadRequest("invalid 'callback_mode': must be client, direct or device")
     if not 0 <= role.poll_interval < STATE_TTL_SECONDS:
         raise BadRequest(

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from strongroom_node.auth.jwt.record import CLIENT
+from strongroom_node.auth.jwt.record import CALLBACK_MODE_CLIENT
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.transaction import Transaction
@@ -44,7 +44,7 @@ class OAuthState(msgspec.Struct, frozen=True, array_like=True):
     role: str
     redirect_uri: str
     client_nonce: str
-    callback_mode: str = CLIENT
+    callback_mode: str = CALLBACK_MODE_CLIENT
     client_address: str = ""
     """The address of the client that started a direct login, which the confirmation page shows."""
     encrypted_device_code: bytes = b""

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from strongroom_node.cli.streams import NotTerminal
+from strongroom_node.cli.streams import StdinNotTerminal
 
 HiddenPrompt = Callable[[str], str]
 
@@ -44,5 +44,5 @@ class LoginCredentials(NamedTuple):
             raise LoginFailed(f"'{name}' not supplied and refusing to pull from stdin")
         try:
             return self.prompt(prompt)
-        except NotTerminal as error:
+        except StdinNotTerminal as error:
             raise LoginFailed(f"{error}\nTo read the {name} from standard input: {name}=-") from error

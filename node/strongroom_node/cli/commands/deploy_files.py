@@ -46,5 +46,5 @@ DEPLOY_FILES: Final = Command(
     "configurations for load balancers, Helm and Prometheus, the runbooks, and the manual in docs/.",
     _write_files,
     arguments_max=1,
-    has_client=False,
+    uses_api_client=False,
 )

@@ -70,5 +70,5 @@ Exit codes: 0 no problems, 1 errors, 2 warnings only, 3 no configuration given."
             kind="strings",
         ),
     ),
-    has_client=False,
+    uses_api_client=False,
 )

@@ -14,7 +14,7 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
 from strongroom_node.cli.formats.table import align_columns
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.streams import NotTerminal
+from strongroom_node.cli.streams import StdinNotTerminal
 
 OTP_LENGTH_DEFAULT: Final = 28
 STATUS_KEYS: Final = (
@@ -157,7 +157,7 @@ def read_share(context: Context, nonce: str) -> str:
     context.streams.print_stderr(f"Operation nonce: {nonce}")
     try:
         return context.streams.prompt_hidden("Unseal Key (will be hidden): ").strip()
-    except NotTerminal as error:
+    except StdinNotTerminal as error:
         raise UsageFailed(NO_TERMINAL_MESSAGE.format(error=error)) from error
 
 

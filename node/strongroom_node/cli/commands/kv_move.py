@@ -19,7 +19,7 @@ def _transfer_secrets(context: Context, *, is_copy: bool) -> int:
     body = {"from": source, "to": target, "copy": is_copy, "batched": context.flags.get_bool("batched")}
     verb, progress_label, past_tense = ("copy", "Copying", "Copied") if is_copy else ("move", "Moving", "Moved")
     with ProgressLine(context.streams.stderr) as progress:
-        progress.show_wait("Checking")
+        progress.show_elapsed_time("Checking")
         plan = context.call(
             f"Error {progress_label.lower()} secrets", "PUT", "sys/move", {**body, "dry_run": True}
         ).data()

@@ -33,7 +33,7 @@ def _undo_changes(context: Context) -> int:
     if not fields["to"] and not flags.get_string("from"):
         raise UsageFailed("Specify a time with -to, a snapshot with -from, or both")
     with ProgressLine(context.streams.stderr) as progress:
-        progress.show_wait("Planning")
+        progress.show_elapsed_time("Planning")
         plan, warnings = _send_request(context, {**fields, "dry_run": True}, progress)
     if is_table:
         _print_plan(context, plan)

@@ -7,7 +7,7 @@ from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands.credentials import HiddenPrompt
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.formats.go_format import wrap_text
-from strongroom_node.cli.streams import NotTerminal
+from strongroom_node.cli.streams import StdinNotTerminal
 
 MFA_REQUIRED_NOTICE: Final = (
     "This login requires MFA before a token is issued. Send mfa_request_id with a passcode for one method of "
@@ -48,7 +48,7 @@ def _prompt_for_passcodes(
         prompt = f'Passcode of "{method.get("name") or method.get("id")}" ({method.get("type")}, will be hidden): '
         try:
             passcode = "" if prompt_hidden is None else prompt_hidden(prompt).strip()
-        except NotTerminal:
+        except StdinNotTerminal:
             passcode = ""
         if not passcode:
             return {}

@@ -47,7 +47,7 @@ def _show_progress(progress: ProgressLine, count: int, total: int) -> None:
         progress.show_count("Copying", count, "records", total)
     else:
         progress.start_step(3, 3)
-        progress.show_wait("Committing")
+        progress.show_elapsed_time("Committing")
 
 
 MIGRATE: Final = Command(
@@ -77,5 +77,5 @@ a single-node cluster, which other nodes join with empty data directories.""",
         Flag("reset", "Accepted for compatibility; there is no lock to reset.", kind="bool"),
         Flag("start", "Not supported: a migration is atomic and cannot be resumed."),
     ),
-    has_client=False,
+    uses_api_client=False,
 )

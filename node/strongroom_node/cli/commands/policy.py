@@ -143,6 +143,6 @@ FMT: Final = Command(
     _format_policy,
     arguments_min=1,
     arguments_max=1,
-    has_client=False,
+    uses_api_client=False,
     argument_completion="files",
 )

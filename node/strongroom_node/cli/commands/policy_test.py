@@ -25,7 +25,7 @@ def _run_tests(context: Context) -> int:
     files = {file: read_text(context, file) for path in context.arguments for file in _list_files(path)}
     try:
         report = assertions.run_policy_tests(files, time.time())
-    except assertions.TestsInvalid as error:
+    except assertions.PolicyTestsInvalid as error:
         lines = f"Error: {error}".rstrip().replace("\t", "  ").split("\n")
         raise CommandFailed("\n".join(map(escape_controls, lines)), EXIT_FAILED) from error
     for warning in report.get("warnings", ()):
@@ -80,6 +80,6 @@ The exit code is 1 if an assertion fails or a file is invalid.
     flags=(FORMAT,),
     arguments_min=1,
     arguments_max=UNLIMITED,
-    has_client=False,
+    uses_api_client=False,
     argument_completion="files",
 )

@@ -10,7 +10,7 @@ from strongroom_node.cli.commands.policy_explain import EXIT_DENIED, read_text
 from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
     build_report_fields,
-    declare_since,
+    declare_since_flag,
     fetch_report,
     format_owner_name,
     format_period,
@@ -145,7 +145,7 @@ and is not attached to anything. Needs sudo on sys/policies/try, and update on t
         Flag("delete", "Try deleting the policy.", kind="bool"),
         LIMIT,
         Flag("new", "Allow a policy name that does not exist yet.", kind="bool"),
-        declare_since("720h"),
+        declare_since_flag("720h"),
     ),
     arguments_min=1,
     arguments_max=2,

@@ -6,7 +6,7 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
     build_report_fields,
-    declare_since,
+    declare_since_flag,
     fetch_report,
     format_owner_name,
     format_period,
@@ -87,7 +87,7 @@ Needs sudo on sys/who.
 
     $ vault policy who read secret/data/team/db""",
     _report_who_has_access,
-    flags=(FORMAT, LIMIT, declare_since("720h")),
+    flags=(FORMAT, LIMIT, declare_since_flag("720h")),
     arguments_min=2,
     arguments_max=2,
 )

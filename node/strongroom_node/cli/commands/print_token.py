@@ -16,5 +16,5 @@ TOKEN: Final = Command(
     "",
     "Prints the current token, from the environment or the token helper.",
     _print_token,
-    has_client=False,
+    uses_api_client=False,
 )

@@ -11,7 +11,7 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
 from strongroom_node.cli.formats.table import format_key_value_table
 from strongroom_node.cli.output import print_secret, print_unrecoverable_output, print_value, print_warnings
-from strongroom_node.cli.streams import NotTerminal
+from strongroom_node.cli.streams import StdinNotTerminal
 
 _COMMON_SECTION: Final = "Common Options"
 _BACKUP_SECTION: Final = "Backup Options"
@@ -155,7 +155,7 @@ def _read_nonce_and_key(context: Context, current_nonce: str) -> tuple[str, str]
     context.streams.print_stderr(f"Rekey operation nonce: {current_nonce}")
     try:
         return nonce or current_nonce, context.streams.prompt_hidden("Unseal Key (will be hidden): ").strip()
-    except NotTerminal as error:
+    except StdinNotTerminal as error:
         raise UsageFailed(NO_TERMINAL_MESSAGE.format(error=error)) from error
 
 

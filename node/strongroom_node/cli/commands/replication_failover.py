@@ -34,11 +34,11 @@ def _switch_over(context: Context) -> int:
     confirm_plan(context, [*steps, f"Wait until {primary.address} replicates from it."])
     with ProgressLine(context.streams.stderr) as progress:
         progress.start_step(1, 3)
-        progress.show_wait("Demoting the primary")
+        progress.show_elapsed_time("Demoting the primary")
         if not is_demoted:
             primary.write(f"demoting {primary.address}", "primary/demote")
         progress.start_step(2, 3)
-        progress.show_wait("Promoting the secondary")
+        progress.show_elapsed_time("Promoting the secondary")
         try:
             report = secondary.write(f"promoting {secondary.address}", "secondary/promote").data()
         except CommandFailed as error:

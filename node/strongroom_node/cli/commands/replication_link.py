@@ -36,7 +36,7 @@ def _link_sites(context: Context) -> int:
     secondary = SiteClient(context, address, _resolve_secondary_token(context, is_new=is_new))
     with ProgressLine(context.streams.stderr) as progress:
         progress.start_step(1, 2)
-        progress.show_wait("Linking the sites")
+        progress.show_elapsed_time("Linking the sites")
         if primary_status["mode"] == "disabled":
             primary.write("enabling the primary", "primary/enable")
         response = primary.write(

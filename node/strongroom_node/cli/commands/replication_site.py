@@ -105,5 +105,5 @@ class SiteClient:
                 raise CommandFailed(
                     f"Timed out after {format_seconds(timeout_seconds)} waiting for {description}: {reason}"
                 )
-            progress.show_wait(f"Waiting for {description}; {phase}")
+            progress.show_elapsed_time(f"Waiting for {description}; {phase}")
             time.sleep(POLL_INTERVAL_SECONDS)

@@ -147,5 +147,5 @@ With -dev it keeps everything in memory, is unsealed, and must not be used in pr
         ),
         Flag("dev-no-kv", "Do not mount a KV engine at secret/.", kind="bool", section=_DEV_SECTION, is_hidden=True),
     ),
-    has_client=False,
+    uses_api_client=False,
 )

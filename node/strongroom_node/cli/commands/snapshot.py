@@ -69,7 +69,7 @@ def _save_snapshot(context: Context) -> int:
 
 
 def _download_snapshot(context: Context, partial_path: str, progress: ProgressLine) -> None:
-    progress.show_wait("Waiting for the server")
+    progress.show_elapsed_time("Waiting for the server")
     with context.create_client().open("GET", "sys/storage/raft/snapshot") as response:
         with contextlib.suppress(FileNotFoundError):
             os.unlink(partial_path)  # noqa: PTH108
@@ -237,6 +237,6 @@ INSPECT: Final = Command(
         Flag("filter", "Count only the keys with this prefix."),
     ),
     arguments_max=UNLIMITED,
-    has_client=False,
+    uses_api_client=False,
     argument_completion="files",
 )

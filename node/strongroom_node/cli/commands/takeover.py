@@ -188,5 +188,5 @@ Exit codes: 0 written, 2 plan printed, 1 error. After 1 or 2, the storage is sti
         Flag("omit-file", "A file with one -omit path per line. May be repeated.", kind="strings"),
         Flag("yes", "Write the result. Without this flag, the conversion runs and is discarded.", kind="bool"),
     ),
-    has_client=False,
+    uses_api_client=False,
 )

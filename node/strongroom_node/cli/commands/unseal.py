@@ -10,7 +10,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
-from strongroom_node.cli.streams import NotTerminal
+from strongroom_node.cli.streams import StdinNotTerminal
 
 KEY_PROMPT: Final = "Unseal Key (will be hidden): "
 NO_TERMINAL_MESSAGE: Final = """An error occurred attempting to ask for an unseal key. The raw error message
@@ -93,7 +93,7 @@ def _read_share(context: Context) -> str:
         raise UsageFailed("Refusing to read from stdin with -non-interactive specified; specify the key as an argument")
     try:
         return context.streams.prompt_hidden(KEY_PROMPT).strip()
-    except NotTerminal as error:
+    except StdinNotTerminal as error:
         raise UsageFailed(NO_TERMINAL_MESSAGE.format(error=error)) from error
 
 

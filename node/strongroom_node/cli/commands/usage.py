@@ -7,7 +7,7 @@ from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
     build_report_fields,
-    declare_since,
+    declare_since_flag,
     fetch_report,
     format_owner_name,
     format_period,
@@ -157,7 +157,7 @@ CALLERS: Final = Command(
 
     $ vault usage callers -since=1h""",
     _report_callers,
-    flags=(FORMAT, LIMIT, declare_since("24h")),
+    flags=(FORMAT, LIMIT, declare_since_flag("24h")),
 )
 REQUESTS: Final = Command(
     "[options] [CALLER_ID]",
@@ -189,7 +189,12 @@ holds most of the new tokens and leases. Needs sudo on sys/usage/growth.
 
     $ vault usage growth -since=168h""",
     _report_growth,
-    flags=(FORMAT, LIMIT, declare_since("24h"), Flag("daily", "Show the totals of each day instead.", kind="bool")),
+    flags=(
+        FORMAT,
+        LIMIT,
+        declare_since_flag("24h"),
+        Flag("daily", "Show the totals of each day instead.", kind="bool"),
+    ),
 )
 STALE: Final = Command(
     "[options] [PATH]",

@@ -14,7 +14,7 @@ from strongroom_node.cli.progress import ProgressLine
 LIMIT: Final = Flag("limit", "Maximum number of rows, up to 1000.", kind="uint", default="100")
 
 
-def declare_since(default: str) -> Flag:
+def declare_since_flag(default: str) -> Flag:
     """Declare `-since`, which selects the period that a report covers."""
     return Flag("since", "Length of the period, at most 30 days.", kind="duration", default=default)
 
@@ -27,7 +27,7 @@ def build_report_fields(context: Context) -> dict[str, Any]:
 def fetch_report(context: Context, error_prefix: str, method: str, path: str, fields: dict[str, Any]) -> dict[str, Any]:
     """Request a report, print its warnings to standard error, and return its data."""
     with ProgressLine(context.streams.stderr) as progress:
-        progress.show_wait("The server is preparing the report")
+        progress.show_elapsed_time("The server is preparing the report")
         if method == "GET":
             response = context.call(
                 error_prefix, method, path, query={name: str(value) for name, value in fields.items()}

@@ -131,7 +131,7 @@ async def _connect_and_import(context: Context) -> Body:
         target = TargetServer("target", settings, context.resolve_token())
         stack.push_async_callback(target.close)
         progress = stack.enter_context(ProgressLine(context.streams.stderr))
-        progress.show_wait("Connecting")
+        progress.show_elapsed_time("Connecting")
         job = await ImportJob.connect(source, target, context.flags.get_string("state"))
         if not context.flags.get_bool("yes"):
             job.state.load()

@@ -44,7 +44,7 @@ def _print_version_history(context: Context) -> int:
     return OK
 
 
-VERSION: Final = Command("", "Prints the version of this program.", _print_version, has_client=False)
+VERSION: Final = Command("", "Prints the version of this program.", _print_version, uses_api_client=False)
 VERSION_HISTORY: Final = Command(
     "[options]",
     "Prints the versions the server has run, with their installation times.",

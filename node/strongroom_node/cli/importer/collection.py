@@ -19,7 +19,7 @@ class NotImportable(Exception):
 
 
 @dataclass
-class Migration:
+class ImportContext:
     """The state that all collections share during one round, which is one pass over all items.
 
     `target_capabilities` is the target's response to `sys/import`. `accessors` maps the source's mount accessors to the
@@ -53,8 +53,8 @@ class Collection:
     may_list_absent_items = False
     """Whether it is normal that `read` returns None for a name from `list_names`."""
 
-    def __init__(self, migration: Migration, kind: str, prefix: str, key: str = "") -> None:
-        self.migration = migration
+    def __init__(self, context: ImportContext, kind: str, prefix: str, key: str = "") -> None:
+        self.context = context
         self.kind = kind
         self.prefix = prefix
         self.location = prefix or kind
@@ -68,11 +68,11 @@ class Collection:
 
     def report_omission(self, name: str, reason: str) -> None:
         """Report a part of an item that cannot be imported."""
-        self.migration.omissions.add((self.build_report_path(name), reason))
+        self.context.omissions.add((self.build_report_path(name), reason))
 
     async def list_names(self) -> list[str]:
         """Return the names of the source's items."""
-        return await self.migration.source.list_tree(self.prefix)
+        return await self.context.source.list_tree(self.prefix)
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read an item from either server. The result changes whenever the item does."""
@@ -91,11 +91,11 @@ class Collection:
 
     async def write(self, name: str, source: Body, _target: Body | None, _record_intent: RecordIntent) -> None:
         """Make the target's item equal to the source's."""
-        await self.migration.target.write(self.prefix + name, source)
+        await self.context.target.write(self.prefix + name, source)
 
     async def delete(self, name: str) -> None:
         """Delete the target's item."""
-        await self.migration.target.delete(self.prefix + name)
+        await self.context.target.delete(self.prefix + name)
 
     async def read_values(self, _server: ReadOnlyServer, _name: str, _source: Body) -> Any:
         """Read the secret values that `read` leaves out, for the final comparison."""

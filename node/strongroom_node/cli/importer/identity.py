@@ -1,7 +1,7 @@
 """Entities, groups and their aliases, which keep their IDs."""
 
 from strongroom_client.response import Body
-from strongroom_node.cli.importer.collection import Collection, Migration, RecordIntent, drop_empty
+from strongroom_node.cli.importer.collection import Collection, ImportContext, RecordIntent, drop_empty
 from strongroom_node.cli.importer.servers import ReadOnlyServer
 
 
@@ -14,14 +14,14 @@ class _IdentityCollection(Collection):
     """Items whose names are the source's IDs."""
 
     def _build_path(self, server: ReadOnlyServer, name: str) -> str:
-        return self.prefix + (name if server is self.migration.source else _strip_namespace(name))
+        return self.prefix + (name if server is self.context.source else _strip_namespace(name))
 
 
 class IdentityRecords(_IdentityCollection):
     """Entities or groups, with their aliases but without memberships. `record_type` is `entity` or `group`."""
 
-    def __init__(self, migration: Migration, kind: str, record_type: str) -> None:
-        super().__init__(migration, kind, f"identity/{record_type}/id/")
+    def __init__(self, context: ImportContext, kind: str, record_type: str) -> None:
+        super().__init__(context, kind, f"identity/{record_type}/id/")
         self._record_type = record_type
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
@@ -45,7 +45,7 @@ class IdentityRecords(_IdentityCollection):
 
     async def build_comparable_states(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Translate the aliases' accessors, and drop the aliases of auth methods that are not imported."""
-        accessors, aliases = self.migration.accessors, []
+        accessors, aliases = self.context.accessors, []
         if name != _strip_namespace(name):
             self.report_omission(
                 name, "the ID's namespace suffix is dropped; use kv move for secrets whose paths contain the ID"
@@ -61,7 +61,7 @@ class IdentityRecords(_IdentityCollection):
     async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Create or replace the record under its ID."""
         desired, _ = await self.build_comparable_states(name, source, target)
-        await self.migration.target.write(f"sys/import/{self._record_type}/{_strip_namespace(name)}", desired)
+        await self.context.target.write(f"sys/import/{self._record_type}/{_strip_namespace(name)}", desired)
 
     async def delete(self, name: str) -> None:
         """Delete the record."""
@@ -73,8 +73,8 @@ class GroupMembers(_IdentityCollection):
 
     may_list_absent_items = True  # a group without members
 
-    def __init__(self, migration: Migration) -> None:
-        super().__init__(migration, "group member lists", "identity/group/id/", "group members")
+    def __init__(self, context: ImportContext) -> None:
+        super().__init__(context, "group member lists", "identity/group/id/", "group members")
 
     def build_report_path(self, name: str) -> str:
         """Return the member list's path in reports, which must differ from the path of the group itself."""
@@ -95,5 +95,5 @@ class GroupMembers(_IdentityCollection):
 
     async def delete(self, name: str) -> None:
         """Remove all members."""
-        members = await self.read(self.migration.target, name)
-        await self.migration.target.write(self.prefix + _strip_namespace(name), {field: [] for field in members or ()})
+        members = await self.read(self.context.target, name)
+        await self.context.target.write(self.prefix + _strip_namespace(name), {field: [] for field in members or ()})

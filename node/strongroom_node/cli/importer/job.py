@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from strongroom_client.response import Body
-from strongroom_node.cli.importer.collection import Migration
+from strongroom_node.cli.importer.collection import ImportContext
 from strongroom_node.cli.importer.decision import CHANGE_STATUSES, PROBLEM_STATUSES, Status
 from strongroom_node.cli.importer.discovery import run_round
 from strongroom_node.cli.importer.report import build_report
@@ -73,12 +73,12 @@ class ImportJob:
 
     async def compare(self, mode: Mode, progress: ProgressLine) -> Body:
         """Compare both servers without writing, and return the report. An item whose write failed shows that error."""
-        migration, import_round = await self._run(mode, progress)
+        context, import_round = await self._run(mode, progress)
         outcomes = {
             path: self._failures.get(path, outcome) if outcome.status in CHANGE_STATUSES else outcome
             for path, outcome in import_round.outcomes.items()
         }
-        return build_report(import_round.totals, outcomes, migration.omissions, self._target.warnings, self._changes)
+        return build_report(import_round.totals, outcomes, context.omissions, self._target.warnings, self._changes)
 
     async def copy(self, progress: ProgressLine) -> tuple[int, int]:
         """Run one round of copying, and return the numbers of changes and of problems."""
@@ -109,14 +109,14 @@ class ImportJob:
                 await asyncio.wait_for(stop.wait(), interval_seconds)
         refresh_token()
 
-    async def _run(self, mode: Mode, progress: ProgressLine) -> tuple[Migration, Round]:
-        progress.show_wait("Reading the mounts")
+    async def _run(self, mode: Mode, progress: ProgressLine) -> tuple[ImportContext, Round]:
+        progress.show_elapsed_time("Reading the mounts")
         # Check the cluster IDs again, because a cutover may have pointed a DNS name or a load balancer at another
         # cluster. A token would then be sent to the wrong cluster.
         for server, cluster_id in zip((self._source, self._target), self._cluster_ids, strict=True):
             if await server.read_cluster_id() != cluster_id:
                 raise ImportFailed(f"{server.address} no longer points to the {server.label} cluster")
-        migration = Migration(self._source, self._target, self._target_capabilities, self._copied_digests)
+        context = ImportContext(self._source, self._target, self._target_capabilities, self._copied_digests)
         import_round = Round(self.state, mode, progress)
-        await run_round(migration, import_round)
-        return migration, import_round
+        await run_round(context, import_round)
+        return context, import_round

@@ -8,7 +8,7 @@ from typing import Any, Final
 from strongroom_client.common.durations import parse_duration
 from strongroom_client.json_text import write_json
 from strongroom_client.response import Body
-from strongroom_node.cli.importer.collection import Collection, Migration, RecordIntent
+from strongroom_node.cli.importer.collection import Collection, ImportContext, RecordIntent
 from strongroom_node.cli.importer.servers import ItemFailed, ReadOnlyServer
 from strongroom_node.cli.importer.state import encode_canonical
 
@@ -114,7 +114,7 @@ class UnversionedSecrets(Collection):
 
     async def write(self, name: str, source: Body, _target: Body | None, _record_intent: RecordIntent) -> None:
         """Replace the secret."""
-        await self.migration.target.write(self.prefix + name, source["data"])
+        await self.context.target.write(self.prefix + name, source["data"])
 
 
 class VersionedSecrets(UnversionedSecrets):
@@ -124,8 +124,8 @@ class VersionedSecrets(UnversionedSecrets):
     deletion does not change `updated_time`.
     """
 
-    def __init__(self, migration: Migration, kind: str, mount: str, key: str) -> None:
-        super().__init__(migration, kind, mount + "metadata/", key)
+    def __init__(self, context: ImportContext, kind: str, mount: str, key: str) -> None:
+        super().__init__(context, kind, mount + "metadata/", key)
         self._mount = self.location = mount
         self._absent_on_target: set[str] = set()
 
@@ -133,7 +133,7 @@ class VersionedSecrets(UnversionedSecrets):
         """List the source's secrets. If the target mount is empty, mark them as absent there to save one read each."""
         names = await super().list_names()
         with suppress(ItemFailed):
-            if names and not self.is_target_missing and not await self.migration.target.list_names(self.prefix):
+            if names and not self.is_target_missing and not await self.context.target.list_names(self.prefix):
                 self._absent_on_target = set(names)
         return names
 
@@ -144,7 +144,7 @@ class VersionedSecrets(UnversionedSecrets):
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read the history without data, and for the target also the digest that check-and-set needs."""
-        if server is self.migration.target and name in self._absent_on_target:
+        if server is self.context.target and name in self._absent_on_target:
             # If a client has created it since, check-and-set rejects the write, and the retry reads the secret.
             self._absent_on_target.remove(name)
             return None
@@ -152,7 +152,7 @@ class VersionedSecrets(UnversionedSecrets):
         if response is None:
             return None
         history = parse_history(response["data"])
-        if server is self.migration.source:
+        if server is self.context.source:
             if response["data"].get("metadata_cas_required"):
                 self.report_omission(name, "settings that the target does not have: metadata_cas_required")
             return {"history": history}
@@ -201,26 +201,26 @@ class VersionedSecrets(UnversionedSecrets):
         """Write the first versions of a history, and return the digest for the next request."""
         record_intent(partial_history)
         await self._send_history(name, {**partial_history, "versions": versions}, cas)
-        target = await self.read(self.migration.target, name)
+        target = await self.read(self.context.target, name)
         if target is None or target["history"] != partial_history:
             raise ItemFailed("the secret changed on the target while it was copied")
         return str(target["cas"])
 
     async def _send_history(self, name: str, history: Body, cas: str) -> None:
-        await self.migration.target.write(f"sys/import/secret/{self._mount}{name}", {"history": history, "cas": cas})
+        await self.context.target.write(f"sys/import/secret/{self._mount}{name}", {"history": history, "cas": cas})
 
     async def _read_version(self, name: str, number: int, version: Body) -> str:
-        response = await self.migration.source.read(f"{self._mount}data/{name}", {"version": str(number)})
+        response = await self.context.source.read(f"{self._mount}data/{name}", {"version": str(number)})
         if response is None or parse_time_micros(response["metadata"]["created_time"]) != version["created"]:
             raise ItemFailed(f"version {number} changed on the source while it was copied; run the import again")
-        self.migration.copied_digests[self.build_report_path(name), number, version["created"]] = _digest_data(response)
+        self.context.copied_digests[self.build_report_path(name), number, version["created"]] = _digest_data(response)
         return write_json(response["data"] or {})
 
     async def read_values(self, server: ReadOnlyServer, name: str, source: Body) -> Any:
         """Return the digest of every readable version. For the source, use the digests cached during the copy."""
         digests = []
         now = _get_now_micros()
-        cached_digests = self.migration.copied_digests if server is self.migration.source else {}
+        cached_digests = self.context.copied_digests if server is self.context.source else {}
         for number, version in index_versions(source["history"]).items():
             if version["destroyed"] or _is_deleted(version, now):
                 continue

@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_client.response import Body
-from strongroom_node.cli.importer.collection import Collection, Migration, NotImportable, RecordIntent, drop_empty
+from strongroom_node.cli.importer.collection import Collection, ImportContext, NotImportable, RecordIntent, drop_empty
 from strongroom_node.cli.importer.servers import ImportFailed, ItemFailed, ReadOnlyServer
 
 BUILTIN_PATHS: Final = frozenset({"sys/", "identity/", "cubbyhole/", "agent-registry/"})
@@ -56,8 +56,8 @@ class Mounts(Collection):
 
     can_delete = False  # disabling a mount erases its data and revokes its leases
 
-    def __init__(self, migration: Migration, source_table: dict[str, Body], target_table: dict[str, Body]) -> None:
-        super().__init__(migration, "mounts", "", "mounts")
+    def __init__(self, context: ImportContext, source_table: dict[str, Body], target_table: dict[str, Body]) -> None:
+        super().__init__(context, "mounts", "", "mounts")
         self.location = "the mount table"
         self._source_table = source_table
         self.target_table = target_table
@@ -68,7 +68,7 @@ class Mounts(Collection):
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Return a mount's type and tuning."""
-        is_source = server is self.migration.source
+        is_source = server is self.context.source
         entry = (self._source_table if is_source else self.target_table).get(name)
         if entry is None:
             return None
@@ -94,9 +94,7 @@ class Mounts(Collection):
     def check_importable(self, name: str, source: Body, target: Body | None) -> None:
         """Reject a type that the target does not have, and a path where the target has a mount of another type."""
         mount_type = self._source_table[name]["type"]
-        supported_types = self.migration.target_capabilities[
-            "auth_types" if name.startswith("auth/") else "secret_types"
-        ]
+        supported_types = self.context.target_capabilities["auth_types" if name.startswith("auth/") else "secret_types"]
         if name != TOKEN_PATH and mount_type not in supported_types:
             raise NotImportable(f"the type {mount_type} is not supported")
         if target is not None and target["type"] != source["type"]:
@@ -111,7 +109,7 @@ class Mounts(Collection):
 
     async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Enable or tune the mount."""
-        server, entry = self.migration.target, self._source_table[name]
+        server, entry = self.context.target, self._source_table[name]
         tuning = {field: value for field, value in source.items() if field != "type"}
         path = f"sys/{name}" if name.startswith("auth/") else f"sys/mounts/{name}"
         if target is not None:

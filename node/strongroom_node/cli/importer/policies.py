@@ -52,7 +52,7 @@ class ACLPolicies(PasswordPolicies):
 
     async def build_comparable_states(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Translate the accessors in the source's templates."""
-        accessors = self.migration.accessors
+        accessors = self.context.accessors
         desired = {"policy": _TEMPLATE_ACCESSOR.sub(lambda match: accessors.get(match[0], match[0]), source["policy"])}
         if keys := _list_condition_keys(source["policy"]):
             if not self._is_enforced_on_target(keys):
@@ -75,14 +75,14 @@ class ACLPolicies(PasswordPolicies):
             )
 
     def _is_enforced_on_target(self, keys: list[str]) -> bool:
-        return set(keys) <= set(self.migration.target_capabilities.get("enforced_policy_keys", ()))
+        return set(keys) <= set(self.context.target_capabilities.get("enforced_policy_keys", ()))
 
     def is_default(self, name: str, target: Body) -> bool:
         """Return whether this is the default policy as the target created it."""
-        return name == "default" and target["policy"] == self.migration.target_capabilities["default_policy"]
+        return name == "default" and target["policy"] == self.context.target_capabilities["default_policy"]
 
     async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Write the translated text."""
-        await self.migration.target.write(
+        await self.context.target.write(
             self.prefix + name, (await self.build_comparable_states(name, source, target))[0]
         )

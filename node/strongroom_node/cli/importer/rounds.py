@@ -110,7 +110,7 @@ class Round:
         """Visit the collections in order, and the items of each concurrently. Raises ImportFailed."""
         listings = []
         for collection in collections:
-            self._progress.show_wait(f"Listing {collection.kind}")
+            self._progress.show_elapsed_time(f"Listing {collection.kind}")
             try:
                 listings.append((collection, await collection.list_names()))
             except ItemFailed as error:
@@ -180,7 +180,7 @@ class Round:
             self.outcomes[path] = Outcome(collection.kind, status, reason, is_listed, collection.location)
 
     async def _reconcile(self, collection: Collection, name: str) -> tuple[Status, str]:
-        source = await collection.read(collection.migration.source, name)
+        source = await collection.read(collection.context.source, name)
         if (
             source is None
             and not collection.may_list_absent_items
@@ -237,7 +237,7 @@ class Round:
             self.state.put(collection.key, name, Baseline(result.source, UNKNOWN_FINGERPRINT))
 
     async def _read(self, collection: Collection, name: str, source: Body | None) -> _ItemState:
-        target = None if collection.is_target_missing else await collection.read(collection.migration.target, name)
+        target = None if collection.is_target_missing else await collection.read(collection.context.target, name)
         if source is None:
             return _ItemState(None, target, None, target)
         return _ItemState(source, target, *await collection.build_comparable_states(name, source, target))
@@ -250,7 +250,7 @@ class Round:
 
     async def _compare_values(self, collection: Collection, name: str, source: Body | None) -> tuple[Status, str]:
         if self.mode is Mode.COMPARE and source is not None:
-            servers = (collection.migration.source, collection.migration.target)
+            servers = (collection.context.source, collection.context.target)
             values = [encode_canonical(await collection.read_values(server, name, source)) for server in servers]
             if values[0] != values[1]:
                 return Status.DIFFERENT, "the metadata matches, but the values differ"

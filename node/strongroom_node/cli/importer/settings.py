@@ -8,7 +8,7 @@ from strongroom_client.common.durations import SECOND, parse_duration
 from strongroom_client.json_text import write_json
 from strongroom_client.response import Body
 from strongroom_node.cli.importer.catalog import SettingSpec
-from strongroom_node.cli.importer.collection import Collection, Migration, NotImportable, RecordIntent, drop_empty
+from strongroom_node.cli.importer.collection import Collection, ImportContext, NotImportable, RecordIntent, drop_empty
 from strongroom_node.cli.importer.servers import ItemFailed, ReadOnlyServer
 
 NO_PASSWORD_HASH: Final = "$2b$10$" + "." * 53
@@ -75,8 +75,8 @@ class SettingCollection(Collection):
     a baseline, the record of what an earlier import copied.
     """
 
-    def __init__(self, migration: Migration, mount: str, spec: SettingSpec, key: str, *, is_mount_new: bool) -> None:
-        super().__init__(migration, spec.kind, mount + spec.path, key)
+    def __init__(self, context: ImportContext, mount: str, spec: SettingSpec, key: str, *, is_mount_new: bool) -> None:
+        super().__init__(context, spec.kind, mount + spec.path, key)
         self._mount = self.location = mount
         self._spec = spec
         self._is_mount_new = is_mount_new
@@ -87,8 +87,8 @@ class SettingCollection(Collection):
     async def list_names(self) -> list[str]:
         """Return the names under the prefix, or one empty name for a configuration that exists."""
         if not self._is_singleton:
-            return await self.migration.source.list_tree(self._mount + (self._spec.list_path or self._spec.path))
-        return [] if await self.read(self.migration.source, "") is None else [""]
+            return await self.context.source.list_tree(self._mount + (self._spec.list_path or self._spec.path))
+        return [] if await self.read(self.context.source, "") is None else [""]
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read a setting, and report the secret that the source withholds."""
@@ -104,7 +104,7 @@ class SettingCollection(Collection):
             raise
         if document is None:
             return None
-        if server is self.migration.source and self._needs_secret(document) and not self._spec.is_manual:
+        if server is self.context.source and self._needs_secret(document) and not self._spec.is_manual:
             self.report_omission(name, f"{self._spec.secret}: not returned by the source, so set it on the target")
         return dict(self._spec.omitted_defaults) | document
 
@@ -118,7 +118,7 @@ class SettingCollection(Collection):
 
     async def _load_fields(self, name: str) -> dict[str, str]:
         if self._fields is None:
-            response = await self.migration.target.read(f"sys/import/fields/{self.prefix}{name}")
+            response = await self.context.target.read(f"sys/import/fields/{self.prefix}{name}")
             if response is None:
                 raise ItemFailed("the target does not have this path, or does not accept this name")
             self._fields = response["fields"]
@@ -167,7 +167,7 @@ class SettingCollection(Collection):
     async def write(self, name: str, source: Body, target: Body | None, record_intent: RecordIntent) -> None:
         """Write the fields. If a new item got a default for a field that is empty on the source, clear it."""
         await self._write_fields(name, source, target)
-        if target is None and (created_document := await self.read(self.migration.target, name)) is not None:
+        if target is None and (created_document := await self.read(self.context.target, name)) is not None:
             desired, actual = await self.build_comparable_states(name, source, created_document)
             if actual and actual.keys() - desired.keys():
                 record_intent(actual)
@@ -181,7 +181,7 @@ class SettingCollection(Collection):
             target_value = (target or {}).get(field)
             if value or isinstance(value, int) or target_value:
                 body[field] = encode_value(value, fields[field], target_value)
-        await self.migration.target.write(self.prefix + name, self._complete_body(body, source, target))
+        await self.context.target.write(self.prefix + name, self._complete_body(body, source, target))
 
     def _complete_body(self, body: Body, _source: Body, _target: Body | None) -> Body:
         return body
@@ -256,7 +256,7 @@ class SSHRoles(SettingCollection):
 
     async def _read_document(self, server: ReadOnlyServer, name: str) -> Body | None:
         role = await server.read(self.prefix + name)
-        if role is None or server is not self.migration.source or not _UUID.fullmatch(role.get("issuer_ref") or ""):
+        if role is None or server is not self.context.source or not _UUID.fullmatch(role.get("issuer_ref") or ""):
             return role
         issuer: Body = {}
         try:

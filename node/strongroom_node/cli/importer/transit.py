@@ -48,7 +48,7 @@ class TransitKeys(Collection):
         key = await server.read(self.prefix + name)
         if key is None:
             return None
-        if server is self.migration.source and key.get("exportable"):
+        if server is self.context.source and key.get("exportable"):
             if key.get("auto_rotate_period"):
                 self.report_omission(
                     name, "auto_rotate_period: set it after the cutover, or the two keys would diverge"
@@ -77,10 +77,10 @@ class TransitKeys(Collection):
     async def write(self, name: str, source: Body, target: Body | None, _record_intent: RecordIntent) -> None:
         """Restore the key with all versions that the source exports."""
         creation_times, now = source.get("versions", {}), int(time.time())  # HMAC keys report no times
-        exported_keys = await self.read_values(self.migration.source, name, source)
+        exported_keys = await self.read_values(self.context.source, name, source)
         versions = [{**keys, "created": creation_times.get(number, now)} for number, keys in exported_keys.items()]
         body = {"key": {**source, "versions": versions}, "force": target is not None}
-        await self.migration.target.write(f"sys/import/transit-key/{self.prefix.removesuffix('keys/')}{name}", body)
+        await self.context.target.write(f"sys/import/transit-key/{self.prefix.removesuffix('keys/')}{name}", body)
 
     async def read_values(self, server: ReadOnlyServer, name: str, source: Body) -> Any:
         """Export the key and the HMAC key of each version, keyed by version number."""

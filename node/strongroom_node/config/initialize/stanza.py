@@ -33,7 +33,7 @@ _NAME_PATTERN: Final = r"[A-Za-z_][A-Za-z0-9_-]*"
 
 
 @dataclass(frozen=True, slots=True)
-class InitialRequest:
+class SelfInitRequest:
     """One `request` block. `condition` is its stanza's `when`. `fields` and `condition` may contain `ValueSource`s."""
 
     stanza: str
@@ -53,18 +53,18 @@ class InitialRequest:
 
 
 def decode_initialize(
-    block: Block, earlier_requests: Sequence[InitialRequest], collector: NoticeCollector
-) -> list[InitialRequest]:
+    block: Block, earlier_requests: Sequence[SelfInitRequest], collector: NoticeCollector
+) -> list[SelfInitRequest]:
     """Return the requests of a stanza, which may refer to `earlier_requests`. Raises HCLError."""
     stanza = _read_name(block, "initialize", {request.stanza for request in earlier_requests})
     require_known_keys(block.body, ("request", "when"))
     earlier_keys = {request.key for request in earlier_requests}
     condition = _decode_field(block.body, "when", earlier_keys, collector) if block.body.find_all("when") else True
-    requests: list[InitialRequest] = []
+    requests: list[SelfInitRequest] = []
     for request_block in iter_stanzas(block.body, "request"):
         name = _read_name(request_block, "request", {request.name for request in requests})
         fields = _decode_fields(request_block, earlier_keys, collector)
-        requests.append(InitialRequest(stanza, name, fields, condition, collector.locate(request_block.position)))
+        requests.append(SelfInitRequest(stanza, name, fields, condition, collector.locate(request_block.position)))
         earlier_keys.add((stanza, name))
     if not requests:
         raise HCLError(block.position, f'initialize "{stanza}" has no request')

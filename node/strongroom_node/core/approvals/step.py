@@ -25,7 +25,7 @@ from strongroom_node.core.approvals.redaction import select_readable_data
 from strongroom_node.core.approvals.store import ApprovalStore
 from strongroom_node.core.wrapping import INVALID_TOKEN
 from strongroom_node.events.sender import ScopedEventSender
-from strongroom_node.ha.wire import WireInvalid, decode_request, encode_request
+from strongroom_node.ha.wire import ForwardedMessageInvalid, decode_request, encode_request
 from strongroom_node.policy.permission import Decision
 from strongroom_node.sdk.errors import BadRequest, InvalidToken, PermissionDenied, RequestTooLarge, Unavailable
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
@@ -274,7 +274,7 @@ def _encode_without_mfa(request: Request) -> bytes:
     headers.popall("X-Vault-MFA", None)
     try:
         encoded_request = encode_request(msgspec.structs.replace(request, headers=headers))
-    except WireInvalid as error:
+    except ForwardedMessageInvalid as error:
         raise BadRequest("the request needs approval, but cannot be stored") from error
     if len(encoded_request) > STORED_REQUEST_BYTES_MAX:
         raise RequestTooLarge(f"a request that needs approval must not exceed {STORED_REQUEST_BYTES_MAX} bytes")

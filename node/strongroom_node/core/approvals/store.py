@@ -24,7 +24,7 @@ from strongroom_node.core.wrapping import INVALID_TOKEN, ResponseWrapper, WrapRe
 from strongroom_node.sdk.errors import BadRequest, TooManyRequests
 from strongroom_node.sdk.response import WrapInfo
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.tokens.policies import CONTROL_GROUP
+from strongroom_node.tokens.policies import CONTROL_GROUP_POLICY
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
@@ -84,7 +84,7 @@ class ApprovalStore:
         return [_get_token_key(name) for name in self.view.list_page(_INDEX_PREFIX, limit=PENDING_MAX)]
 
     def _read_record(self, entry: TokenEntry | None) -> PendingRequest | None:
-        if entry is None or entry.policies != (CONTROL_GROUP,):
+        if entry is None or entry.policies != (CONTROL_GROUP_POLICY,):
             return None
         return self._cubbyholes.get_checked(entry.key + _RECORD_SUFFIX, decode_pending)
 
@@ -116,7 +116,7 @@ class ApprovalStore:
         """
         self._prune_and_require_capacity(tx, draft.client)
         info, entry = self._wrapping.create_token_in_transaction(
-            tx, WrapRecord(self._now(), ttl, draft.path), CONTROL_GROUP
+            tx, WrapRecord(self._now(), ttl, draft.path), CONTROL_GROUP_POLICY
         )
         pending = replace(draft, key=entry.key, accessor=entry.accessor, expire_time=entry.expire_time)
         cubbyhole_tx = tx.at(self._cubbyholes)

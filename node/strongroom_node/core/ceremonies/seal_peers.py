@@ -12,7 +12,7 @@ from strongroom_cluster.forwarding.outcome import (
 )
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore, check_probe
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
-from strongroom_node.ha.gateway import KIND
+from strongroom_node.ha.forwarder import KIND
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import StorageError
 

@@ -129,7 +129,7 @@ class ExternalSystem:
 
 
 @dataclass(frozen=True, slots=True)
-class ConfiguredSystem:
+class ConfiguredExternalSystem:
     """An external system that a mount is configured for."""
 
     mount: Mount
@@ -156,10 +156,10 @@ class ExternalSystems:
             )
         return system
 
-    def list_configured(self, router: Router) -> list[ConfiguredSystem]:
+    def list_configured_systems(self, router: Router) -> list[ConfiguredExternalSystem]:
         """Return the systems that mounts are currently configured for, and discard the trackers of all others."""
         systems = [
-            ConfiguredSystem(route.mount, name, self.get_system(route.mount, name))
+            ConfiguredExternalSystem(route.mount, name, self.get_system(route.mount, name))
             for route in router.iter_routes()
             for name in _list_system_names(route)
         ]

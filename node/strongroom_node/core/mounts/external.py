@@ -47,7 +47,7 @@ class Executable(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Executable {self.command}>"
 
 
-class Registration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class PluginRegistration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Everything that is registered under one kind and name. The version "" is the unversioned plugin."""
 
     versions: dict[str, Executable] = {}
@@ -84,8 +84,8 @@ def rank_version(version: str) -> tuple[list[int], bool, list[tuple[bool, int, s
     return [int(number) for number in release.split(".") if number], not prerelease, identifiers
 
 
-def _decode_registration(value: bytes) -> Registration:
-    return msgspec.msgpack.decode(value, type=Registration)
+def _decode_registration(value: bytes) -> PluginRegistration:
+    return msgspec.msgpack.decode(value, type=PluginRegistration)
 
 
 def _build_not_found_error(name: str, version: str) -> BadRequest:
@@ -104,14 +104,14 @@ class ExternalCatalog:
         self._namespace = namespace
         self.host = host
 
-    def get(self, kind: str, name: str) -> Registration | None:
+    def get(self, kind: str, name: str) -> PluginRegistration | None:
         """Return a plugin's registration, or None if it has none or this namespace may not use it."""
         registration = self._view.get_checked(f"{kind}/{name}", _decode_registration) if is_valid_name(name) else None
         if registration is None or self._namespace.is_root:
             return registration
         return registration if matches_any(self._namespace.path.rstrip("/"), registration.allowed_namespaces) else None
 
-    def load_all(self, kind: str) -> dict[str, Registration]:
+    def load_all(self, kind: str) -> dict[str, PluginRegistration]:
         """Return the registrations of a kind by name."""
         names = self._view.list_page(f"{kind}/")
         return {name: registration for name in names if (registration := self.get(kind, name)) is not None}
@@ -141,7 +141,7 @@ class ExternalCatalog:
 
     def find_binary(self, kind: str, name: str, version: str) -> PluginBinary:
         """Return the binary that runs for a stored version, or for the pinned version if any. Raises BadRequest."""
-        registration = self.get(kind, name) or Registration()
+        registration = self.get(kind, name) or PluginRegistration()
         version = registration.pinned_version or version
         if version not in registration.versions:
             raise _build_not_found_error(name, version)
@@ -161,19 +161,19 @@ class ExternalCatalog:
         """Start a plugin, or share its process. `owner` is the accessor of the mount that uses it."""
         return await self.host.open(self.find_binary(kind, name, version), owner)
 
-    async def update(self, kind: str, name: str, change: Callable[[Registration], Registration]) -> None:
+    async def update(self, kind: str, name: str, change: Callable[[PluginRegistration], PluginRegistration]) -> None:
         """Change a plugin's registration in one transaction."""
         with self._view.transaction() as tx:
             self.update_in_transaction(tx, kind, name, change)
         await tx.commit()
 
     def update_in_transaction(
-        self, tx: Transaction, kind: str, name: str, change: Callable[[Registration], Registration]
+        self, tx: Transaction, kind: str, name: str, change: Callable[[PluginRegistration], PluginRegistration]
     ) -> None:
         """Change a plugin's registration, and delete it along with its last version. Raises BadRequest."""
         tx = tx.at(self._view)
         key = f"{kind}/{name}"
-        registration = change(tx.get_checked(key, _decode_registration) or Registration())
+        registration = change(tx.get_checked(key, _decode_registration) or PluginRegistration())
         if not registration.versions:
             tx.delete(key)
             return
@@ -192,8 +192,8 @@ class ExternalCatalog:
         """Add or replace one version of a plugin. None leaves `allowed_namespaces` unchanged."""
         executable = Executable(command=binary.command, sha256=binary.sha256, args=binary.args, env=binary.env)
 
-        def add_version(registration: Registration) -> Registration:
-            return Registration(
+        def add_version(registration: PluginRegistration) -> PluginRegistration:
+            return PluginRegistration(
                 versions={**registration.versions, binary.version: executable},
                 pinned_version=registration.pinned_version,
                 allowed_namespaces=registration.allowed_namespaces

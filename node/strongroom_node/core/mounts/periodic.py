@@ -12,7 +12,7 @@ from strongroom_node.core.mounts.router import Route
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.sdk.mount import Mount
 
-PERIOD_SECONDS: Final = 60.0
+PERIODIC_INTERVAL_SECONDS: Final = 60.0
 """The interval between runs of periodic work, as in Vault. A mount with nothing due costs one storage seek."""
 
 HOOK_TIMEOUT_SECONDS: Final = 30.0
@@ -38,7 +38,7 @@ class PeriodicRunner:
         """Run until canceled. The first round is delayed, so that a newly unsealed node serves requests first."""
         started_at = time.monotonic()
         while True:
-            await asyncio.sleep(max(0.0, started_at + PERIOD_SECONDS - time.monotonic()))
+            await asyncio.sleep(max(0.0, started_at + PERIODIC_INTERVAL_SECONDS - time.monotonic()))
             started_at = time.monotonic()
             await self.run_hooks()
 

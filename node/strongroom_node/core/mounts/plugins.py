@@ -73,7 +73,7 @@ class PluginCatalog:
         if mount.is_external:
             await self.external.inspect(self.find_binary(mount))
 
-    async def restart_external(self, kind: str, name: str, *, except_accessors: Container[str] = ()) -> int:
+    async def restart_external_plugin(self, kind: str, name: str, *, except_accessors: Container[str] = ()) -> int:
         """Close an external plugin's instances in every namespace, and return their number. Each restarts on use."""
         return await self.external.host.reload(
             lambda instance: (

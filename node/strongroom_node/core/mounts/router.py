@@ -137,7 +137,7 @@ class Router:
         with_slash = path + "/"
         return self._create_route(mounts[with_slash]) if with_slash in mounts else None
 
-    def find_built_in(self, path: str, operation: Operation) -> Path | None:
+    def find_built_in_declaration(self, path: str, operation: Operation) -> Path | None:
         """Return the declaration of a path below `sys/` or `auth/token/`, or None.
 
         Only these two mounts' declarations are needed before a request is passed to its namespace's pipeline. Every

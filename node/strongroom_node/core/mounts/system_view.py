@@ -134,10 +134,10 @@ class MountSystemView:
     ) -> Intent:
         """Prepare an intent: the write-ahead record of a leased secret that is about to be created."""
         mounts, mount = self._services.mounts, self._mount
-        require_live = partial(mounts.require_live, mount, request.path)
+        require_mounted = partial(mounts.require_mounted, mount, request.path)
         pending_creation = PendingCreation(wait_seconds, second_revocation_seconds)
         return self._services.intents.intend(
-            request, secret, mounts.get_mount_ttl_limits(mount), require_live, pending_creation, system, due_seconds
+            request, secret, mounts.get_mount_ttl_limits(mount), require_mounted, pending_creation, system, due_seconds
         )
 
     def is_mounted(self) -> bool:

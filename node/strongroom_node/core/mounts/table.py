@@ -103,7 +103,7 @@ class MountTable:
         self.all()
         return self._by_accessor.get(accessor)
 
-    def require_live(self, mount: Mount, path: str) -> Mount:
+    def require_mounted(self, mount: Mount, path: str) -> Mount:
         """Return the mount's current entry. Raises NotFound if the mount is deleted or tainted.
 
         Call this again before issuing anything that disabling the mount must revoke, because the mount may have been

@@ -157,7 +157,7 @@ class AWSSecretsEngine(RootKeyEngine):
                         raise SystemRejected(describe_aws_error(error)) from None
                     raise
 
-    async def list_iam(self, operation: str, action: str, **parameters: str) -> list[ET.Element]:
+    async def call_iam_paginated(self, operation: str, action: str, **parameters: str) -> list[ET.Element]:
         """Return the members on every page of an IAM list."""
         return await list_members(partial(self.call_iam, operation, action, **parameters))
 

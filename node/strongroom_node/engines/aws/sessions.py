@@ -99,9 +99,9 @@ async def _collect_policies(engine: AWSSecretsEngine, role: Role) -> dict[str, s
     documents = [role.policy_document] if role.policy_document else []
     arns = list(role.policy_arns)
     for group in role.iam_groups:
-        attached_policies = await engine.list_iam("make", "ListAttachedGroupPolicies", GroupName=group)
+        attached_policies = await engine.call_iam_paginated("make", "ListAttachedGroupPolicies", GroupName=group)
         arns += [policy.findtext("{*}PolicyArn", "") for policy in attached_policies]
-        for policy in await engine.list_iam("make", "ListGroupPolicies", GroupName=group):
+        for policy in await engine.call_iam_paginated("make", "ListGroupPolicies", GroupName=group):
             inline = await engine.call_iam("make", "GetGroupPolicy", GroupName=group, PolicyName=policy.text or "")
             documents.append(unquote(inline.findtext(".//{*}PolicyDocument", "")))
     if role.iam_groups and not documents and not arns:

@@ -136,7 +136,7 @@ async def _rotate_key_if_due(engine: AWSSecretsEngine, name: str) -> float | Non
 async def _replace_key(engine: AWSSecretsEngine, name: str, role: StaticIAMRole) -> None:
     """Delete surplus keys, create a new key, and schedule the next rotation."""
     try:
-        members = await engine.list_iam("rotate", "ListAccessKeys", UserName=role.username)
+        members = await engine.call_iam_paginated("rotate", "ListAccessKeys", UserName=role.username)
     except AWSErrorResponse as error:
         raise translate_rejection(error) from None
     keys = [(key.findtext("{*}CreateDate", ""), key.findtext("{*}AccessKeyId", "")) for key in members]

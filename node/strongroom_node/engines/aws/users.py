@@ -173,7 +173,7 @@ async def _delete_self_created_credentials(engine: AWSSecretsEngine, user: str) 
 async def _remove_attachments(engine: AWSSecretsEngine, user: str, attachment: _Attachment) -> None:
     list_action, id_path, remove_action, parameter = attachment
     try:
-        members = await engine.list_iam("remove", list_action, UserName=user)
+        members = await engine.call_iam_paginated("remove", list_action, UserName=user)
     except AWSErrorResponse as error:
         if error.code != NO_SUCH_ENTITY:
             raise

@@ -126,7 +126,7 @@ async def _create_principal(
 
 async def _read_new_object(client: AzureClient, path: str) -> dict[str, Any]:
     read = partial(client.call_graph, "GET", path, operation="read a new object")
-    return await client.rest.retry_until_consistent(read, is_pending=is_replicating)
+    return await client.rest.retry_until_consistent(read, is_pending=is_propagation_delay_or_conflict)
 
 
 async def update_application(client: AzureClient, send: WriteCallRunner, application: Application, role: Role) -> None:
@@ -137,7 +137,7 @@ async def update_application(client: AzureClient, send: WriteCallRunner, applica
         "is_idempotent": True,
     }
     call = partial(client.call_graph, "PATCH", f"/applications/{quote_segment(application.object_id)}", **options)
-    await client.rest.retry_until_consistent(partial(send, call), is_pending=is_replicating)
+    await client.rest.retry_until_consistent(partial(send, call), is_pending=is_propagation_delay_or_conflict)
 
 
 async def add_grants(client: AzureClient, send: WriteCallRunner, application: Application, role: Role) -> Application:
@@ -151,7 +151,9 @@ async def add_grants(client: AzureClient, send: WriteCallRunner, application: Ap
         group.object_id: partial(_add_member, client, application, group.object_id) for group in role.azure_groups
     }
     for call in calls.values():
-        await client.rest.retry_until_consistent(partial(send, call), is_pending=is_replicating, deadline=deadline)
+        await client.rest.retry_until_consistent(
+            partial(send, call), is_pending=is_propagation_delay_or_conflict, deadline=deadline
+        )
     return replace(application, granted_ids=tuple(dict.fromkeys((*application.granted_ids, *calls))))
 
 
@@ -197,7 +199,7 @@ async def delete_application(client: AzureClient, application: Application) -> D
     return deletion._replace(is_complete=deletion.is_complete and is_complete)
 
 
-def is_replicating(error: CloudError) -> bool:
+def is_propagation_delay_or_conflict(error: CloudError) -> bool:
     """Return whether a call failed because a new object is not visible yet, or is being changed concurrently."""
     is_not_found = error.code in {"Request_ResourceNotFound", "PrincipalNotFound"} or _UNKNOWN_REFERENCE in error.reason
     return is_not_found or azure_passwords.is_conflict(error)
@@ -209,7 +211,7 @@ def is_ownership_replicating(error: CloudError) -> bool:
     With `Application.ReadWrite.OwnedBy`, a Graph replica denies the change until the application's owner has been
     replicated to it.
     """
-    return is_replicating(error) or error.code == "Authorization_RequestDenied"
+    return is_propagation_delay_or_conflict(error) or error.code == "Authorization_RequestDenied"
 
 
 def _is_application_unknown(error: CloudError) -> bool:

@@ -109,7 +109,9 @@ async def _create_objects(
                 async with engine.get_password_lock(object_id):
                     return await creation.send(add)
 
-            is_pending = applications.is_replicating if role.persist_app else azure_passwords.is_conflict
+            is_pending = (
+                applications.is_propagation_delay_or_conflict if role.persist_app else azure_passwords.is_conflict
+            )
             if application is not None:
                 is_pending = applications.is_ownership_replicating
             try:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final
 
-from strongroom_node.engines.consul.engine import Config, ConsulEngine, build_rejection, describe_failure
+from strongroom_node.engines.consul.engine import Config, ConsulEngine, build_rejection_error, describe_failure
 from strongroom_node.engines.consul.roles import ROLES, build_token_permissions
 from strongroom_node.sdk.api import (
     BadRequest,
@@ -82,7 +82,7 @@ async def _create_token(
     with engine.system.connection().track_call("make"):
         response = await engine.send_request(config, "PUT", "acl/token", _build_namespace_query(internal), body)
         if response.status not in {200, 400, 500}:
-            raise build_rejection(response, config)
+            raise build_rejection_error(response, config)
     if response.status != 200:
         is_definite_rejection = response.status == 400 or b"No such ACL" in response.body
         error_type = TokenRejected if is_definite_rejection else BadRequest
@@ -117,7 +117,7 @@ async def _revoke_token(engine: ConsulEngine, request: Request) -> Response | No
             if response.status == 200 and "AccessorID" in _decode_object(response):
                 return None
         if response.status not in {400, 500}:
-            raise build_rejection(response, config)
+            raise build_rejection_error(response, config)
     raise BadRequest(f"Consul did not delete the token: {describe_failure(response, config)}")
 
 

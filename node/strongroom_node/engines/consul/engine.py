@@ -136,7 +136,7 @@ def describe_failure(response: WebResponse, config: Config) -> str:
     return f"status {response.status}: {text[:REASON_CHARACTERS_MAX]}".removesuffix(": ")
 
 
-def build_rejection(response: WebResponse, config: Config) -> SystemRejected:
+def build_rejection_error(response: WebResponse, config: Config) -> SystemRejected:
     """Return the error for a response that rejects the engine's own token, or that is not from Consul."""
     if response.status in {401, 403}:
         hint = 'ACLs must be enabled, and the token needs acl = "write"'

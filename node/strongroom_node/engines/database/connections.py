@@ -154,7 +154,7 @@ def update_connection(before: Config | None, request: Request, *, may_percent_de
         raise BadRequest(url.unsupported)
     current_account = config.root.given
     username, password = _choose_credentials(url, request, config, may_percent_decode=may_percent_decode)
-    if username != current_account.username or not (password is None or config.was_replaced(password)):
+    if username != current_account.username or not (password is None or config.is_rotated_out_password(password)):
         account = Account(username=username, password=current_account.password if password is None else password)
         config = replace(
             config,
@@ -200,7 +200,12 @@ def _choose_credentials(
     is_encoded = may_percent_decode and url.password == PASSWORD and vault_skips_escaping
     # Earlier releases stored the password without percent-decoding it. If a client sends that password again, it is
     # not decoded, because the result would overwrite the stored password, which works or has since been rotated.
-    if password and is_encoded and password != config.root.given.password and not config.was_replaced(password):
+    if (
+        password
+        and is_encoded
+        and password != config.root.given.password
+        and not config.is_rotated_out_password(password)
+    ):
         password = unquote(password)  # Vault inserts the password unescaped, so its driver percent-decodes it
     return (
         username if url.username in {"", USERNAME} else url.username,

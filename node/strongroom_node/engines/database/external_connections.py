@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.external.client import PluginRejected
-from strongroom_node.engines.database.external.details import apply_details, build_details
+from strongroom_node.engines.database.external.details import apply_connection_details, build_connection_details
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.records import Config
 from strongroom_node.sdk.errors import BadRequest, Internal, SystemUnreachable
@@ -55,9 +55,9 @@ def update_external_connection(before: Config | None, request: Request, version:
         if name in ENGINE_SETTINGS
     }
     changes["hide_root"] = config.hide_root or changes.get("hide_root", False)
-    stored = build_details(config)
+    stored = build_connection_details(config)
     details = {name: value for name, value in request.data.items() if name not in _NON_PLUGIN_FIELDS}
-    updated = apply_details(replace(config, external_version=version, **changes), stored | details)
+    updated = apply_connection_details(replace(config, external_version=version, **changes), stored | details)
     password = config.root.given.password
     is_password_protected = config.hide_root and password and updated.root.given.password == password
     is_password_provided = details.get("password") == password and not config.root.next
@@ -82,4 +82,4 @@ async def initialize_connection(engine: DatabaseEngine, name: str, config: Confi
             details = await database.initialize_temporary_instance(verify=True, password=config.root.next)
     except (BadRequest, Internal, SystemUnreachable) as error:
         raise BadRequest(f"error creating database object: {'; '.join(error.messages)}") from None
-    return apply_details(config, details | {"password": config.root.given.password})
+    return apply_connection_details(config, details | {"password": config.root.given.password})

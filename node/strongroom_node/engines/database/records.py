@@ -98,7 +98,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             ca, self.tls_certificate, self.private_key, self.tls_server_name, skip_verify=self.tls_skip_verify
         )
 
-    def was_replaced(self, password: str) -> bool:
+    def is_rotated_out_password(self, password: str) -> bool:
         """Return whether `password` is the last operator-provided password and a rotation has replaced it."""
         return hmac.compare_digest(
             self.replaced_password_hash, hash_with_salt(password, self.replaced_password_hash[:SALT_BYTES])

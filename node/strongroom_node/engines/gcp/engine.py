@@ -1,4 +1,4 @@
-"""A gcp mount: its locks, its ledgers (write-ahead records of the GCP objects it creates), and its error handling."""
+"""A gcp mount: its locks, its inventories of the GCP objects that it creates, and its error handling."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager, contextmanager
 from typing import Final, TypeVar
 from weakref import WeakValueDictionary
 
-from strongroom_node.engines.gcp.records import CONFIG, LEDGERS, Config, Ledger, ManagedAccount
+from strongroom_node.engines.gcp.records import CONFIG, INVENTORIES, AccountInventory, Config, ManagedAccount
 from strongroom_node.sdk.cloud.gcp.iam import AccountName
 from strongroom_node.sdk.cloud.gcp.mount import GCPMount
 from strongroom_node.sdk.cloud.rest import CONSISTENCY_TIMEOUT_SECONDS, CloudError, CloudThrottled
@@ -16,7 +16,7 @@ from strongroom_storage.transaction import Transaction
 
 T = TypeVar("T")
 
-REQUEST_SECONDS_MAX: Final = 120.0
+REQUEST_DURATION_SECONDS_MAX: Final = 120.0
 """Maximum duration of a client request (90 s), plus a GCP call still in flight when the request times out."""
 PROPAGATION_SECONDS_MAX: Final = 600.0
 """After this time, every created object is visible in GCP, even if a stalled node sent its call late."""
@@ -68,22 +68,32 @@ class GCPSecretsEngine(GCPMount):
         self, account: ManagedAccount, call: Callable[[], Awaitable[T]], *, is_pending: Callable[[CloudError], bool]
     ) -> T:
         """Retry a call while the account or its token key may still be propagating within GCP."""
-        timeout_seconds = min(account.changed_at + REQUEST_SECONDS_MAX - self.system.now(), CONSISTENCY_TIMEOUT_SECONDS)
+        timeout_seconds = min(
+            account.changed_at + REQUEST_DURATION_SECONDS_MAX - self.system.now(), CONSISTENCY_TIMEOUT_SECONDS
+        )
         rest = self.gcp.rest
         deadline = rest.compute_deadline(timeout_seconds)
         return await rest.retry_until_consistent(call, is_pending=is_pending, deadline=deadline)
 
-    def get_ledger(self, account: AccountName) -> Ledger:
-        """Return an account's ledger, which is empty if none is stored."""
-        return LEDGERS.get(self.view, account.email) or Ledger(project=account.project, email=account.email)
+    def get_inventory(self, account: AccountName) -> AccountInventory:
+        """Return an account's inventory, which is empty if none is stored."""
+        return INVENTORIES.get(self.view, account.email) or AccountInventory(
+            project=account.project, email=account.email
+        )
 
-    def edit_ledger(self, tx: Transaction, account: AccountName, edit: Callable[[Ledger], Ledger | None]) -> None:
-        """Replace an account's ledger with the result of `edit`, or delete it if that is None."""
-        before = LEDGERS.get(tx, account.email)
-        LEDGERS.put(tx, account.email, before, edit(before or Ledger(project=account.project, email=account.email)))
+    def edit_inventory(
+        self, tx: Transaction, account: AccountName, edit: Callable[[AccountInventory], AccountInventory | None]
+    ) -> None:
+        """Replace an account's inventory with the result of `edit`, or delete it if that is None."""
+        before = INVENTORIES.get(tx, account.email)
+        INVENTORIES.put(
+            tx, account.email, before, edit(before or AccountInventory(project=account.project, email=account.email))
+        )
 
-    async def store_ledger(self, account: AccountName, edit: Callable[[Ledger], Ledger | None]) -> None:
-        """Run `edit_ledger` in its own transaction. The commit also confirms that this node is still active."""
+    async def store_inventory(
+        self, account: AccountName, edit: Callable[[AccountInventory], AccountInventory | None]
+    ) -> None:
+        """Run `edit_inventory` in its own transaction. The commit also confirms that this node is still active."""
         with self.view.transaction() as tx:
-            self.edit_ledger(tx, account, edit)
+            self.edit_inventory(tx, account, edit)
         await tx.commit()

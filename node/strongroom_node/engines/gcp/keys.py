@@ -5,7 +5,7 @@ account and the time. If the response to a creation is lost, the key is unusable
 but it counts against the account's limit. Cleanup deletes such a key from a roleset's account. On a static account it
 could be an operator's key, so it is only listed in the error that reports the key limit.
 
-An account's ledger is the stored record of what this mount has created for that account. Cleanup works from it.
+An account's inventory is the stored record of what this mount has created for that account. Cleanup works from it.
 """
 
 import hashlib
@@ -21,11 +21,11 @@ from strongroom_node.engines.gcp.cleanup import POLL_INTERVAL_SECONDS, schedule_
 from strongroom_node.engines.gcp.engine import (
     PROPAGATION_SECONDS_MAX,
     REJECTIONS,
-    REQUEST_SECONDS_MAX,
+    REQUEST_DURATION_SECONDS_MAX,
     GCPSecretsEngine,
 )
 from strongroom_node.engines.gcp.fields import require_account
-from strongroom_node.engines.gcp.records import ACCOUNT_KEY, ROLESETS, STATIC_ACCOUNTS, Ledger, ManagedAccount
+from strongroom_node.engines.gcp.records import ACCOUNT_KEY, ROLESETS, STATIC_ACCOUNTS, AccountInventory, ManagedAccount
 from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
 from strongroom_node.sdk.cloud.gcp.iam import KEY_ALGORITHM, KEY_TYPE, KEYS_MAX, AccountName, KeyResource
 from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled
@@ -61,9 +61,13 @@ class KeyLease(msgspec.Struct, frozen=True, kw_only=True):
         return AccountName(self.project, self.email)
 
 
-def add_key_attempt(ledger: Ledger, requested_at: float) -> Ledger:
+def add_key_attempt(inventory: AccountInventory, requested_at: float) -> AccountInventory:
     """Record the time of a request for a key whose response may be lost, if this mount created the account."""
-    return replace(ledger, key_attempts=(*ledger.key_attempts, requested_at)) if ledger.creation_tag else ledger
+    return (
+        replace(inventory, key_creation_attempt_times=(*inventory.key_creation_attempt_times, requested_at))
+        if inventory.creation_tag
+        else inventory
+    )
 
 
 async def create_key(
@@ -79,15 +83,15 @@ async def create_key(
                 keys = await gcp_iam.list_keys(engine.gcp, account)
         if len(keys) < KEYS_MAX:
             raise
-    ledger = engine.get_ledger(account)
-    recorded_key_ids = {*ledger.key_ids, *_list_leased_keys(engine, ledger)}
+    inventory = engine.get_inventory(account)
+    recorded_key_ids = {*inventory.key_ids, *_list_leased_keys(engine, inventory)}
     unknown = ", ".join(key.id for key in keys if key.id not in recorded_key_ids)
     hint = f"; keys not managed by this mount: {unknown}" if unknown else ""
     raise BadRequest(f"{account.email} has {KEYS_MAX} keys, which is GCP's limit: revoke a lease or use tokens{hint}")
 
 
-def _list_leased_keys(engine: GCPSecretsEngine, ledger: Ledger) -> dict[str, str]:
-    return {key_id: lease_id for key_id, lease_id in ledger.leased_keys.items() if engine.system.has_lease(lease_id)}
+def _list_leased_keys(engine: GCPSecretsEngine, inventory: AccountInventory) -> dict[str, str]:
+    return {key_id: lease_id for key_id, lease_id in inventory.leased_keys.items() if engine.system.has_lease(lease_id)}
 
 
 def compute_bindings_digest(account: ManagedAccount) -> str:
@@ -120,7 +124,7 @@ async def _create_leased_key(
     )
     ttl = request.get("ttl", 0.0) or config.ttl
     secret = Secret(KEY_SECRET_TYPE.name, ttl=ttl, max_ttl=config.max_ttl, internal=msgspec.to_builtins(lease))
-    intent = engine.system.intend(request, secret, due_seconds=REQUEST_SECONDS_MAX)
+    intent = engine.system.intend(request, secret, due_seconds=REQUEST_DURATION_SECONDS_MAX)
     options = [request.get(field) or choices[0] for field, choices in _CHOICES.items()]
     async with Creation(intent, rejections=REJECTIONS) as creation:
         send = partial(creation.send, partial(create_key, engine, account.name, *options))
@@ -128,8 +132,8 @@ async def _create_leased_key(
     lease = replace(lease, key_id=key.id)
     secret.internal = msgspec.to_builtins(lease)
 
-    def add_lease(ledger: Ledger) -> Ledger:
-        return replace(ledger, leased_keys=_list_leased_keys(engine, ledger) | {key.id: intent.lease_id})
+    def add_lease(inventory: AccountInventory) -> AccountInventory:
+        return replace(inventory, leased_keys=_list_leased_keys(engine, inventory) | {key.id: intent.lease_id})
 
     data = {
         "private_key_data": key.private_key_data,
@@ -137,7 +141,7 @@ async def _create_leased_key(
         "key_type": key.private_key_type,
     }
     try:
-        return await intent.settle(data, lambda tx: engine.edit_ledger(tx, account.name, add_lease))
+        return await intent.settle(data, lambda tx: engine.edit_inventory(tx, account.name, add_lease))
     except RequestError:
         with suppress(RequestError):
             await _delete_leased_key(engine, lease)  # the intent does not have the key's ID
@@ -148,11 +152,13 @@ async def _delete_leased_key(engine: GCPSecretsEngine, lease: KeyLease) -> None:
     """Delete a key. If its ID is unknown, or it may still be propagating, leave it to cleanup."""
     consistent_at = lease.requested_at + PROPAGATION_SECONDS_MAX
 
-    def add_key_to_clean_up(ledger: Ledger) -> Ledger:
+    def add_key_to_clean_up(inventory: AccountInventory) -> AccountInventory:
         if not lease.key_id:
-            return add_key_attempt(ledger, lease.requested_at)
+            return add_key_attempt(inventory, lease.requested_at)
         return replace(
-            ledger, key_ids=(*ledger.key_ids, lease.key_id), consistent_at=max(ledger.consistent_at, consistent_at)
+            inventory,
+            key_ids=(*inventory.key_ids, lease.key_id),
+            consistent_at=max(inventory.consistent_at, consistent_at),
         )
 
     if lease.key_id:
@@ -163,7 +169,7 @@ async def _delete_leased_key(engine: GCPSecretsEngine, lease: KeyLease) -> None:
             ):
                 return
     with engine.view.transaction() as tx:
-        engine.edit_ledger(tx, lease.account, add_key_to_clean_up)
+        engine.edit_inventory(tx, lease.account, add_key_to_clean_up)
         schedule_cleanup(engine, tx, lease.email, POLL_INTERVAL_SECONDS)
     await tx.commit()
 
@@ -180,7 +186,7 @@ async def _renew_key(engine: GCPSecretsEngine, request: Request) -> Response:
         raise BadRequest(
             f"{lease.record} was deleted or rotated, or its bindings have changed, since the key was issued"
         )
-    if engine.system.now() >= lease.requested_at + REQUEST_SECONDS_MAX:  # a newer key may still be propagating
+    if engine.system.now() >= lease.requested_at + REQUEST_DURATION_SECONDS_MAX:  # a newer key may still be propagating
         with engine.track_request("renew"):
             if not await gcp_iam.has_key(engine.gcp, lease.account, lease.key_id):
                 raise BadRequest("the key no longer exists in GCP")

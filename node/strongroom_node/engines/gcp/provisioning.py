@@ -1,6 +1,6 @@
 """The provisioning steps that rolesets and static accounts share.
 
-Each step updates the account's ledger, the write-ahead record of what the mount creates, before it changes GCP.
+Each step updates the account's inventory, the write-ahead record of what the mount creates, before it changes GCP.
 """
 
 from collections.abc import AsyncIterator
@@ -16,12 +16,12 @@ from strongroom_node.engines.gcp.cleanup import schedule_cleanup, try_cleanup
 from strongroom_node.engines.gcp.engine import (
     PROPAGATION_SECONDS_MAX,
     REJECTIONS,
-    REQUEST_SECONDS_MAX,
+    REQUEST_DURATION_SECONDS_MAX,
     GCPSecretsEngine,
 )
 from strongroom_node.engines.gcp.fields import build_response, require_account
 from strongroom_node.engines.gcp.keys import add_key_attempt, create_key
-from strongroom_node.engines.gcp.records import ACCESS_TOKEN, Ledger, ManagedAccount
+from strongroom_node.engines.gcp.records import ACCESS_TOKEN, AccountInventory, ManagedAccount
 from strongroom_node.engines.gcp.resources import parse_resource
 from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
 from strongroom_node.sdk.cloud.gcp.client import IAM, build_api_url, convert_response
@@ -54,18 +54,20 @@ class AccountChange:
         self.warnings: list[str] = []
 
     async def start(self) -> None:
-        """Add the record's storage key to the ledger, and schedule a cleanup in case the change never completes."""
+        """Add the record's storage key to the inventory, and schedule a cleanup in case the change is interrupted."""
         engine, record_key = self._engine, self._records.prefix + self._name
         consistent_at = engine.system.now() + PROPAGATION_SECONDS_MAX
         with engine.view.transaction() as tx:
-            engine.edit_ledger(
+            engine.edit_inventory(
                 tx,
                 self.account.name,
-                lambda ledger: replace(
-                    ledger, record_keys=tuple(sorted({*ledger.record_keys, record_key})), consistent_at=consistent_at
+                lambda inventory: replace(
+                    inventory,
+                    record_keys=tuple(sorted({*inventory.record_keys, record_key})),
+                    consistent_at=consistent_at,
                 ),
             )
-            schedule_cleanup(engine, tx, self.account.email, REQUEST_SECONDS_MAX)
+            schedule_cleanup(engine, tx, self.account.email, REQUEST_DURATION_SECONDS_MAX)
         await tx.commit()
 
     async def create_account(self) -> None:
@@ -79,25 +81,25 @@ class AccountChange:
         }
         body = {"accountId": name.email.partition("@")[0], "serviceAccount": properties}
         url = build_api_url(IAM, "projects", name.project, "serviceAccounts")
-        await self._engine.store_ledger(name, partial(replace, creation_tag=tag))
+        await self._engine.store_inventory(name, partial(replace, creation_tag=tag))
         try:
             response = await self._gcp.call("POST", url, operation="create a service account", json=body)
         except REJECTIONS:
-            await self._engine.store_ledger(name, partial(replace, creation_tag=""))
+            await self._engine.store_inventory(name, partial(replace, creation_tag=""))
             raise
-        await self._engine.store_ledger(
+        await self._engine.store_inventory(
             name, partial(replace, unique_id=convert_response(response, ServiceAccount).unique_id)
         )
 
     async def adopt_account(self, existing: ServiceAccount) -> None:
         """Record the ID of a static account. Discard the grants of an earlier account with the same email."""
 
-        def edit(ledger: Ledger) -> Ledger:
-            if ledger.unique_id not in {"", existing.unique_id}:
-                ledger = replace(ledger, grants={}, creation_tag="")
-            return replace(ledger, unique_id=existing.unique_id)
+        def edit(inventory: AccountInventory) -> AccountInventory:
+            if inventory.unique_id not in {"", existing.unique_id}:
+                inventory = replace(inventory, grants={}, creation_tag="")
+            return replace(inventory, unique_id=existing.unique_id)
 
-        await self._engine.store_ledger(self.account.name, edit)
+        await self._engine.store_inventory(self.account.name, edit)
 
     async def grant_roles(self) -> None:
         """Add the roles of the record's bindings that the account lacks."""
@@ -114,18 +116,20 @@ class AccountChange:
         member, policy = f"serviceAccount:{account.email}", await policies.fetch_policy(self._gcp, resource)
         if not (missing := set(roles) - policy.list_roles({member})):
             return
-        before = engine.get_ledger(account).grants
-        await engine.store_ledger(account, partial(replace, grants=merge_bindings([*before.items(), (name, missing)])))
+        before = engine.get_inventory(account).grants
+        await engine.store_inventory(
+            account, partial(replace, grants=merge_bindings([*before.items(), (name, missing)]))
+        )
         try:
             await policies.write_policy(self._gcp, resource, policy.add_roles(member, missing))
         except REJECTIONS as error:
-            # Roll back the ledger, so that cleanup does not remove these roles if an administrator adds them later.
+            # Roll back the inventory, so that cleanup does not remove these roles if an administrator adds them later.
             # The exception is a conflict from Cloud Storage: the HTTP client retries its PUT after a lost connection,
             # so the first attempt may have succeeded and caused the conflict.
             if not (
                 resource.type.service == "storage" and isinstance(error, CloudError) and policies.is_conflict(error)
             ):
-                await engine.store_ledger(account, partial(replace, grants=before))
+                await engine.store_inventory(account, partial(replace, grants=before))
             raise
 
     async def create_token_key(self) -> None:
@@ -141,19 +145,21 @@ class AccountChange:
     async def _try_create_key(self) -> gcp_iam.KeyResource:
         engine, account, now = self._engine, self.account.name, self._engine.system.now()
 
-        def clear_attempt(ledger: Ledger, *key_ids: str) -> Ledger:
-            attempts = list(ledger.key_attempts)
+        def clear_attempt(inventory: AccountInventory, *key_ids: str) -> AccountInventory:
+            attempts = list(inventory.key_creation_attempt_times)
             if now in attempts:
                 attempts.remove(now)
-            return replace(ledger, key_attempts=tuple(attempts), key_ids=(*ledger.key_ids, *key_ids))
+            return replace(
+                inventory, key_creation_attempt_times=tuple(attempts), key_ids=(*inventory.key_ids, *key_ids)
+            )
 
-        await engine.store_ledger(account, partial(add_key_attempt, requested_at=now))
+        await engine.store_inventory(account, partial(add_key_attempt, requested_at=now))
         try:
             key = await create_key(engine, account)
         except REJECTIONS:
-            await engine.store_ledger(account, clear_attempt)
+            await engine.store_inventory(account, clear_attempt)
             raise
-        await engine.store_ledger(account, lambda ledger: clear_attempt(ledger, key.id))
+        await engine.store_inventory(account, lambda inventory: clear_attempt(inventory, key.id))
         return key
 
     async def commit(self) -> None:
@@ -162,7 +168,7 @@ class AccountChange:
             before = self._records.get(tx, self._name)
             self._records.put(tx, self._name, before, self.account)
             if before is not None:
-                schedule_cleanup(self._engine, tx, before.email, REQUEST_SECONDS_MAX)
+                schedule_cleanup(self._engine, tx, before.email, REQUEST_DURATION_SECONDS_MAX)
         await tx.commit()
 
 
@@ -206,7 +212,7 @@ async def delete_record(
         with engine.view.transaction() as tx:
             if (account := records.get(tx, name)) is not None:
                 records.put(tx, name, account, None)
-                schedule_cleanup(engine, tx, account.email, REQUEST_SECONDS_MAX)
+                schedule_cleanup(engine, tx, account.email, REQUEST_DURATION_SECONDS_MAX)
         await tx.commit()
         return None if account is None else build_response(await release_account(engine, account.email))
 

@@ -55,7 +55,7 @@ class ImpersonatedAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaul
     ttl: float = 0.0
 
 
-class Ledger(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class AccountInventory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Everything that the mount has created, or is about to create, for one service account.
 
     Rolesets and static accounts have no lease, so this is their write-ahead record. It is written before each change in
@@ -76,7 +76,7 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Token keys, and leased keys that GCP did not find when they were revoked."""
     leased_keys: dict[str, str] = {}
     """Lease IDs by key ID."""
-    key_attempts: tuple[float, ...] = ()
+    key_creation_attempt_times: tuple[float, ...] = msgspec.field(name="key_attempts", default=())
     """Unix times of the key creation requests whose responses may have been lost. Only for a roleset's account."""
     consistent_at: float = msgspec.field(name="settles_at", default=0.0)
     """GCP is eventually consistent. Until this Unix time, an object that it reports as not found may still appear."""
@@ -91,4 +91,4 @@ CONFIG: Final = Records("config", Config)
 ROLESETS: Final = Records("roleset/", ManagedAccount, count_max=ROLES_MAX)
 STATIC_ACCOUNTS: Final = Records("static-account/", ManagedAccount, count_max=ROLES_MAX)
 IMPERSONATED_ACCOUNTS: Final = Records("impersonated-account/", ImpersonatedAccount, count_max=ROLES_MAX)
-LEDGERS: Final = Records("ledger/", Ledger)
+INVENTORIES: Final = Records("ledger/", AccountInventory)

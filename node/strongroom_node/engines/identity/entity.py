@@ -52,7 +52,7 @@ def describe_entity(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
 
 async def read_by_id(engine: IdentityEngine, request: Request) -> Response | None:
     """Read an entity by ID."""
-    entity = engine.store.get_entity_exact(request.fields["id"])
+    entity = engine.store.get_entity_ignoring_merges(request.fields["id"])
     return None if entity is None else Response(data=describe_entity(engine, entity))
 
 

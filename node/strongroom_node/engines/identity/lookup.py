@@ -43,7 +43,7 @@ async def lookup_entity(engine: IdentityEngine, request: Request) -> Response | 
     store = engine.store
     match _parse_query(request):
         case "id", value, _:
-            matched_entity = store.get_entity_exact(value)
+            matched_entity = store.get_entity_ignoring_merges(value)
         case "name", value, _:
             matched_entity = store.get_entity_by_name(value)
         case "alias_id", value, _:

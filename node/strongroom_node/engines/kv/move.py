@@ -8,7 +8,7 @@ import msgspec
 from strongroom_node.engines.kv.engine import METADATA, KVEngine, build_data_key, generate_secret_id
 from strongroom_node.engines.kv.events import estimate_event_bytes
 from strongroom_node.engines.kv.record import Config, SecretMetadata
-from strongroom_node.engines.kv.store import list_data_keys, load_body, store_secret
+from strongroom_node.engines.kv.store import list_data_keys, load_version_data, store_secret
 from strongroom_storage.transaction import Transaction
 
 _RECORD_GROWTH_BYTES: Final = 16
@@ -70,7 +70,7 @@ class SecretMover:
             store_secret(self.target, target.tx, target_name, renamed, config=target.config)
             return
         numbers = secret.list_stored_versions()
-        bodies = ((number, load_body(source.tx, name, secret, number)) for number in numbers)
+        bodies = ((number, load_version_data(source.tx, name, secret, number)) for number in numbers)
         copy = msgspec.structs.replace(secret, id=generate_secret_id(), arrived_at=now)
         store_secret(self.target, target.tx, target_name, copy, bodies=bodies, config=target.config)
         if not self.is_copy:

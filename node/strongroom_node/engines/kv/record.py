@@ -19,10 +19,10 @@ VERSIONS_MAX: Final = 10_000
 """The largest `max_versions`: a secret's record lists all its versions, and a record must stay below 1 MiB."""
 AUTHORS_MAX: Final = 500
 """Maximum authors stored per secret. At up to 1,100 bytes each, they fit along with 10,000 versions of 40 bytes."""
-GAPS_MAX: Final = 100
-"""Maximum gaps (past periods of deletion) stored per secret, at 22 bytes each.
+DELETION_PERIODS_MAX: Final = 100
+"""Maximum deletion periods stored per secret, at 22 bytes each.
 
-Older gaps are dropped. An undo operation cannot restore the secret to a time before the end of a dropped gap.
+Older periods are dropped. An undo operation cannot restore the secret to a time before the end of a dropped period.
 """
 
 
@@ -74,7 +74,7 @@ class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
         }
 
 
-class Gap(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class DeletionPeriod(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A past period during which version `number` was deleted. If `number` is 0, the secret was in the trash."""
 
     number: int
@@ -89,7 +89,7 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
     first reaches the limit. `authors` stores each author once, because most secrets have few and each write rewrites
     the entire record. An older node that rewrites the record drops the authors and all references to them.
 
-    `gaps` lists past periods of deletion, for undo. The list is complete from the time `gaps_known_from` on.
+    `deletion_periods` is recorded for undo. It is complete from the time `deletions_known_from` on.
     """
 
     id: str
@@ -104,8 +104,8 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
     custom_metadata: dict[str, str] | None = msgspec.field(name="custom", default=None)
     authors: dict[int, Author] = {}
     updated_by: int = 0
-    gaps: tuple[Gap, ...] = ()
-    gaps_known_from: int = 0
+    deletion_periods: tuple[DeletionPeriod, ...] = msgspec.field(name="gaps", default=())
+    deletions_known_from: int = msgspec.field(name="gaps_known_from", default=0)
     arrived_at: int = msgspec.field(name="arrived", default=0)
     """When a move, a copy or an import put the secret at its path; 0 if it was created there."""
 
@@ -239,21 +239,25 @@ def undelete_versions(
             else msgspec.structs.replace(version, deletion_time=deletion_time, deleted_by=0)
         )
 
-    gaps = [
-        Gap(number, version.deletion_time, now)
+    periods = [
+        DeletionPeriod(number, version.deletion_time, now)
         for number, version in enumerate(secret.versions, secret.first_version)
         if number in numbers and version.is_deleted(now) and not version.destroyed
     ]
-    return add_gaps(_change_versions(secret, numbers, undelete, authors=authors, updated_by=author_key), gaps)
+    return add_deletion_periods(
+        _change_versions(secret, numbers, undelete, authors=authors, updated_by=author_key), periods
+    )
 
 
-def add_gaps(secret: SecretMetadata, new_gaps: list[Gap]) -> SecretMetadata:
-    """Record gaps that have just ended, and drop the oldest above GAPS_MAX."""
-    if not new_gaps:
+def add_deletion_periods(secret: SecretMetadata, new_periods: list[DeletionPeriod]) -> SecretMetadata:
+    """Record deletion periods that have just ended, and drop the oldest above DELETION_PERIODS_MAX."""
+    if not new_periods:
         return secret
-    gaps = (*secret.gaps, *new_gaps)
-    known_from = max((gap.end for gap in gaps[:-GAPS_MAX]), default=secret.gaps_known_from)
-    return msgspec.structs.replace(secret, gaps=gaps[-GAPS_MAX:], gaps_known_from=known_from)
+    periods = (*secret.deletion_periods, *new_periods)
+    known_from = max((period.end for period in periods[:-DELETION_PERIODS_MAX]), default=secret.deletions_known_from)
+    return msgspec.structs.replace(
+        secret, deletion_periods=periods[-DELETION_PERIODS_MAX:], deletions_known_from=known_from
+    )
 
 
 def destroy_versions(secret: SecretMetadata, numbers: set[int], now: int) -> SecretMetadata:

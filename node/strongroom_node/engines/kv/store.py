@@ -82,7 +82,7 @@ def list_data_keys(secret: SecretMetadata) -> list[str]:
     return [build_data_key(secret, version_number) for version_number in secret.list_stored_versions()]
 
 
-def load_body(tx: Transaction, path: str, secret: SecretMetadata, version_number: int) -> bytes:
+def load_version_data(tx: Transaction, path: str, secret: SecretMetadata, version_number: int) -> bytes:
     """Read the JSON of a version that is not destroyed. Raises Internal if it is missing, as in a corrupt store."""
     body = tx.get(build_data_key(secret, version_number))
     if body is None:

@@ -12,7 +12,7 @@ import msgspec
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import KVEngine
-from strongroom_node.engines.kv.record import Gap, SecretMetadata
+from strongroom_node.engines.kv.record import DeletionPeriod, SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, store_secret
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, micros
 from strongroom_storage.transaction import Transaction
@@ -47,7 +47,7 @@ def remove_secret(engine: KVEngine, tx: Transaction, path: str, secret: SecretMe
 
 def restore_secret(engine: KVEngine, tx: Transaction, key: str, trashed: TrashedSecret) -> SecretMetadata:
     """Move the entry at `key` back to its path, which must be free, and return the secret's record."""
-    secret = record.add_gaps(trashed.secret, [Gap(0, trashed.removed_at, engine.now())])
+    secret = record.add_deletion_periods(trashed.secret, [DeletionPeriod(0, trashed.removed_at, engine.now())])
     tx.delete(key)
     store_secret(engine, tx, trashed.path, secret)
     return secret

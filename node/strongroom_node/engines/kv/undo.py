@@ -12,13 +12,13 @@ from strongroom_node.engines.kv.data import add_and_trim_versions
 from strongroom_node.engines.kv.engine import METADATA, KVEngine, build_data_key, generate_secret_id
 from strongroom_node.engines.kv.events import estimate_event_bytes
 from strongroom_node.engines.kv.record import SecretMetadata
-from strongroom_node.engines.kv.store import list_data_keys, load_body, load_config, store_secret
+from strongroom_node.engines.kv.store import list_data_keys, load_config, load_version_data, store_secret
 from strongroom_node.engines.kv.trash import TrashedSecret, decode_trashed, restore_secret
 from strongroom_node.engines.kv.undo_plan import (
     RestoreSource,
     UndoPlan,
     VersionAction,
-    get_origin,
+    get_original_version,
     plan_undo_to_snapshot,
     plan_undo_to_time,
 )
@@ -138,10 +138,10 @@ class SecretUndoer:
             if snapshot_record is not None and plan.is_from_snapshot:
                 body, origin = (
                     self.snapshot.records[build_data_key(snapshot_record, number)],
-                    get_origin(snapshot_record, number),
+                    get_original_version(snapshot_record, number),
                 )
             else:
-                body, origin = load_body(tx, name, secret, number), get_origin(secret, number)
+                body, origin = load_version_data(tx, name, secret, number), get_original_version(secret, number)
             return add_and_trim_versions(self.engine, tx, name, config, secret, body, self.author, origin)
         if plan.action is VersionAction.UNDELETE:
             secret = record.undelete_versions(config, secret, {number}, now, self.author)

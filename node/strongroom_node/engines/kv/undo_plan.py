@@ -70,7 +70,7 @@ class PastState(NamedTuple):
 
 def existed_at(secret: SecretMetadata, time: int) -> bool:
     """Return whether a secret had been created by a time, and was not in the trash then."""
-    return _is_created_at_or_before(secret, time) and not _is_in_gap(secret, 0, time)
+    return _is_created_at_or_before(secret, time) and not _is_in_deletion_period(secret, 0, time)
 
 
 def find_past_state(secret: SecretMetadata, time: int, now: int) -> PastState:
@@ -84,17 +84,17 @@ def find_past_state(secret: SecretMetadata, time: int, now: int) -> PastState:
         return PastState(problem=UndoProblem.OUT_OF_ORDER)  # the clock stepped back, so `time` may be ambiguous
     if not existed_at(secret, time):
         return PastState()
-    if time < secret.gaps_known_from:  # deletions before that time are not all recorded
+    if time < secret.deletions_known_from:  # deletions before that time are not all recorded
         return PastState(problem=UndoProblem.HISTORY_INCOMPLETE)
     number = secret.current_version - newer_count
     if (version := secret.get_version(number)) is None:
         return PastState(problem=UndoProblem.TRIMMED if secret.first_version > 1 else None)
-    if version.is_deleted(time) or 0 < version.destroyed_at <= time or _is_in_gap(secret, number, time):
+    if version.is_deleted(time) or 0 < version.destroyed_at <= time or _is_in_deletion_period(secret, number, time):
         return PastState()
     return PastState(number, UndoProblem.DESTROYED if version.destroyed else None)
 
 
-def get_origin(secret: SecretMetadata, number: int) -> tuple[int, int]:
+def get_original_version(secret: SecretMetadata, number: int) -> tuple[int, int]:
     """Return the number and creation time of the version that first had this version's data."""
     version = secret.versions[number - secret.first_version]
     return version.origin or (number, version.created)
@@ -155,7 +155,7 @@ def _plan_action(secret: SecretMetadata, source_record: SecretMetadata, past: Pa
     if (
         past.version
         and secret.versions
-        and get_origin(secret, secret.current_version) == get_origin(source_record, past.version)
+        and get_original_version(secret, secret.current_version) == get_original_version(source_record, past.version)
     ):
         if is_readable:
             return NO_CHANGE
@@ -204,9 +204,9 @@ def _is_readable(secret: SecretMetadata, now: int) -> bool:
     return bool(secret.versions) and not secret.versions[-1].is_deleted_or_destroyed(now)
 
 
-def _is_in_gap(secret: SecretMetadata, number: int, time: int) -> bool:
-    """Return whether `time` is in a gap, which is a past period in which version `number` was deleted.
+def _is_in_deletion_period(secret: SecretMetadata, number: int, time: int) -> bool:
+    """Return whether `time` is in a past period in which version `number` was deleted.
 
     Number 0 stands for the periods in which the whole secret was in the trash.
     """
-    return any(gap.number == number and gap.start <= time < gap.end for gap in secret.gaps)
+    return any(period.number == number and period.start <= time < period.end for period in secret.deletion_periods)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
 from strongroom_node.engines.ldap.library import ACCOUNTS_MAX, rotate_account
-from strongroom_node.engines.ldap.records import ACCOUNTS, SETS, CheckOut, LibraryAccount, LibrarySet, hash_name
+from strongroom_node.engines.ldap.records import ACCOUNTS, LIBRARY_SETS, CheckOut, LibraryAccount, LibrarySet, hash_name
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.fields import Duration, Name, StringList, Text
@@ -21,7 +21,7 @@ from strongroom_storage.view import StorageView
 
 def _read_set(source: StorageView | Transaction, name: str) -> tuple[LibrarySet, dict[str, LibraryAccount]]:
     """Return a set and its accounts by name. Raises BadRequest if it does not exist."""
-    library_set = SETS.get(source, name)
+    library_set = LIBRARY_SETS.get(source, name)
     if library_set is None:
         raise BadRequest(f'"{name}" doesn\'t exist')
     accounts = {username: ACCOUNTS.get(source, hash_name(username)) for username in library_set.service_account_names}
@@ -42,7 +42,7 @@ def _is_borrower(request: Request, check_out: CheckOut) -> bool:
 
 async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | None:
     """Check out the first available account. One transaction stores the check-out and its lease, with no LDAP call."""
-    name = SETS.key(request)
+    name = LIBRARY_SETS.key(request)
     with engine.view.transaction() as tx:  # unlike the view, a transaction sees the check-outs that are in flight
         library_set, accounts = _read_set(tx, name)
     account = next((account for account in accounts.values() if account.is_available), None)
@@ -72,7 +72,7 @@ async def _check_in(engine: LDAPSecretsEngine, request: Request, *, is_forced: b
 
     If that field is empty, check in the account that the caller may check in. Raise BadRequest if there are several.
     """
-    library_set, accounts = _read_set(engine.view, SETS.key(request))
+    library_set, accounts = _read_set(engine.view, LIBRARY_SETS.key(request))
     names = list(dict.fromkeys(request.get("service_account_names", ())))
     for username in names:
         if username not in accounts:
@@ -96,7 +96,7 @@ async def _check_in(engine: LDAPSecretsEngine, request: Request, *, is_forced: b
 
 
 async def _read_status(engine: LDAPSecretsEngine, request: Request) -> Response | None:
-    _, accounts = _read_set(engine.view, SETS.key(request))
+    _, accounts = _read_set(engine.view, LIBRARY_SETS.key(request))
     return Response(data={username: _describe_status(account) for username, account in accounts.items()})
 
 

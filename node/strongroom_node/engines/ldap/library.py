@@ -14,7 +14,7 @@ from strongroom_node.engines.ldap.engine import LDAPSecretsEngine
 from strongroom_node.engines.ldap.records import (
     ACCOUNTS,
     DAY_SECONDS,
-    SETS,
+    LIBRARY_SETS,
     LibraryAccount,
     LibrarySet,
     hash_name,
@@ -73,10 +73,10 @@ def update_set(before: LibrarySet | None, request: Request) -> LibrarySet:
 
 async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None:
     """Create or update a set, and set the passwords of its new accounts. A task retries those that fail."""
-    name = SETS.key(request)
+    name = LIBRARY_SETS.key(request)
     if name.startswith("manage/") or name.endswith(_RESERVED_SUFFIXES):
         raise BadRequest(f"a set's name cannot start with manage/ or end with {', '.join(_RESERVED_SUFFIXES)}")
-    before = SETS.get(engine.view, name)
+    before = LIBRARY_SETS.get(engine.view, name)
     library_set = update_set(before, request)
     previous_names = before.service_account_names if before else ()
     added: dict[str, LibraryAccount] = {}
@@ -88,7 +88,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
                 set_name=name, normalized_dn=normalized_dn, passwords=Passwords(given=Account(username=username))
             )
     with engine.view.transaction() as tx:
-        if SETS.get(tx, name) != before:
+        if LIBRARY_SETS.get(tx, name) != before:
             raise Unavailable("the set was modified concurrently")
         for username in set(previous_names).difference(library_set.service_account_names):
             _remove_account(engine, tx, username)
@@ -96,7 +96,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
             if ACCOUNTS.get(tx, hash_name(username)) is not None:
                 raise BadRequest(f'"{username}" is already managed by the secrets engine')
             SCHEDULER.put(engine, tx, hash_name(username), account)
-        SETS.put(tx, name, before, library_set)
+        LIBRARY_SETS.put(tx, name, before, library_set)
     await tx.commit()
     await _set_first_passwords(engine, library_set)
     return None
@@ -122,13 +122,13 @@ def _remove_account(engine: LDAPSecretsEngine, tx: Transaction, username: str) -
 
 async def _delete(engine: LDAPSecretsEngine, request: Request) -> Response | None:
     """Delete a set, unless one of its accounts is checked out. The accounts keep their passwords."""
-    name = SETS.key(request)
+    name = LIBRARY_SETS.key(request)
     with engine.view.transaction() as tx:
-        library_set = SETS.get(tx, name)
+        library_set = LIBRARY_SETS.get(tx, name)
         if library_set is not None:
             for username in library_set.service_account_names:
                 _remove_account(engine, tx, username)
-            SETS.put(tx, name, library_set, None)
+            LIBRARY_SETS.put(tx, name, library_set, None)
     await tx.commit()
     return None
 
@@ -136,8 +136,8 @@ async def _delete(engine: LDAPSecretsEngine, request: Request) -> Response | Non
 ROTATE: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(rotate_account, is_task=True)))
 
 PATHS = with_nested_listing(
-    SETS,
-    SETS.paths(
+    LIBRARY_SETS,
+    LIBRARY_SETS.paths(
         "library/{name+}",
         fields={
             "name": Name("Name of the set."),

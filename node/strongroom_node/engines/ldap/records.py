@@ -201,7 +201,7 @@ ROLES: Final = Records("role/", Role, key=validate_nested_name, count_max=ROLES_
 STATIC_ROLES: Final[Records[StaticRole]] = Records(
     "static-role/", StaticRole, key=validate_nested_name, on_change=_index_managed_entry, count_max=ROLES_MAX
 )
-SETS: Final = Records("library/", LibrarySet, key=validate_nested_name, count_max=ROLES_MAX)
+LIBRARY_SETS: Final = Records("library/", LibrarySet, key=validate_nested_name, count_max=ROLES_MAX)
 ACCOUNTS: Final[Records[LibraryAccount]] = Records("account/", LibraryAccount, on_change=_index_managed_entry)
 """Keyed by `hash_name` of the account's name."""
 

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
 from strongroom_node.engines.ldap.records import Role
-from strongroom_node.gotemplate import BUILTINS, Budget, Evaluator, MissingKey, TemplateError, Tree, parse
+from strongroom_node.gotemplate import BUILTINS, EvaluationBudget, Evaluator, MissingKey, TemplateError, Tree, parse
 from strongroom_node.gotemplate.values import from_bytes, to_bytes
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap.ldif import ChangeRecord, LDIFInvalid, parse_ldif
@@ -99,7 +99,7 @@ def render_ldif(field: str, template: str, values: dict[str, Any]) -> RenderedLD
     )
     try:
         evaluator = Evaluator(
-            _parse_template(template), functions, Budget(_EVALUATION_STEPS_MAX, 1 << 20), MissingKey.ERROR
+            _parse_template(template), functions, EvaluationBudget(_EVALUATION_STEPS_MAX, 1 << 20), MissingKey.ERROR
         )
         text = evaluator.render(values).encode().decode()
         if len(text) > LDIF_CHARACTERS_MAX:

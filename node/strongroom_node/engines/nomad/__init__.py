@@ -1,7 +1,7 @@
 """The Nomad engine: ACL tokens that are deleted when their leases expire."""
 
 from strongroom_node.engines.nomad import config, credentials, roles
-from strongroom_node.engines.nomad.engine import ACCESS, NomadEngine
+from strongroom_node.engines.nomad.engine import ACCESS_CONFIG, NomadEngine
 from strongroom_node.sdk.api import EngineType
 
 ENGINE = EngineType(
@@ -10,7 +10,7 @@ ENGINE = EngineType(
     create=NomadEngine,
     paths=(*config.PATHS, *roles.PATHS, *credentials.PATHS),
     secrets=(credentials.TOKEN,),
-    connections=lambda engine: () if ACCESS.get(engine.view) is None else ("",),
+    connections=lambda engine: () if ACCESS_CONFIG.get(engine.view) is None else ("",),
     help="With the management token in config/access, the engine creates a Nomad token with a role's policies for "
     "each lease, and deletes it when the lease expires.",
 )

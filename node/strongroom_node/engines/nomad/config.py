@@ -6,7 +6,7 @@ import msgspec
 from msgspec.structs import replace
 
 from strongroom_node.engines.nomad.engine import (
-    ACCESS,
+    ACCESS_CONFIG,
     INVALID_TLS_MESSAGE,
     Config,
     NomadEngine,
@@ -93,14 +93,14 @@ def _is_tls_valid(config: Config) -> bool:
 async def _write_config(engine: NomadEngine, request: Request) -> Response | None:
     if not engine.view.is_format_readable(REQUIRED_STORAGE_FORMAT):
         raise BadRequest(f"the nomad engine requires storage format {REQUIRED_STORAGE_FORMAT}: upgrade all nodes first")
-    before = ACCESS.get(engine.view)
+    before = ACCESS_CONFIG.get(engine.view)
     config = update_config(before, request)
     warnings = await engine.system.run_blocking(_list_warnings, config, before)
     if config.token:
-        await ACCESS.change(engine, request, update_config)
+        await ACCESS_CONFIG.change(engine, request, update_config)
     else:
         config = replace(config, token=await _bootstrap(engine, config))
-        await ACCESS.change(engine, request, lambda _before, _request: config)
+        await ACCESS_CONFIG.change(engine, request, lambda _before, _request: config)
     await engine.system.retry_removals()
     return Response(warnings=warnings) if warnings else None
 
@@ -121,7 +121,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
 
 
 PATHS = (
-    *ACCESS.paths(
+    *ACCESS_CONFIG.paths(
         "config/access",
         fields={
             "address": Text("URL of a Nomad agent, such as https://nomad.example.com:4646.", common=True),
@@ -132,7 +132,7 @@ PATHS = (
             "client_key": Text("Private key of the client certificate, in PEM.", secret=True, syntax="file"),
         },
         write=_write_config,
-        delete=ACCESS.delete,
+        delete=ACCESS_CONFIG.delete,
         describe=_describe_config,
         has_create=True,
         works_on_hold=True,

@@ -9,7 +9,7 @@ from typing import Final
 from urllib.parse import quote, urlencode
 
 from strongroom_node.engines.nomad.config import LEASE_CONFIG, NAME_BYTES_MAX, NAME_BYTES_MIN, LeaseConfig
-from strongroom_node.engines.nomad.engine import Config, NomadEngine, Token, build_rejection, decode_response
+from strongroom_node.engines.nomad.engine import Config, NomadEngine, Token, build_rejection_error, decode_response
 from strongroom_node.engines.nomad.roles import ROLES, Role
 from strongroom_node.sdk.api import (
     BadRequest,
@@ -72,7 +72,7 @@ async def _create_token(engine: NomadEngine, config: Config, role: Role, name: s
     with engine.system.connection().track_call("make"):
         response = await engine.send_request(config, "PUT", "acl/token", body)
         if response.status != 200:
-            raise build_rejection(response, config)
+            raise build_rejection_error(response, config)
         token = decode_response(response, Token)
         if not (token.accessor_id and token.secret_id):
             raise SystemUnreachable("Nomad's response does not contain a token")
@@ -95,7 +95,7 @@ async def _find_accessors(engine: NomadEngine, config: Config, name: str) -> lis
     query = urlencode({"filter": f'Name contains "{name.rpartition("-")[2]}"'})
     response = await engine.send_request(config, "GET", f"acl/tokens?{query}")
     if response.status != 200:
-        raise build_rejection(response, config)
+        raise build_rejection_error(response, config)
     return [token.accessor_id for token in decode_response(response, list[Token]) if token.name == name]
 
 
@@ -105,7 +105,7 @@ async def _delete_token(engine: NomadEngine, config: Config, accessor_id: str) -
     is_deleted = response.status == 200 and "x-nomad-index" in response.headers
     is_absent = response.status == 400 and b"Cannot delete nonexistent tokens" in response.body
     if not (is_deleted or is_absent):
-        raise build_rejection(response, config)
+        raise build_rejection_error(response, config)
 
 
 async def _renew_token(engine: NomadEngine, _request: Request) -> Response:

@@ -73,7 +73,7 @@ class Token(msgspec.Struct, frozen=True, rename={"accessor_id": "AccessorID", "n
         return f"<Token {self.accessor_id}>"
 
 
-ACCESS: Final = Records("config/access", Config)
+ACCESS_CONFIG: Final = Records("config/access", Config)
 
 
 class NomadEngine(Engine):
@@ -86,7 +86,7 @@ class NomadEngine(Engine):
 
     def get_config(self) -> Config:
         """Return the configuration. Raises BadRequest if there is none."""
-        config = ACCESS.get(self.view)
+        config = ACCESS_CONFIG.get(self.view)
         if config is None:
             raise BadRequest("the connection to Nomad is not configured; write config/access")
         return config
@@ -139,7 +139,7 @@ def describe_failure(response: WebResponse, config: Config) -> str:
     return f"status {response.status}: {' '.join(text[:REASON_CHARACTERS_MAX].split())}".removesuffix(": ")
 
 
-def build_rejection(response: WebResponse, config: Config) -> SystemRejected:
+def build_rejection_error(response: WebResponse, config: Config) -> SystemRejected:
     """Return the error for a response that rejects the engine's token or request, or that is not from Nomad."""
     if response.status in {400, 401, 403, 500}:
         hint = "ACLs must be enabled, and config/access needs a management token"

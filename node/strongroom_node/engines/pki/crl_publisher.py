@@ -28,7 +28,7 @@ from strongroom_node.engines.pki.engine import (
     load_directory,
     load_issuer,
 )
-from strongroom_node.engines.pki.records import CRLHead, DeltaCRL
+from strongroom_node.engines.pki.records import CRLManifest, DeltaCRL
 from strongroom_node.engines.pki.x509.algorithms import ALGORITHMS, RSASignatureOptions
 from strongroom_node.engines.pki.x509.crl_builder import (
     IncrementalSigner,
@@ -73,7 +73,7 @@ class RevocationSigner(NamedTuple):
     signature_options: RSASignatureOptions
 
 
-def load_crl_head(engine: PKIEngine, ca_id: str) -> CRLHead | None:
+def load_crl_head(engine: PKIEngine, ca_id: str) -> CRLManifest | None:
     """Return the head of a CA's complete CRL: everything except its entries."""
     return engine.view.get_checked(f"{CRL_PREFIX}{ca_id}/head", records.decode_head)
 
@@ -114,7 +114,7 @@ def put_pending_entry(tx: Transaction, ca_id: str, not_after: int, serial: str, 
     tx.put(build_pending_key(ca_id, not_after, serial), encoded)
 
 
-def iter_crl_chunks(engine: PKIEngine, ca_id: str, head: CRLHead) -> Iterable[bytes]:
+def iter_crl_chunks(engine: PKIEngine, ca_id: str, head: CRLManifest) -> Iterable[bytes]:
     """Yield the bytes of a CRL, part by part."""
     yield head.header
     if not head.is_disabled:
@@ -224,7 +224,7 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
     incremental_signer.update(skeleton.after_entries)
     signature = await engine.run_steps(revocation_signer.signer.key, incremental_signer.sign())
     header, trailer = encode_crl_envelope(skeleton, entries_length, signature)
-    head = CRLHead(
+    head = CRLManifest(
         number=number,
         this_update=now,
         next_update=next_update,
@@ -254,7 +254,7 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
     return len(selected_entry_keys) == len(pending_entry_keys) < PENDING_ENTRIES_MAX
 
 
-def _is_superseded(tx: Transaction, ca_id: str, head: CRLHead | None, number: int) -> bool:
+def _is_superseded(tx: Transaction, ca_id: str, head: CRLManifest | None, number: int) -> bool:
     """Return whether a concurrent rebuild has replaced `head`, or has used `number` for a delta CRL."""
     delta = tx.get_checked(f"{CRL_PREFIX}{ca_id}/delta", records.decode_delta)
     is_number_used = delta is not None and delta.number >= number
@@ -280,13 +280,13 @@ def _select_entries_of_earliest_weeks(names: list[str]) -> list[str]:
     )
 
 
-def _compute_next_crl_number(engine: PKIEngine, ca_id: str, head: CRLHead | None) -> int:
+def _compute_next_crl_number(engine: PKIEngine, ca_id: str, head: CRLManifest | None) -> int:
     """Return the next CRL number. Complete and delta CRLs share one sequence (RFC 5280, section 5.2.3)."""
     delta = load_delta_crl(engine, ca_id)
     return 1 + max(0 if head is None else head.number, 0 if delta is None else delta.number)
 
 
-def _find_expired_weeks(head: CRLHead | None) -> set[str]:
+def _find_expired_weeks(head: CRLManifest | None) -> set[str]:
     """Return the expiry weeks that had already passed when the last CRL was built.
 
     An entry must remain until it has appeared on a CRL issued after its certificate expired (RFC 5280, section 3.3).
@@ -299,7 +299,7 @@ def _find_expired_weeks(head: CRLHead | None) -> set[str]:
 
 
 def _append_entries(
-    engine: PKIEngine, ca_id: str, head: CRLHead | None, pending_entry_keys: list[str]
+    engine: PKIEngine, ca_id: str, head: CRLManifest | None, pending_entry_keys: list[str]
 ) -> tuple[dict[str, bytes], dict[str, int]]:
     """Append pending entries to their parts, and return the changed parts and the sizes of all parts."""
     sizes = {} if head is None else dict(head.parts)
@@ -321,7 +321,7 @@ def _append_entries(
     return {key: bytes(content) for key, content in changed_parts.items()}, sizes
 
 
-def import_crl(engine: PKIEngine, ca_id: str, head: CRLHead, pending_keys: Iterable[str]) -> None:
+def import_crl(engine: PKIEngine, ca_id: str, head: CRLManifest, pending_keys: Iterable[str]) -> None:
     """Store a CRL that Vault or OpenBao signed, during a takeover. The store must have no concurrent users.
 
     `pending_keys` yields the storage keys of the CRL's entries, which are stored as pending entries. All of them are
@@ -366,7 +366,7 @@ async def publish_delta_crl(engine: PKIEngine, ca_id: str) -> None:
         await tx.commit()
 
 
-async def _sign_empty_delta(engine: PKIEngine, revocation_signer: RevocationSigner, head: CRLHead) -> DeltaCRL:
+async def _sign_empty_delta(engine: PKIEngine, revocation_signer: RevocationSigner, head: CRLManifest) -> DeltaCRL:
     """Sign the delta CRL that goes with a new complete CRL. Both have the same number (RFC 5280, section 5.2.3)."""
     validity = head.this_update, head.next_update
     return await engine.run_steps(

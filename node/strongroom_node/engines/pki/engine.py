@@ -19,7 +19,7 @@ from strongroom_node.engines.pki.records import (
     CertificateURLs,
     ClusterURLs,
     CRLConfig,
-    CRLHead,
+    CRLManifest,
     DeltaCRL,
     Issuer,
     NameDirectory,
@@ -166,7 +166,7 @@ class PKIEngine(Engine):
         self.batch_scheduler = BatchScheduler()
         self.ocsp_cache: dict[bytes, Any] = {}
         """Cached OCSP responses by request, each with the inputs that it was built from."""
-        self.empty_deltas: dict[str, tuple[CRLHead, DeltaCRL]] = {}
+        self.empty_deltas: dict[str, tuple[CRLManifest, DeltaCRL]] = {}
         """For each CA without a stored delta CRL: its complete CRL, and the empty delta CRL signed for it."""
         self.file_versions: dict[str, Any] = {}
         """For If-Modified-Since: the version of each CA certificate or CRL by path, and when this node first saw it."""
@@ -202,7 +202,7 @@ class PKIEngine(Engine):
         """Resolve an issuer reference to its ID. Raises BadRequest."""
         return find_issuer(self.get_issuer_directory(), reference)
 
-    def find_issuer_to_read(self, reference: str) -> str:
+    def find_issuer_or_raise_500(self, reference: str) -> str:
         """Resolve a reference like `find_issuer`, but fail with 500, by which Terraform recognizes a deleted issuer."""
         try:
             return self.find_issuer(reference)

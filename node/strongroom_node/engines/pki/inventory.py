@@ -8,7 +8,7 @@ from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.extensions import DNS, IP, decode_alternative_names
-from strongroom_node.engines.pki.x509.name_syntax import is_host, parse_ip_address
+from strongroom_node.engines.pki.x509.name_syntax import is_hostname, parse_ip_address
 from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.engines.pki.x509.signer import IssuedCertificate
 from strongroom_storage.transaction import Transaction
@@ -41,7 +41,10 @@ def extract_indexed_names(certificate: ParsedCertificate) -> list[str]:
 
 def normalize_index_names(hosts: Iterable[str], addresses: Iterable[str]) -> list[str]:
     """Normalize host names and IP addresses for the index. See `canonicalize_ip_address` for the address form."""
-    return [*filter(is_host, dict.fromkeys([name.lower().rstrip(".") for name in hosts])), *dict.fromkeys(addresses)]
+    return [
+        *filter(is_hostname, dict.fromkeys([name.lower().rstrip(".") for name in hosts])),
+        *dict.fromkeys(addresses),
+    ]
 
 
 def build_name_prefix(name: str) -> str:

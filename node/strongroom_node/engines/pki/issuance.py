@@ -11,7 +11,7 @@ from strongroom_node.engines.pki.inventory import (
     put_certificate,
 )
 from strongroom_node.engines.pki.records import CertificateURLs, Role
-from strongroom_node.engines.pki.role_policy import CertificateRequest, evaluate_request, is_expensive
+from strongroom_node.engines.pki.role_policy import CertificateRequest, evaluate_request, is_expensive_to_evaluate
 from strongroom_node.engines.pki.url_templates import resolve_issuer_urls
 from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
@@ -76,7 +76,7 @@ async def evaluate_against_role(
     engine: PKIEngine, role: Role, cert_request: CertificateRequest, display_name: str, limits: ValidityLimits, now: int
 ) -> ApprovedRequest | tuple[RuleViolation, ...]:
     """Call `evaluate_request`, in a thread if there are many names or patterns to compare."""
-    if is_expensive(role, cert_request):
+    if is_expensive_to_evaluate(role, cert_request):
         return await engine.system.run_blocking(evaluate_request, role, cert_request, display_name, limits, now)
     return evaluate_request(role, cert_request, display_name, limits, now)
 

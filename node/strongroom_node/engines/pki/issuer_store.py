@@ -170,7 +170,7 @@ def _update_default_issuer(tx: Transaction, signing_issuer_ids: Sequence[str], *
     A default without a key cannot sign, so it is replaced. This makes the order within a bundle irrelevant.
     """
     directory = load_directory(tx, ISSUER_DIRECTORY)
-    if signing_issuer_ids and are_new and directory.follows_latest:
+    if signing_issuer_ids and are_new and directory.default_follows_latest_issuer:
         default = signing_issuer_ids[-1]
     elif signing_issuer_ids and not (directory.default and load_issuer(tx, directory.default).stored.key):
         default = signing_issuer_ids[0]

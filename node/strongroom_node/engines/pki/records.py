@@ -96,7 +96,7 @@ class ClusterURLs(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     path: str = ""
     aia_path: str = ""
-    as_written: dict[str, str] = {}
+    urls_with_trailing_slash: dict[str, str] = msgspec.field(name="as_written", default_factory=dict)
     """The URLs that the operator wrote with a trailing slash, by field name. Reads return this original form."""
 
 
@@ -105,7 +105,7 @@ class NameDirectory(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 
     names: dict[str, str] = {}
     default: str = ""
-    follows_latest: bool = False
+    default_follows_latest_issuer: bool = msgspec.field(default=False, name="follows_latest")
     """`default_follows_latest_issuer`: whether a new issuer with a key becomes the default."""
 
     def find(self, reference: str) -> str | None:
@@ -182,7 +182,7 @@ class RevocationRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     reason: int = 0
 
 
-class CRLHead(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class CRLManifest(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The main record of a complete CRL, whose encoded entries are stored separately, in chunks called parts.
 
     The CRL's DER is `header`, then the parts, then `trailer`. `parts` holds each part's key, relative to the CA's
@@ -233,7 +233,7 @@ decode_key: Final = msgspec.msgpack.Decoder(CAKey).decode
 decode_issuer: Final = msgspec.msgpack.Decoder(Issuer).decode
 decode_certificate: Final = msgspec.msgpack.Decoder(StoredCertificate).decode
 decode_revocation: Final = msgspec.msgpack.Decoder(RevocationRecord).decode
-decode_head: Final = msgspec.msgpack.Decoder(CRLHead).decode
+decode_head: Final = msgspec.msgpack.Decoder(CRLManifest).decode
 decode_delta: Final = msgspec.msgpack.Decoder(DeltaCRL).decode
 
 

@@ -15,7 +15,7 @@ from strongroom_node.engines.pki.x509.name_syntax import (
     NameInvalid,
     ParsedName,
     canonicalize_ip_address,
-    is_host,
+    is_hostname,
     is_mailbox,
     is_nonstandard_host,
     is_uri,
@@ -150,7 +150,7 @@ def evaluate_request(
     )
 
 
-def is_expensive(role: Role, request: CertificateRequest) -> bool:
+def is_expensive_to_evaluate(role: Role, request: CertificateRequest) -> bool:
     """Return whether `evaluate_request` may take more than a few milliseconds, and so belongs in a thread."""
     names = (
         request.common_name,
@@ -242,7 +242,7 @@ def _convert_to_ascii(name: str) -> str:
 def _convert_to_dns_san(role: Role, name: str) -> str:
     """Return the DNS SAN for an item of `alt_names`. Raises IssuanceRejected."""
     host = _convert_to_ascii(name)
-    if is_host(host) or is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames):
+    if is_hostname(host) or is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames):
         return host
     raise IssuanceRejected(
         f"subject alternate name {name} is not a valid DNS name and cannot be included as a SAN",
@@ -261,7 +261,7 @@ def _convert_common_name(role: Role, name: str, find_violation: Callable[[str], 
         if name.isascii():
             raise
         return ""
-    if is_host(host):
+    if is_hostname(host):
         return host
     # `svc_backup` may be a user name, so it becomes a SAN only if the role allows that SAN.
     is_san = is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames) and not find_violation(host)
@@ -341,7 +341,7 @@ def _is_valid_hostname(name: ParsedName) -> bool:
     if name.wildcard and not is_wildcard_label(name.wildcard):
         return False
     try:
-        return (not name.host and bool(name.wildcard)) or is_host(to_ascii(name.host))
+        return (not name.host and bool(name.wildcard)) or is_hostname(to_ascii(name.host))
     except NameInvalid:
         return False
 

@@ -9,7 +9,7 @@ ENGINE = EngineType(
     summary="Signs SSH keys and generates one-time SSH passwords.",
     create=SSHEngine,
     paths=(*sign.PATHS, *otp.PATHS, *roles.PATHS, *ca.PATHS, *issuers.PATHS),
-    secrets=(otp.SECRET,),
+    secrets=(otp.OTP_SECRET_TYPE,),
     help="A role of type `ca` signs user or host keys with one of the mount's CAs, whose public key servers or "
     "clients must trust. A role of type `otp` generates one-time passwords, which a helper on the "
     "host verifies with this engine.",

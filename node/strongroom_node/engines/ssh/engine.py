@@ -61,10 +61,10 @@ def _remove_from_zero_address_roles(tx: Transaction, name: str, before: Role | N
 
     A later role with the same name must not inherit access to every host.
     """
-    names = ZERO_ADDRESS.get(tx) or ()
+    names = ZERO_ADDRESS_ROLES.get(tx) or ()
     if name in names and isinstance(before, OTPRole) != isinstance(after, OTPRole):
         remaining_roles = tuple(other for other in names if other != name and isinstance(ROLES.get(tx, other), OTPRole))
-        ZERO_ADDRESS.put(tx, "", names, remaining_roles or None)
+        ZERO_ADDRESS_ROLES.put(tx, "", names, remaining_roles or None)
 
 
 def _check_otp_roles(tx: Transaction, _key: str, _before: object, names: tuple[str, ...] | None) -> None:
@@ -75,7 +75,9 @@ def _check_otp_roles(tx: Transaction, _key: str, _before: object, names: tuple[s
 
 
 ROLES: Final[Records[Role]] = Records("role/", Role, field="role", key=str, on_change=_remove_from_zero_address_roles)
-ZERO_ADDRESS: Final[Records[tuple[str, ...]]] = Records("zero-address", tuple[str, ...], on_change=_check_otp_roles)
+ZERO_ADDRESS_ROLES: Final[Records[tuple[str, ...]]] = Records(
+    "zero-address", tuple[str, ...], on_change=_check_otp_roles
+)
 """Names of the roles that may generate OTPs for any host."""
 
 

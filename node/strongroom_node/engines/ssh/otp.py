@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.engines.ssh.engine import ROLES, ZERO_ADDRESS, OTPRole, SSHEngine, split_comma_list
+from strongroom_node.engines.ssh.engine import ROLES, ZERO_ADDRESS_ROLES, OTPRole, SSHEngine, split_comma_list
 from strongroom_node.sdk.concurrency.pacing import pace
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
@@ -59,7 +59,7 @@ def _parse_address(request: Request) -> str:
 
 
 def _get_zero_address_roles(engine: SSHEngine) -> tuple[str, ...]:
-    return ZERO_ADDRESS.get(engine.view) or ()
+    return ZERO_ADDRESS_ROLES.get(engine.view) or ()
 
 
 def _is_host_allowed(role: OTPRole, address: str, is_zero_address: bool) -> bool:
@@ -87,7 +87,9 @@ async def generate_otp(engine: SSHEngine, request: Request) -> Response | None:
         raise BadRequest("Error validating IP: IP does not belong to role")
     password = generate_uuid7(engine.system.now())
     otp_path = build_otp_path(password)
-    intent = engine.system.intend(request, Secret(kind=SECRET.name, renewable=False, internal={"record": otp_path}))
+    intent = engine.system.intend(
+        request, Secret(kind=OTP_SECRET_TYPE.name, renewable=False, internal={"record": otp_path})
+    )
     return await intent.settle(
         {"key": password, "key_type": "otp", "username": username, "ip": address, "port": role.port},
         lambda tx: put_otp(tx, otp_path, OTPRecord(username=username, ip=address, role_name=name)),
@@ -112,7 +114,7 @@ def _delete_otp(tx: Transaction, lease: Mapping[str, str]) -> None:
     tx.delete(lease["record"])
 
 
-SECRET: Final = SecretType("otp", drop=_delete_otp)
+OTP_SECRET_TYPE: Final = SecretType("otp", drop=_delete_otp)
 
 
 async def verify_and_consume_otp(engine: SSHEngine, request: Request) -> Response | None:
@@ -183,12 +185,12 @@ PATHS = (
         help="List the roles that can generate OTPs for a host.",
         title="Find the roles for a host",
     ),
-    *ZERO_ADDRESS.paths(
+    *ZERO_ADDRESS_ROLES.paths(
         "config/zeroaddress",
         fields={"roles": StringList("Names of roles.", values_from="roles")},
         describe=lambda names: {"roles": names},
         build_record=_parse_role_names,
-        delete=ZERO_ADDRESS.delete,
+        delete=ZERO_ADDRESS_ROLES.delete,
         help="Configure the roles that can generate OTPs for any host.",
         title="Roles for any host",
     ),

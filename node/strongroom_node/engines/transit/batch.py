@@ -109,7 +109,7 @@ def reject_partial_contexts(contexts: Sequence[str | None]) -> None:
         raise BadRequest("context should be set either in all the request blocks or in none")
 
 
-async def run_single(engine: TransitEngine, request: Request, job: Job, *, is_slow: bool) -> Result:
+async def run_single_job(engine: TransitEngine, request: Request, job: Job, *, is_slow: bool) -> Result:
     """Run one job, off the event loop if it is slow or the request is large. The job's errors propagate."""
     if is_slow or len(request.body) > INLINE_BYTES_MAX:
         return await engine.system.run_blocking(job)

@@ -21,7 +21,7 @@ from strongroom_node.engines.transit.batch import (
     reject_partial_contexts,
     run_batch,
     run_external_batch,
-    run_single,
+    run_single_job,
 )
 from strongroom_node.engines.transit.crypto.material import KeyVersion
 from strongroom_node.engines.transit.encrypt import (
@@ -172,7 +172,7 @@ async def decrypt(engine: TransitEngine, request: Request) -> Response | None:
         item,
         _parse_ciphertext_and_find_version(partial(_get_decryption_version, engine, key), key, item),
     )
-    return Response(data=await run_single(engine, request, job, is_slow=key.key_type.is_rsa))
+    return Response(data=await run_single_job(engine, request, job, is_slow=key.key_type.is_rsa))
 
 
 async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
@@ -228,7 +228,7 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
 
     if not is_batch(request):
         job = partial(_rewrap_item, items[0], prepare(items[0]))
-        return Response(data=await run_single(engine, request, job, is_slow=is_slow))
+        return Response(data=await run_single_job(engine, request, job, is_slow=is_slow))
     results, _ = await run_batch(engine, request, items, prepare, _rewrap_item, build_error_result, is_slow=is_slow)
     return build_batch_response(results)
 

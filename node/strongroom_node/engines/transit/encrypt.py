@@ -20,7 +20,7 @@ from strongroom_node.engines.transit.batch import (
     reject_partial_contexts,
     run_batch,
     run_external_batch,
-    run_single,
+    run_single_job,
 )
 from strongroom_node.engines.transit.crypto.asymmetric import PADDING_SCHEMES
 from strongroom_node.engines.transit.crypto.material import KeyVersion, Random
@@ -136,7 +136,7 @@ async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
     if key.key_type.is_external:
         return Response(data=await ExternalEncryptor(engine, key).encrypt_item(item))
     target = resolve_encryption_version(engine, record.require_not_soft_deleted(key), item.key_version)
-    return Response(data=await run_single(engine, request, partial(encrypt_item, item, target), is_slow=False))
+    return Response(data=await run_single_job(engine, request, partial(encrypt_item, item, target), is_slow=False))
 
 
 async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:

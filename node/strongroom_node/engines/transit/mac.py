@@ -16,7 +16,7 @@ from strongroom_node.engines.transit.batch import (
     parse_items,
     run_batch,
     run_job,
-    run_single,
+    run_single_job,
 )
 from strongroom_node.engines.transit.crypto.material import KeyVersion
 from strongroom_node.engines.transit.encrypt import KEY_NOT_FOUND
@@ -97,7 +97,7 @@ async def generate_hmac(engine: TransitEngine, request: Request) -> Response | N
 
     if not is_batch(request):
         job = prepare(request.fields.get("input"))
-        return Response(data=await run_single(engine, request, job, is_slow=False))
+        return Response(data=await run_single_job(engine, request, job, is_slow=False))
     items = parse_items(request, HMACItem)
     results, _ = await run_batch(
         engine, request, items, lambda item: prepare(item.input), run_job, build_error_result, is_slow=False

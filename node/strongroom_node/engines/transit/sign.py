@@ -20,7 +20,7 @@ from strongroom_node.engines.transit.batch import (
     run_batch,
     run_external_batch,
     run_job,
-    run_single,
+    run_single_job,
 )
 from strongroom_node.engines.transit.crypto.asymmetric import SigningVersion, format_public_key
 from strongroom_node.engines.transit.crypto.external import ExternalVersion
@@ -122,7 +122,7 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
     if not is_batch(request):
         item = SignItem(input=request.fields.get("input"), context=request.fields.get("context"))
         job = partial(_sign_item, key, version, version_number, options, item)
-        return Response(data=await run_single(engine, request, job, is_slow=is_slow))
+        return Response(data=await run_single_job(engine, request, job, is_slow=is_slow))
 
     def prepare(item: SignItem) -> Job:
         if item.input is None:
@@ -234,9 +234,9 @@ async def verify(engine: TransitEngine, request: Request) -> Response | None:
         return Response(data=await verify_item(replace(item, input=item.input or "")))
     if item.signature is not None:
         job = _prepare_verify(engine, key, options, item)
-        return Response(data=await run_single(engine, request, job, is_slow=key.key_type.is_slow))
+        return Response(data=await run_single_job(engine, request, job, is_slow=key.key_type.is_slow))
     job = prepare_verify_mac(engine, key, parse_mac_algorithm(request, "hash_algorithm"), item.input, item.hmac or "")
-    return Response(data=await run_single(engine, request, job, is_slow=False))
+    return Response(data=await run_single_job(engine, request, job, is_slow=False))
 
 
 async def _verify_batch(engine: TransitEngine, request: Request, options: SignatureOptions) -> Response:

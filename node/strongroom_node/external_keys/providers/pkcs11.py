@@ -23,7 +23,7 @@ from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.seals.pkcs11.sessions import (
     DECRYPTION_ERRORS,
     MECHANISM_ERRORS,
-    TokenLogin,
+    PKCS11LoginSettings,
     TokenSessions,
     get_error_name,
 )
@@ -65,7 +65,7 @@ class PKCS11KeyClient:
         except ValueError:
             raise BadRequest("slot must be a decimal or 0x-prefixed hexadecimal number") from None
         library = context.pkcs11_libraries[settings["lib"]]
-        login = TokenLogin(library, slot, settings["token_label"], settings["pin"], settings["serial"])
+        login = PKCS11LoginSettings(library, slot, settings["token_label"], settings["pin"], settings["serial"])
         self._sessions = TokenSessions(login, "update the config with the correct PIN")
 
     async def check_login(self) -> None:

@@ -20,7 +20,7 @@ from strongroom_cluster.raft.log import RaftLog
 from strongroom_node.ha.cluster_ca import ClusterCAStore
 from strongroom_node.ha.log_limiter import LogLimiter
 from strongroom_node.ha.members import Membership
-from strongroom_node.ha.roster import NodeRecord, Roster
+from strongroom_node.ha.node_records import NodeRecord, NodeRecordStore
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.seal.shares import SharePlan
@@ -61,7 +61,7 @@ class JoinAdmission:
         log: RaftLog,
         membership: Membership,
         ca_store: ClusterCAStore,
-        roster: Roster,
+        node_records: NodeRecordStore,
         seal_info: ClusterSealInfo,
         monotonic: Callable[[], float],
     ) -> None:
@@ -69,7 +69,7 @@ class JoinAdmission:
         self._log = log
         self._membership = membership
         self._ca_store = ca_store
-        self._roster = roster
+        self._node_records = node_records
         self._seal_info = seal_info
         self._monotonic = monotonic
         self._challenger: JoinChallenger | None = None
@@ -129,7 +129,7 @@ class JoinAdmission:
         members = self._log.members
         require_admissible(members, candidate, self._log.list_peers())
         self._membership.require_no_restore()
-        await self._roster.store_record(
+        await self._node_records.store_record(
             candidate.node_id,
             NodeRecord(cluster_address=f"https://{candidate.address}", non_voter=candidate.non_voter),
         )

@@ -52,7 +52,7 @@ class PendingMember:
             raise BadRequest(f"failed to join raft cluster: {error}") from error
         _log.info("join request accepted", members=",".join(grant.members.addresses))
         store = self._store
-        await store.enter(grant.credentials)
+        await store.start_raft(grant.credentials)
         try:
             async with asyncio.timeout(DATA_TIMEOUT_SECONDS) as self._data_timeout:
                 while not await self._is_up_to_date():

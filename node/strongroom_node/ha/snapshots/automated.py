@@ -56,7 +56,7 @@ class SnapshotSchedule(Struct, frozen=True, kw_only=True):
     storage_type: str = ""
     local_max_space: int = 0
 
-    def find_error(self) -> str:
+    def find_validation_error(self) -> str:
         """Return the validation error, or an empty string if the schedule is valid."""
         if self.storage_type != "local":
             return f'storage_type "{self.storage_type[:40]}" is not supported; the only supported type is "local"'
@@ -194,7 +194,7 @@ class AutoSnapshots:
             if stored_schedule is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
                 raise BadRequest(f"the limit of {SCHEDULES_MAX} snapshot schedules has been reached")
             schedule = replace(stored_schedule or SnapshotSchedule(), **changes)
-            if validation_error := schedule.find_error():
+            if validation_error := schedule.find_validation_error():
                 raise BadRequest(validation_error)
             try:
                 self._directories.resolve(schedule.path_prefix)

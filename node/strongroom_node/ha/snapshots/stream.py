@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
+from strongroom_cluster.archive.layout import ArchiveOrigin, ChecksumAuthenticator
 from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.port import ClusterStore
 from strongroom_cluster.snapshots.stream import ReadView
@@ -67,7 +67,7 @@ class SnapshotStreamer:
         """Pin the current state and start an archive of it. Raises Unavailable or BarrierSealed."""
         self.require_capacity()
         barrier, source, now = self._store.barrier, self._get_source(), self._now()
-        sums_sealer, key_term = SumsSealer(barrier.keys.root_key()), barrier.keyring.status().term
+        authenticator, key_term = ChecksumAuthenticator(barrier.keys.root_key()), barrier.keyring.status().term
         archive_origin = ArchiveOrigin(
             source.product,
             format_micros(micros(int(now))),
@@ -78,7 +78,7 @@ class SnapshotStreamer:
             key_term,
         )
         view, index, last_term = self._store.open_read_view()
-        archive = ArchiveWriter(view, (index, last_term), self._store.log.members, archive_origin, sums_sealer)
+        archive = ArchiveWriter(view, (index, last_term), self._store.log.members, archive_origin, authenticator)
         self._open_streams.add(stream)
         _log.info("snapshot started", index=index)
         return ArchiveInProgress(view, index, archive, archive.iter_chunks(), self._executor)

@@ -54,7 +54,7 @@ class VerifierTask(Struct, frozen=True):
     export: ExportQuery | None = None
 
 
-class ExportedPart(Struct, frozen=True, kw_only=True):
+class ExportMessage(Struct, frozen=True, kw_only=True):
     """One message of an export: either a header or a record.
 
     A header has the snapshot's creation time and whether the snapshot contains the mount. A record has a key, which is
@@ -68,14 +68,14 @@ class ExportedPart(Struct, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         """Omit the value."""
-        return "<ExportedPart>"
+        return "<ExportMessage>"
 
 
 class ExportRequest(NamedTuple):
     """What to export, and the callback for each part. If the callback raises, the export stops with that error."""
 
     query: ExportQuery
-    on_part: Callable[[ExportedPart], None]
+    on_part: Callable[[ExportMessage], None]
 
 
 class KeyRequest(Struct, frozen=True):
@@ -107,7 +107,7 @@ class VerifierMessage(Struct, frozen=True, kw_only=True):
 
     key_request: KeyRequest | None = None
     verdict: Verdict | None = None
-    part: ExportedPart | None = None
+    part: ExportMessage | None = None
 
 
 def encode_line(message: VerifierTask | VerifierMessage | KeyResponse) -> bytes:

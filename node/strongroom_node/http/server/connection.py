@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.http.errors import INTERNAL_ERROR, TIMEOUT_MESSAGE, WireError, get_error_headers
+from strongroom_node.http.errors import INTERNAL_ERROR, TIMEOUT_MESSAGE, HTTPLayerError, get_error_headers
 from strongroom_node.http.response import build_error_response, serialize_head, serialize_response
 from strongroom_node.http.server.chunked_writer import send_stream
 from strongroom_node.http.server.client_certificates import get_peer_certificates
@@ -106,7 +106,7 @@ class HTTPConnection(asyncio.Protocol):
         if self._task is None:
             self._release_body()
         if self._upload is not None:
-            self._upload.fail(WireError(400, "the connection was closed before the request was complete"))
+            self._upload.fail(HTTPLayerError(400, "the connection was closed before the request was complete"))
         if self.write_pause is not None:
             self.write_pause.set()
         self._release_request_resources()
@@ -132,7 +132,7 @@ class HTTPConnection(asyncio.Protocol):
         self.has_received_eof = True
         self.flush()  # TLS accepts no more writes after this
         if self._upload is not None and self._resume_handle is None:
-            self._upload.fail(WireError(400, _BODY_TRUNCATED_MESSAGE))
+            self._upload.fail(HTTPLayerError(400, _BODY_TRUNCATED_MESSAGE))
         self._release_request_resources()
         is_busy = self._task is not None or self._resume_handle is not None or self.write_pause is not None
         return is_busy and self.state is not states.LINGERING and self.transport.get_extra_info("sslcontext") is None
@@ -185,7 +185,7 @@ class HTTPConnection(asyncio.Protocol):
                 self._respond(head)
             else:
                 self._resume_handle = self._listener.loop.call_soon(self._process_buffer)
-        except WireError as error:
+        except HTTPLayerError as error:
             self._reject_request(error)
         if (
             self.has_received_eof
@@ -198,7 +198,7 @@ class HTTPConnection(asyncio.Protocol):
             self._update_flow_control()
 
     def _set_read_deadline(self) -> None:
-        """Set the timeout for the rest of a request. Raises WireError if the listener's body budget is exceeded."""
+        """Set the timeout for the rest of a request. Raises HTTPLayerError if it exceeds the listener's body budget."""
         messages, timeouts = self._messages, self._listener.settings.timeouts
         if messages.head is None:
             if messages.has_partial_head:
@@ -244,7 +244,7 @@ class HTTPConnection(asyncio.Protocol):
             if self._messages.buffered_bytes:
                 self._resume_handle = self._listener.loop.call_soon(self._process_buffer)
             elif self.has_received_eof:
-                upload.fail(WireError(400, _BODY_TRUNCATED_MESSAGE))
+                upload.fail(HTTPLayerError(400, _BODY_TRUNCATED_MESSAGE))
             self.deadline = upload.transfer_rate.deadline(self._listener.loop.time())
         self._update_flow_control()
 
@@ -381,7 +381,7 @@ class HTTPConnection(asyncio.Protocol):
         self.transport.close()
         self._set_deadline(self._listener.settings.timeouts.write)
 
-    def _reject_request(self, error: WireError) -> None:
+    def _reject_request(self, error: HTTPLayerError) -> None:
         """Send an error response for a request that cannot be read."""
         head, listener = self._messages.head, self._listener
         self._messages.clear()
@@ -431,13 +431,13 @@ class HTTPConnection(asyncio.Protocol):
             return  # finished in this loop iteration; the deadline is no longer the request's
         self.deadline = 0.0
         if self._upload is not None:
-            self._upload.fail(WireError(408, _READ_TIMEOUT_MESSAGE))
+            self._upload.fail(HTTPLayerError(408, _READ_TIMEOUT_MESSAGE))
         elif self._task is not None:
             self.cancel_request()
         elif self.state >= states.RELAYING or self.write_pause is not None:
             self.transport.abort()
         elif self.state is states.BODY or self._messages.buffered_bytes:
-            self._reject_request(WireError(408, _READ_TIMEOUT_MESSAGE))
+            self._reject_request(HTTPLayerError(408, _READ_TIMEOUT_MESSAGE))
         else:
             self.close()
 

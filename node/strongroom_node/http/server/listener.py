@@ -10,7 +10,7 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.forwarded_for import is_in_networks
 from strongroom_node.http.response import DateLine
 from strongroom_node.http.server.acceptor import Acceptor, ClientAddress, DispatchConnection
@@ -222,7 +222,7 @@ class Listener:
             self._drained.set()
 
     def reserve_body_bytes(self, old_bytes: int, new_bytes: int) -> int:
-        """Change a body's share of the memory budget from `old_bytes` to `new_bytes` bytes. Raises WireError (503)."""
+        """Change a body's share of the memory budget from `old_bytes` to `new_bytes`. Raises HTTPLayerError (503)."""
         total = self.body_bytes + new_bytes - old_bytes
         request_bytes_max = self.settings.request_bytes_max
         if (
@@ -230,7 +230,7 @@ class Listener:
             and total > max(BODIES_BYTES_MAX, request_bytes_max)
             and request_bytes_max > 0
         ):
-            raise WireError(503, "too many large requests are in flight; the request was not executed")
+            raise HTTPLayerError(503, "too many large requests are in flight; the request was not executed")
         self.body_bytes = total
         return new_bytes
 

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Any, Final
 from multidict import CIMultiDict, istr
 
 from strongroom_node.core.components import Components
-from strongroom_node.ha.gateway import RequestRunner
+from strongroom_node.ha.forwarder import RequestRunner
 from strongroom_node.ha.index_header import INDEX_HEADER, format_index_header
 from strongroom_node.http import local
 from strongroom_node.http.cors import CORSDecision, evaluate_cors
 from strongroom_node.http.decode import build_request, split_target
 from strongroom_node.http.error_response import build_exception_response
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.forwarded_for import resolve_client_address
 from strongroom_node.http.prefer import apply_preferences
 from strongroom_node.http.response import encode_response
@@ -22,8 +22,8 @@ from strongroom_node.http.streaming import start_stream
 from strongroom_node.http.ui import load_assets, serve_ui
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.http.wire.upload import IncomingUpload
-from strongroom_node.namespaces.boundary import CHROOT_HEADER
 from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX
+from strongroom_node.namespaces.router import CHROOT_HEADER
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse
 
@@ -115,21 +115,21 @@ class Responder(ABC):
         settings = self.settings
         if settings.metrics_only:
             if path != (settings.metrics_path or API_PREFIX + _METRICS_PATH):
-                raise WireError(404)
+                raise HTTPLayerError(404)
             api_path = _METRICS_PATH
         elif not path.startswith(API_PREFIX):
-            raise WireError(404)
+            raise HTTPLayerError(404)
         else:
             api_path = path[len(API_PREFIX) :]
         if settings.requires_request_header and head.headers.get("X-Vault-Request", "").lower() not in {"true", "1"}:
-            raise WireError(412, "missing 'X-Vault-Request' header")
+            raise HTTPLayerError(412, "missing 'X-Vault-Request' header")
         if api_path in self.local_handlers or api_path in local.CEREMONY_PATHS:
             is_local = api_path != local.JOIN_PATH or local.is_local_client(
                 remote[0], connection.transport.get_extra_info("sockname")
             )
             return self.handle_local_endpoint(head, body, api_path, query, remote, is_local=is_local)
         if settings.metrics_disallowed and api_path == _METRICS_PATH:
-            raise WireError(404)
+            raise HTTPLayerError(404)
         request = build_request(head, body, api_path, query, settings, remote)
         request.upload = upload
         if connection.certificates:
@@ -209,7 +209,7 @@ class CoreResponder(Responder):
         *,
         is_local: bool = True,
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
-        """Handle a local endpoint with the core. Raises WireError."""
+        """Handle a local endpoint with the core. Raises HTTPLayerError."""
         if path == local.JOIN_PATH:
             local.require_local_client(self.core, is_local=is_local)
         handler = self.local_handlers.get(path)

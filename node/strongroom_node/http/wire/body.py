@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 
 _CHUNK_LINE: Final = re.compile(rb"([0-9A-Fa-f]+)(?:[ \t]*;[^\r\n\x00]*)?")
 _TRAILER_LINE: Final = re.compile(rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+:[^\r\n\x00]*")
@@ -54,8 +54,8 @@ class SizedBodyParser:
 class ChunkedBodyParser:
     """A chunked body (RFC 9112, section 7.1). Extensions and trailers are ignored.
 
-    Raises WireError 400 for malformed input or too many small chunks, and 413 above `bytes_max` (0 or less means no
-    limit).
+    Raises HTTPLayerError 400 for malformed input or too many small chunks, and 413 above `bytes_max` (0 or less means
+    no limit).
     """
 
     __slots__ = (
@@ -86,11 +86,11 @@ class ChunkedBodyParser:
 
     def feed(self, data: bytes, offset: int) -> int | None:
         """Consume body bytes from `data` at `offset`. Return the body's end offset, or None if it is incomplete."""
-        carried_bytes = len(self._partial_line) - offset
+        leftover_bytes = len(self._partial_line) - offset
         if self._partial_line:
             data, offset, self._partial_line = self._partial_line + data[offset:], 0, b""
         else:
-            carried_bytes = 0
+            leftover_bytes = 0
         while True:
             if self._state == "data":
                 chunk = data[offset : offset + self._chunk_remaining]
@@ -107,7 +107,7 @@ class ChunkedBodyParser:
             is_last = self._parse_line(data[offset:line_end])
             offset = line_end + 2
             if is_last:
-                return offset - carried_bytes
+                return offset - leftover_bytes
 
     def take_all(self) -> bytes:
         """Return the entire body once it is complete."""
@@ -122,30 +122,30 @@ class ChunkedBodyParser:
         """Buffer an incomplete line until the rest arrives."""
         line_bytes_max = _TRAILER_BYTES_MAX if self._state == "trailer" else _CHUNK_LINE_BYTES_MAX
         if len(tail) > line_bytes_max or b"\n" in tail or (self._state == "data end" and tail not in {b"", b"\r"}):
-            raise WireError(400, "malformed chunk")
+            raise HTTPLayerError(400, "malformed chunk")
         self._partial_line = tail
 
     def _parse_line(self, line: bytes) -> bool:
         """Parse one line and return whether it ends the body."""
         if self._state == "data end":
             if line:
-                raise WireError(400, "malformed chunk")
+                raise HTTPLayerError(400, "malformed chunk")
             self._state = "size"
             return False
         if self._state == "trailer":
             self._trailer_bytes += len(line) + 2
             if self._trailer_bytes > _TRAILER_BYTES_MAX or (line and _TRAILER_LINE.fullmatch(line) is None):
-                raise WireError(400, "malformed trailer")
+                raise HTTPLayerError(400, "malformed trailer")
             return not line
         match = _CHUNK_LINE.fullmatch(line) if len(line) <= _CHUNK_LINE_BYTES_MAX else None
         if match is None:
-            raise WireError(400, "malformed chunk")
+            raise HTTPLayerError(400, "malformed chunk")
         self._chunk_remaining = int(match[1], 16)
         self._total_bytes += self._chunk_remaining
         if self._total_bytes > self._bytes_max > 0:
-            raise WireError(413, BODY_TOO_LARGE)
+            raise HTTPLayerError(413, BODY_TOO_LARGE)
         self._chunk_count += 1
         if self._chunk_count > SMALL_CHUNKS_MAX + self._total_bytes // CHUNK_BYTES_MEAN_MIN:
-            raise WireError(400, "chunks are too small")
+            raise HTTPLayerError(400, "chunks are too small")
         self._state = "data" if self._chunk_remaining else "trailer"
         return False

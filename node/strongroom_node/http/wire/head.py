@@ -20,7 +20,7 @@ import msgspec
 from httptools import HttpParserError, HttpParserUpgrade, HttpRequestParser
 from multidict import CIMultiDict, CIMultiDictProxy
 
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 
 HEAD_END: Final = b"\r\n\r\n"
 METHODS: Final = frozenset(
@@ -128,7 +128,7 @@ class HeadParser:
         self._cached_head: RequestHead | None = None
 
     def parse(self, data: bytes) -> RequestHead:
-        """Parse the head in `data`, which ends with its first empty line. Raises WireError."""
+        """Parse the head in `data`, which ends with its first empty line. Raises HTTPLayerError."""
         cached_head, header_lines = self._cached_head, self._cached_header_lines
         if cached_head is not None and data.endswith(header_lines):
             request_line = _SIMPLE_REQUEST_LINE.fullmatch(data, 0, len(data) - len(header_lines))
@@ -158,7 +158,7 @@ class HeadParser:
             or data.find(0) >= 0
             or not (request_line.isascii() or _is_utf8(request_line))
         ):
-            raise WireError(400, _MALFORMED)
+            raise HTTPLayerError(400, _MALFORMED)
         if (
             request_line[-8:] in _HIGHER_MINOR_VERSIONS
         ):  # RFC 9110, section 2.5: treat as the highest supported minor version
@@ -177,14 +177,14 @@ class HeadParser:
         except HttpParserUpgrade:
             is_upgrade = True  # the upgrade is ignored
         except HttpParserError as error:
-            if isinstance(error.__context__, WireError):  # raised by `on_header`
+            if isinstance(error.__context__, HTTPLayerError):  # raised by `on_header`
                 raise error.__context__ from None
             # The library's message may quote the request, including a token.
-            raise WireError(400, _MALFORMED) from None
+            raise HTTPLayerError(400, _MALFORMED) from None
         finally:
             self._parser = callbacks.parser = None  # avoid a reference cycle
         if not callbacks.is_complete:
-            raise WireError(400, _MALFORMED)
+            raise HTTPLayerError(400, _MALFORMED)
         head = _build_head(method, callbacks, parser.get_http_version(), self._headers_max)
         if head.length == 0 and head.keeps_alive and not is_upgrade:
             self._parser = parser
@@ -215,7 +215,7 @@ class _HeadCallbacks:
         if not value.isascii() and not _is_utf8(value):
             header_name = name.lower().decode()
             if header_name in _INTERPRETED_HEADERS or header_name.startswith("x-vault-"):
-                raise WireError(400, f"the header {header_name} is not UTF-8")
+                raise HTTPLayerError(400, f"the header {header_name} is not UTF-8")
             return
         self.headers.append((name.decode(), value.decode().rstrip(" \t")))
 
@@ -226,23 +226,23 @@ class _HeadCallbacks:
 
 
 def check_incomplete_head(buffer: bytes, start: int) -> None:
-    """Raise WireError if the bytes from `start` on cannot become a request head.
+    """Raise HTTPLayerError if the bytes from `start` on cannot become a request head.
 
     A client that speaks another protocol, or ends its lines with a bare LF, never sends `HEAD_END`. It would otherwise
     get no response until the timeout.
     """
     method = _METHOD_START.match(buffer, start)
     if method is None:
-        raise WireError(400, _TLS_RECEIVED_MESSAGE if buffer.startswith(_TLS_HANDSHAKE, start) else _MALFORMED)
+        raise HTTPLayerError(400, _TLS_RECEIVED_MESSAGE if buffer.startswith(_TLS_HANDSHAKE, start) else _MALFORMED)
     start = method.start(1)
     line_end = buffer.find(b"\n", start)
     if line_end < 0:
         return
     _read_method(buffer[start:line_end])
     if buffer.count(b"\n", start) != buffer.count(b"\r\n", start):
-        raise WireError(400, _BARE_LINE_FEED)
+        raise HTTPLayerError(400, _BARE_LINE_FEED)
     if buffer.find(b" HTTP/", start, line_end) < 0:
-        raise WireError(400, _MALFORMED)
+        raise HTTPLayerError(400, _MALFORMED)
 
 
 def _read_method(data: bytes) -> bytes:
@@ -250,8 +250,8 @@ def _read_method(data: bytes) -> bytes:
     method = data[: max(end, 0)]
     if method not in METHODS:
         if method.isalpha() and method.isupper():
-            raise WireError(405, verbs=sorted(method.decode() for method in METHODS))
-        raise WireError(400, _MALFORMED)
+            raise HTTPLayerError(405, verbs=sorted(method.decode() for method in METHODS))
+        raise HTTPLayerError(400, _MALFORMED)
     return method
 
 
@@ -265,7 +265,7 @@ def _is_utf8(data: bytes) -> bool:
 
 
 def _validate_non_path_target(method: bytes, target: str) -> None:
-    """Raise WireError unless a non-path target is `*` for OPTIONS or has a valid host (RFC 9112, section 3.2)."""
+    """Raise HTTPLayerError unless a non-path target is `*` for OPTIONS or has a valid host (RFC 9112, section 3.2)."""
     if target == "*" and method == b"OPTIONS":
         return
     try:
@@ -274,34 +274,34 @@ def _validate_non_path_target(method: bytes, target: str) -> None:
     except ValueError:
         has_host = False
     if not has_host:
-        raise WireError(400, _MALFORMED)
+        raise HTTPLayerError(400, _MALFORMED)
 
 
 def _build_headers(lines: list[tuple[str, str]], headers_max: int) -> CIMultiDictProxy[str]:
-    """Build the header map. Raises WireError for too many headers or a repeated singleton header."""
+    """Build the header map. Raises HTTPLayerError for too many headers or a repeated singleton header."""
     names = [name.lower() for name, _ in lines]
     is_repeated = len(set(names)) < len(names) and any(names.count(name) > 1 for name in _SINGLE_VALUE_HEADERS)
     headers = CIMultiDictProxy(CIMultiDict(lines))
     if len(names) > headers_max or is_repeated or _LEGACY_WEBSOCKET_HEADER in headers:
-        raise WireError(400, _MALFORMED)
+        raise HTTPLayerError(400, _MALFORMED)
     return headers
 
 
 def _read_body_length(headers: CIMultiDictProxy[str], *, is_http_11: bool) -> int | None:
-    """Return the body's length, or None if it is chunked. Raises WireError."""
+    """Return the body's length, or None if it is chunked. Raises HTTPLayerError."""
     if "Transfer-Encoding" in headers:
         codings = [coding.lower() for coding in headers.getall("Transfer-Encoding")]
         if "Content-Length" in headers or not is_http_11:
-            raise WireError(400, _MALFORMED)
+            raise HTTPLayerError(400, _MALFORMED)
         if codings != ["chunked"]:
-            raise WireError(501, "only the chunked transfer coding is supported")
+            raise HTTPLayerError(501, "only the chunked transfer coding is supported")
         return None
     content_length = headers.get("Content-Length", "0")
     # int() would also take "+5", "5_0" and digits of other scripts
     if not content_length.isascii() or not content_length.isdigit():
-        raise WireError(400, _MALFORMED)
+        raise HTTPLayerError(400, _MALFORMED)
     if len(content_length) > _CONTENT_LENGTH_DIGITS_MAX:
-        raise WireError(413, "http: request body too large")
+        raise HTTPLayerError(413, "http: request body too large")
     return int(content_length)
 
 
@@ -313,10 +313,10 @@ def _build_head(method: bytes, callbacks: _HeadCallbacks, version: str, headers_
         if (authority := _AUTHORITY.match(target)) is not None:
             target = target[authority.end() :]
     if not version.startswith("1."):
-        raise WireError(505, "unsupported HTTP version; use HTTP/1.1")
+        raise HTTPLayerError(505, "unsupported HTTP version; use HTTP/1.1")
     is_http_11 = version == "1.1"
     if is_http_11 and "Host" not in headers:
-        raise WireError(400, _MALFORMED)
+        raise HTTPLayerError(400, _MALFORMED)
     length = _read_body_length(headers, is_http_11=is_http_11)
     head = RequestHead(
         method.decode("ascii"), target, headers, length, keeps_alive=is_http_11 and callbacks.keeps_alive
@@ -324,6 +324,6 @@ def _build_head(method: bytes, callbacks: _HeadCallbacks, version: str, headers_
     head.supports_chunked = is_http_11
     if (expectation := headers.get("Expect")) is not None and is_http_11:
         if expectation.lower() != "100-continue":
-            raise WireError(417, "unsupported Expect header")
+            raise HTTPLayerError(417, "unsupported Expect header")
         head.expects_continue = True
     return head

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.settings import HEADERS_MAX
 from strongroom_node.http.wire.body import BODY_TOO_LARGE, ChunkedBodyParser, SizedBodyParser
 from strongroom_node.http.wire.head import HEAD_END, HeadParser, RequestHead, check_incomplete_head
@@ -61,7 +61,7 @@ class MessageReader:
         """Return the next message's head once its body is in `self.body`, or immediately for an upload.
 
         Return None if more data is needed or, when `buffered_bytes` is nonzero, to yield to other connections. Raises
-        WireError for a malformed or oversized message, after which the start of the next message is unknown.
+        HTTPLayerError for a malformed or oversized message, after which the start of the next message is unknown.
         """
         head = self.head
         if head is None:
@@ -115,7 +115,7 @@ class MessageReader:
         end = buffer.find(HEAD_END, offset, offset + bytes_max)
         if end < 0:
             if len(buffer) - offset >= bytes_max:
-                raise WireError(431, "request head is too large")
+                raise HTTPLayerError(431, "request head is too large")
             check_incomplete_head(buffer, offset)
             self.has_partial_head = len(buffer) > start
             return None
@@ -128,5 +128,5 @@ def _create_body_parser(head: RequestHead, bytes_max: int) -> SizedBodyParser | 
     if head.length is None:
         return ChunkedBodyParser(bytes_max)
     if head.length > bytes_max > 0:
-        raise WireError(413, BODY_TOO_LARGE)
+        raise HTTPLayerError(413, BODY_TOO_LARGE)
     return SizedBodyParser(head.length)

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from typing import Final
 
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.wire.body import ChunkedBodyParser, SizedBodyParser
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.http.wire.transfer_rate import TransferRate
@@ -40,7 +40,7 @@ class IncomingUpload:
         self._body_parser = ChunkedBodyParser(0) if head.length is None else SizedBodyParser(head.length)
         self._send_continue = send_continue if head.expects_continue else None
         self._on_consumed = on_consumed
-        self._error: WireError | None = None
+        self._error: HTTPLayerError | None = None
         self._data_available: asyncio.Future[None] | None = None
 
     @property
@@ -55,7 +55,7 @@ class IncomingUpload:
         previous_size = self._body_parser.size
         try:
             end = self._body_parser.feed(data, offset)
-        except WireError as error:
+        except HTTPLayerError as error:
             self.fail(error)
             return None
         self.transfer_rate.record_bytes(self._body_parser.size - previous_size)
@@ -63,14 +63,14 @@ class IncomingUpload:
         self._wake_consumer()
         return end
 
-    def fail(self, error: WireError) -> None:
+    def fail(self, error: HTTPLayerError) -> None:
         """Fail the upload with `error`, unless it is already complete."""
         if not self.is_complete and self._error is None:
             self._error = error
             self._wake_consumer()
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        """Yield the chunks as they arrive. Raises WireError if the upload is incomplete."""
+        """Yield the chunks as they arrive. Raises HTTPLayerError if the upload is incomplete."""
         if self._send_continue is not None:
             self._send_continue()
             self._send_continue = None

@@ -86,25 +86,25 @@ class PendingLogins:
             record_indexes=record_indexes,
         )
         with self._view.transaction() as tx:
-            for expiry_key in tx.walk(records.LOGIN_EXPIRY, limit=_EXPIRED_DELETIONS_MAX):
+            for expiry_key in tx.walk(records.LOGIN_EXPIRY_PREFIX, limit=_EXPIRED_DELETIONS_MAX):
                 if int(expiry_key.partition("/")[0], 16) <= now * _MILLISECONDS_PER_SECOND:
-                    tx.delete(records.LOGIN_EXPIRY + expiry_key)
-                    tx.delete(records.LOGIN + expiry_key.partition("/")[2])
-            tx.put(records.LOGIN + request_id, _encode(pending))
+                    tx.delete(records.LOGIN_EXPIRY_PREFIX + expiry_key)
+                    tx.delete(records.LOGIN_PREFIX + expiry_key.partition("/")[2])
+            tx.put(records.LOGIN_PREFIX + request_id, _encode(pending))
             tx.put(_build_expiry_key(request_id, pending), b"")
         await tx.commit()
         return request_id
 
     def get(self, login_id: str) -> PendingLogin | None:
         """Return a pending login, or None if it is unknown or has expired."""
-        return self._read_unexpired(self._view.get(records.LOGIN + login_id)) if is_id(login_id) else None
+        return self._read_unexpired(self._view.get(records.LOGIN_PREFIX + login_id)) if is_id(login_id) else None
 
     async def consume(self, login_id: str) -> PendingLogin | None:
         """Remove and return an unexpired pending login. Only the first of several callers receives it."""
         with self._view.transaction() as tx:
-            pending = self._read_unexpired(tx.get(records.LOGIN + login_id))
+            pending = self._read_unexpired(tx.get(records.LOGIN_PREFIX + login_id))
             if pending is not None:
-                tx.delete(records.LOGIN + login_id)
+                tx.delete(records.LOGIN_PREFIX + login_id)
                 tx.delete(_build_expiry_key(login_id, pending))
         await tx.commit()
         return pending
@@ -115,4 +115,4 @@ class PendingLogins:
 
 
 def _build_expiry_key(login_id: str, pending: PendingLogin) -> str:
-    return f"{records.LOGIN_EXPIRY}{math.ceil(pending.expire_time * _MILLISECONDS_PER_SECOND):016x}/{login_id}"
+    return f"{records.LOGIN_EXPIRY_PREFIX}{math.ceil(pending.expire_time * _MILLISECONDS_PER_SECOND):016x}/{login_id}"

@@ -14,12 +14,12 @@ import msgspec
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.namespace import Namespace
 
-METHOD: Final = "method/"
-ENFORCEMENT: Final = "enforcement/"
-SECRET: Final = "secret/"
-ATTEMPTS: Final = "tries/"
-LOGIN: Final = "login/"
-LOGIN_EXPIRY: Final = "due/"
+METHOD_PREFIX: Final = "method/"
+ENFORCEMENT_PREFIX: Final = "enforcement/"
+SECRET_PREFIX: Final = "secret/"
+ATTEMPTS_PREFIX: Final = "tries/"
+LOGIN_PREFIX: Final = "login/"
+LOGIN_EXPIRY_PREFIX: Final = "due/"
 
 
 class TOTPSettings(msgspec.Struct, frozen=True, kw_only=True, tag="totp"):

@@ -30,11 +30,15 @@ class MFAStore:
 
     def get_method(self, method_id: str) -> MFAMethod | None:
         """Return the method with this ID, or None."""
-        return self.view.get_checked(records.METHOD + method_id, records.decode_method) if is_id(method_id) else None
+        return (
+            self.view.get_checked(records.METHOD_PREFIX + method_id, records.decode_method)
+            if is_id(method_id)
+            else None
+        )
 
     def list_methods(self) -> list[MFAMethod]:
         """Return all methods, sorted by ID."""
-        return list(self._iter_records(records.METHOD, records.decode_method))
+        return list(self._iter_records(records.METHOD_PREFIX, records.decode_method))
 
     async def put_method(self, method_id: str, name: str, settings: records.MethodSettings) -> str:
         """Update the method with this ID or name, or create a method. Return its ID.
@@ -57,7 +61,7 @@ class MFAStore:
                 name=name or ("" if existing is None else existing.name),
                 settings=settings,
             )
-            tx.put(records.METHOD + updated.id, records.encode(updated))
+            tx.put(records.METHOD_PREFIX + updated.id, records.encode(updated))
         await tx.commit()
         return updated.id
 
@@ -74,30 +78,30 @@ class MFAStore:
                 self._require_unused(tx, method_id)
                 has_more = any(
                     tx.delete_tree(prefix + method_id, _DELETE_BATCH_SIZE) == _DELETE_BATCH_SIZE
-                    for prefix in (records.SECRET, records.ATTEMPTS)
+                    for prefix in (records.SECRET_PREFIX, records.ATTEMPTS_PREFIX)
                 )
                 if not has_more:
-                    tx.delete(records.METHOD + method_id)
+                    tx.delete(records.METHOD_PREFIX + method_id)
             await tx.commit()
 
     def _require_unused(self, tx: Transaction, method_id: str) -> None:
-        for name in tx.list_page(records.ENFORCEMENT):
-            stored = tx.get_checked(records.ENFORCEMENT + name, records.decode_enforcement)
+        for name in tx.list_page(records.ENFORCEMENT_PREFIX):
+            stored = tx.get_checked(records.ENFORCEMENT_PREFIX + name, records.decode_enforcement)
             if stored is not None and method_id in stored.mfa_method_ids:
                 raise BadRequest(f"methodID is still used by an enforcement configuration with ID: {stored.id}")
 
     def _read_method(self, tx: Transaction, method_id: str) -> MFAMethod | None:
-        return tx.get_checked(records.METHOD + method_id, records.decode_method) if is_id(method_id) else None
+        return tx.get_checked(records.METHOD_PREFIX + method_id, records.decode_method) if is_id(method_id) else None
 
     def _read_methods(self, tx: Transaction) -> Iterable[MFAMethod]:
-        stored = (self._read_method(tx, method_id) for method_id in tx.list_page(records.METHOD))
+        stored = (self._read_method(tx, method_id) for method_id in tx.list_page(records.METHOD_PREFIX))
         return (method for method in stored if method is not None)
 
     # --- enforcements --------------------------------------------------------------------------------
 
     def get_enforcement(self, name: str) -> Enforcement | None:
         """Return the enforcement with this name, or None."""
-        return self.view.get_checked(records.ENFORCEMENT + encode_name(name), records.decode_enforcement)
+        return self.view.get_checked(records.ENFORCEMENT_PREFIX + encode_name(name), records.decode_enforcement)
 
     def list_enforcements(self) -> list[Enforcement]:
         """Return all enforcements, sorted by name."""
@@ -105,14 +109,14 @@ class MFAStore:
 
     def iter_enforcements(self) -> Iterator[Enforcement]:
         """Yield all enforcements, sorted by name, reading each one lazily."""
-        return self._iter_records(records.ENFORCEMENT, records.decode_enforcement)
+        return self._iter_records(records.ENFORCEMENT_PREFIX, records.decode_enforcement)
 
     async def put_enforcement(self, name: str, build: Callable[[Enforcement], Enforcement]) -> None:
         """Create or update an enforcement. Raise BadRequest if one of its methods does not exist.
 
         `build` receives the stored enforcement, or an empty one, and returns the enforcement to store.
         """
-        path = records.ENFORCEMENT + encode_name(name)
+        path = records.ENFORCEMENT_PREFIX + encode_name(name)
         with self.view.transaction() as tx:
             before = tx.get_checked(path, records.decode_enforcement)
             updated = build(before or Enforcement(id=random_uuid(), name=name, mfa_method_ids=()))
@@ -124,27 +128,27 @@ class MFAStore:
     async def delete_enforcement(self, name: str) -> None:
         """Delete an enforcement if it exists."""
         with self.view.transaction() as tx:
-            tx.delete(records.ENFORCEMENT + encode_name(name))
+            tx.delete(records.ENFORCEMENT_PREFIX + encode_name(name))
         await tx.commit()
 
     # --- secrets -------------------------------------------------------------------------------------
 
     def has_secret(self, method_id: str, entity_id: str) -> bool:
         """Return whether an entity has a secret for a TOTP method."""
-        return self.view.get(f"{records.SECRET}{method_id}/{entity_id}") is not None
+        return self.view.get(f"{records.SECRET_PREFIX}{method_id}/{entity_id}") is not None
 
     def list_enrolled(self, method_id: str, after: str, limit: int) -> list[str]:
         """Return one page of the IDs of the entities that have a secret for a TOTP method."""
-        return self.view.list_page(f"{records.SECRET}{method_id}/", after, limit)
+        return self.view.list_page(f"{records.SECRET_PREFIX}{method_id}/", after, limit)
 
     async def add_secret(self, method_id: str, entity_id: str, secret: TOTP) -> bool:
         """Store an entity's secret for a TOTP method. If the entity already has one, keep it and return False."""
         path = f"{method_id}/{entity_id}"
         with self.view.transaction() as tx:
-            is_new = tx.get(records.SECRET + path) is None
+            is_new = tx.get(records.SECRET_PREFIX + path) is None
             if is_new:
-                tx.put(records.SECRET + path, records.encode(secret))
-                tx.delete(records.ATTEMPTS + path)
+                tx.put(records.SECRET_PREFIX + path, records.encode(secret))
+                tx.delete(records.ATTEMPTS_PREFIX + path)
         await tx.commit()
         return is_new
 
@@ -157,7 +161,7 @@ class MFAStore:
     def delete_for_entity(self, tx: Transaction, entity_id: str) -> None:
         """Delete all secrets and failed attempts of an entity that is being deleted, in the caller's transaction."""
         mfa_tx = tx.at(self.view)
-        for method_id in mfa_tx.list_page(records.METHOD):
+        for method_id in mfa_tx.list_page(records.METHOD_PREFIX):
             _delete_secret_and_attempts(mfa_tx, method_id, entity_id)
 
     def merge_entities(self, tx: Transaction, target_id: str, source_id: str, *, keep_target_secrets: bool) -> None:
@@ -167,16 +171,16 @@ class MFAStore:
         and raise BadRequest otherwise.
         """
         mfa_tx = tx.at(self.view)
-        for method_id in mfa_tx.list_page(records.METHOD):
-            source_secret = mfa_tx.get(f"{records.SECRET}{method_id}/{source_id}")
-            if source_secret is not None and mfa_tx.get(f"{records.SECRET}{method_id}/{target_id}") is not None:
+        for method_id in mfa_tx.list_page(records.METHOD_PREFIX):
+            source_secret = mfa_tx.get(f"{records.SECRET_PREFIX}{method_id}/{source_id}")
+            if source_secret is not None and mfa_tx.get(f"{records.SECRET_PREFIX}{method_id}/{target_id}") is not None:
                 if not keep_target_secrets:
                     raise BadRequest(
                         f"both entities have a secret for MFA method {method_id}: "
                         "set 'force' to keep the secret of to_entity_id"
                     )
             elif source_secret is not None:
-                for prefix in (records.SECRET, records.ATTEMPTS):
+                for prefix in (records.SECRET_PREFIX, records.ATTEMPTS_PREFIX):
                     record = mfa_tx.get(f"{prefix}{method_id}/{source_id}")
                     if record is not None:
                         mfa_tx.put(f"{prefix}{method_id}/{target_id}", record)
@@ -188,6 +192,6 @@ class MFAStore:
 
 
 def _delete_secret_and_attempts(tx: Transaction, method_id: str, entity_id: str) -> None:
-    for prefix in (records.SECRET, records.ATTEMPTS):
+    for prefix in (records.SECRET_PREFIX, records.ATTEMPTS_PREFIX):
         if tx.get(f"{prefix}{method_id}/{entity_id}") is not None:
             tx.delete(f"{prefix}{method_id}/{entity_id}")

@@ -13,8 +13,8 @@ from strongroom_node.identity.mfa.services import load_validator
 from strongroom_node.identity.mfa.services.service import (
     PUSH_APPROVAL_TIMEOUT_SECONDS,
     FactorRejected,
+    MFAServiceUser,
     ServiceEnvironment,
-    ServiceUser,
 )
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.policy.template import IdentityContext, render_template
@@ -136,11 +136,14 @@ class MFAValidator:
 
     async def _validate_with_service(self, method: MFAMethod, user: LoginUser, passcode: str) -> None:
         """Validate with an external service. Count the attempt first, so concurrent logins cannot bypass the limit."""
-        username, path = render_username(method, user.identity), f"{records.ATTEMPTS}{method.id}/{user.identity.id}"
+        username, path = (
+            render_username(method, user.identity),
+            f"{records.ATTEMPTS_PREFIX}{method.id}/{user.identity.id}",
+        )
         await self._add_failed_attempts(path, 1)
         started_at = self._environment.now()
         try:
-            service_user = ServiceUser(username, user.address, passcode)
+            service_user = MFAServiceUser(username, user.address, passcode)
             await load_validator(method.type)(self._environment, method.settings, service_user)
         except WebRequestFailed:
             if self._environment.now() - started_at < PUSH_APPROVAL_TIMEOUT_SECONDS:
@@ -170,15 +173,15 @@ async def check_passcode(
     """
     path, now = f"{method.id}/{entity_id}", store.now()
     with store.view.transaction() as tx:
-        secret = tx.get_checked(records.SECRET + path, records.decode_secret)
-        attempts = tx.get_checked(records.ATTEMPTS + path, records.decode_attempts) or MFAAttempts()
+        secret = tx.get_checked(records.SECRET_PREFIX + path, records.decode_secret)
+        attempts = tx.get_checked(records.ATTEMPTS_PREFIX + path, records.decode_attempts) or MFAAttempts()
         if secret is None:
             raise FactorRejected(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
         _enforce_backoff(attempts, settings.max_validation_attempts, secret.period, now)
         time_step = max(secret.find_periods(passcode, now), default=-1)
         is_fresh = time_step > attempts.last_used_time_step
         tx.put(
-            records.ATTEMPTS + path,
+            records.ATTEMPTS_PREFIX + path,
             records.encode(MFAAttempts(last_used_time_step=time_step) if is_fresh else _add_failures(attempts, now)),
         )
     await tx.commit()

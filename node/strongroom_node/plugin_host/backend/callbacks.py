@@ -65,9 +65,9 @@ class MountCallbacks:
         value = self._view.get(key.value) if key.value and not key.value.endswith("/") else None
         return messages.EntryMessage(None if value is None else messages.StorageEntry(key.value, value))
 
-    async def _list(self, page: messages.ListPageArgs) -> messages.Strings:
+    async def _list(self, page: messages.ListPageArgs) -> messages.StringList:
         self._require_alive()
-        return messages.Strings(self._view.list_page(page.prefix, page.after, page.limit if page.limit > 0 else -1))
+        return messages.StringList(self._view.list_page(page.prefix, page.after, page.limit if page.limit > 0 else -1))
 
     async def _put(self, arguments: messages.EntryMessage) -> Empty:
         entry = arguments.entry or messages.StorageEntry()

@@ -14,7 +14,7 @@ NANOSECONDS_PER_SECOND: Final = 10**9
 
 
 @dataclass(repr=False)
-class Strings:
+class StringList:
     """The values of a header, or the keys of a storage listing."""
 
     values: Annotated[list[str], 1] = field(default_factory=list)
@@ -158,7 +158,7 @@ class PluginRequest:
     data: Annotated[str, 5] = "{}"
     secret: Annotated[PluginSecret | None, 6] = None
     auth: Annotated[PluginAuth | None, 7] = None
-    headers: Annotated[dict[str, Strings], 8] = field(default_factory=dict)
+    headers: Annotated[dict[str, StringList], 8] = field(default_factory=dict)
     client_token: Annotated[str, 9] = ""
     client_token_accessor: Annotated[str, 10] = ""
     display_name: Annotated[str, 11] = ""
@@ -188,7 +188,7 @@ class PluginResponse:
     redirect: Annotated[str, 4] = ""
     warnings: Annotated[list[str], 5] = field(default_factory=list)
     wrap_info: Annotated[PluginWrapInfo | None, 6] = None
-    headers: Annotated[dict[str, Strings], 7] = field(default_factory=dict)
+    headers: Annotated[dict[str, StringList], 7] = field(default_factory=dict)
 
 
 @dataclass(repr=False)

@@ -52,7 +52,7 @@ def build_client_request(mount: Mount, request: Request) -> PluginRequest:
     message.is_unauthenticated = request.declaration is not None and request.declaration.unauthenticated
     for name in mount.config.passthrough_request_headers:
         if value := request.header(name):
-            message.headers["-".join(map(str.capitalize, name.split("-")))] = messages.Strings([value])
+            message.headers["-".join(map(str.capitalize, name.split("-")))] = messages.StringList([value])
     if request.wrap_ttl:
         message.wrap_info = messages.PluginWrapInfo(int(request.wrap_ttl * NANOSECONDS_PER_SECOND))
     if (entry := request.auth) is not None:

@@ -19,10 +19,10 @@ from strongroom_node.ha.address_change import ADDRESS_QUERY, has_left_address
 from strongroom_node.ha.cluster import ECHO, ECHO_INTERVAL_SECONDS
 from strongroom_node.ha.components import ClusterComponents
 from strongroom_node.ha.drill_record import Standbys
-from strongroom_node.ha.gateway import KIND, GatewayHooks
+from strongroom_node.ha.forwarder import KIND, ForwarderHooks
+from strongroom_node.ha.node_records import NodeRecord, decode_echo, format_leader, format_node
 from strongroom_node.ha.node_status import NodeStatus, encode_echo, measure_free_bytes
 from strongroom_node.ha.readiness import ReadinessProbe
-from strongroom_node.ha.roster import NodeRecord, decode_echo, format_leader, format_node
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.registration.lock import ConsulLock
 from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
@@ -46,8 +46,8 @@ BOOTSTRAP_TIMEOUT_SECONDS: Final = 60.0
 
 FORMAT_UPGRADE_INTERVAL_SECONDS: Final = 5.0
 
-ROSTER_EXPIRY_SECONDS: Final = 3600.0
-"""A node that has been unreachable this long is removed from the roster, the stored records of all nodes.
+NODE_RECORD_EXPIRY_SECONDS: Final = 3600.0
+"""A node's stored record is deleted once the node has been unreachable this long.
 
 The node is added again if it returns.
 """
@@ -59,7 +59,9 @@ class DatabaseBackend(ClusterComponents):
     joiner = None
     is_removed = is_single_node = False
 
-    def __init__(self, store: DatabaseStore, core: "Core", hooks: GatewayHooks, lock: ConsulLock | None = None) -> None:
+    def __init__(
+        self, store: DatabaseStore, core: "Core", hooks: ForwarderHooks, lock: ConsulLock | None = None
+    ) -> None:
         """Create the cluster components. With a `lock`, only the holder of that lock competes for leadership."""
         node_info = build_node_info(store.settings.node_id, core)
         super().__init__(store, node_info, build_hooks(core, hooks), store.forward, time.monotonic)
@@ -138,11 +140,11 @@ class DatabaseBackend(ClusterComponents):
         await self.store.leave()
 
     async def on_became_active(self) -> None:
-        """Create certificates if there are none, and record this node in the roster."""
+        """Create certificates if there are none, and store this node's record."""
         await self.ca_store.maintain(self._list_node_records())
         self._certificate.renew()
-        self.roster.reset_echo_times()
-        await self.roster.store_record(self.node_id, self.ca_store.add_trust_report(self._own_record))
+        self.node_records.reset_echo_times()
+        await self.node_records.store_record(self.node_id, self.ca_store.add_trust_report(self._own_record))
 
     async def transfer_leadership(self) -> bool:
         """Transfer leadership before this node stops. Return whether another node took over."""
@@ -159,7 +161,7 @@ class DatabaseBackend(ClusterComponents):
         forward = self.store.peer_connections.forward
         return {
             node_id: Peer(node.api_address, partial(forward, node_id, node.cluster_address.removeprefix("https://")))
-            for node_id, node in self.roster.all().items()
+            for node_id, node in self.node_records.all().items()
             if node_id != self.node_id
         }
 
@@ -167,7 +169,7 @@ class DatabaseBackend(ClusterComponents):
         """List the other nodes. There is no quorum, so one of them is enough to take over."""
         addresses = {
             node_id: record.cluster_address.removeprefix("https://")
-            for node_id, record in self.roster.all().items()
+            for node_id, record in self.node_records.all().items()
             if node_id != self.node_id
         }
         return Standbys(addresses, required=1)
@@ -179,7 +181,7 @@ class DatabaseBackend(ClusterComponents):
 
     # --- background loops
 
-    def get_unsealed_loops(self) -> Mapping[str, Loop]:
+    def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return the loops that send echoes, pick up new root keys, and check whether reads can be served.
 
         An echo is a standby's periodic heartbeat to the active node.
@@ -190,10 +192,10 @@ class DatabaseBackend(ClusterComponents):
             "readiness": self._readiness.run,
         }
 
-    def get_active_loops(self) -> Mapping[str, Loop]:
-        """Return the loops that prune the roster, take automated snapshots, and upgrade the storage format."""
+    def get_loops_while_active(self) -> Mapping[str, Loop]:
+        """Return the loops that prune the node records, take automated snapshots, and upgrade the storage format."""
         return {
-            "roster": self._prune_roster,
+            "roster": self._prune_node_records,
             "snapshots": self.auto_snapshots.run,
             "format": self._upgrade_format_when_supported,
         }
@@ -205,7 +207,7 @@ class DatabaseBackend(ClusterComponents):
         """
         while self.log.members.format < LATEST_FORMAT:
             try:
-                await self.log.upgrade_format(self.roster.all())
+                await self.log.upgrade_format(self.node_records.all())
             except ClusterError as error:
                 _log.debug("storage format upgrade failed", reason=str(error))
             await asyncio.sleep(FORMAT_UPGRADE_INTERVAL_SECONDS)
@@ -219,33 +221,33 @@ class DatabaseBackend(ClusterComponents):
                 self.log.peer_addresses = self.list_standbys().addresses.values()
                 echo = self.ca_store.add_trust_report(self._own_record)
                 if self.log.is_active:
-                    await self.roster.store_record(self.node_id, echo)
+                    await self.node_records.store_record(self.node_id, echo)
                     await self.ca_store.maintain(self._list_node_records())
                 else:
-                    await self.gateway.send(ECHO, encode_echo(echo, self._read_status()))
+                    await self.forwarder.send(ECHO, encode_echo(echo, self._read_status()))
             except (RequestError, StorageError, OSError) as error:
                 _log.debug("echo to the active node failed", error=type(error).__name__)
             self.statuses.sample_index()
             await asyncio.sleep(ECHO_INTERVAL_SECONDS)
 
-    async def _prune_roster(self) -> None:
+    async def _prune_node_records(self) -> None:
         started_at = time.monotonic()
         while True:
-            await asyncio.sleep(ROSTER_EXPIRY_SECONDS / 10)
-            for node_id in self.roster.all():
-                echo_age_seconds = self.roster.measure_echo_age(node_id)
+            await asyncio.sleep(NODE_RECORD_EXPIRY_SECONDS / 10)
+            for node_id in self.node_records.all():
+                echo_age_seconds = self.node_records.measure_echo_age(node_id)
                 if echo_age_seconds is None:
                     echo_age_seconds = time.monotonic() - started_at
-                if echo_age_seconds > ROSTER_EXPIRY_SECONDS:
-                    await self.roster.delete_record(node_id)
+                if echo_age_seconds > NODE_RECORD_EXPIRY_SECONDS:
+                    await self.node_records.delete_record(node_id)
                     _log.info("node record deleted after prolonged inactivity", node_id=node_id)
 
     def _list_node_records(self) -> list[NodeRecord]:
-        return list(self.roster.all().values())
+        return list(self.node_records.all().values())
 
     def _list_addresses(self) -> dict[str, str]:
         """Return each node's cluster address. The active node omits nodes without a recent echo."""
-        records = self.roster.all()
+        records = self.node_records.all()
         if self.log.is_active:
             records = {
                 node: record for node, record in records.items() if node == self.node_id or self._has_recent_echo(node)
@@ -253,7 +255,7 @@ class DatabaseBackend(ClusterComponents):
         return {node: record.cluster_address.removeprefix("https://") for node, record in records.items()}
 
     def _has_recent_echo(self, node_id: str) -> bool:
-        echo_age_seconds = self.roster.measure_echo_age(node_id)
+        echo_age_seconds = self.node_records.measure_echo_age(node_id)
         return echo_age_seconds is not None and echo_age_seconds < 10 * ECHO_INTERVAL_SECONDS
 
     def _after_apply(self, _index: int) -> None:
@@ -280,19 +282,19 @@ class DatabaseBackend(ClusterComponents):
     # --- other nodes
 
     async def handle_echo(self, node_id: str, payload: bytes) -> None:
-        """Record another node's echo on the active node. The roster is not updated during a restore."""
+        """Record another node's echo on the active node. Node records are not updated during a restore."""
         self.statuses.record_echo(node_id, payload)
         if self.is_frozen:
             return
         echo = decode_echo(payload)
-        old_address = self.roster.find(node_id).cluster_address
+        old_address = self.node_records.find(node_id).cluster_address
         is_moved = old_address not in {"", echo.cluster_address}
         if is_moved and not await has_left_address(
             self.store.peer_connections, node_id, old_address.removeprefix("https://"), echo
         ):
             _log.warning("address change ignored: the node still responds at its old address", node_id=node_id)
             return
-        await self.roster.store_record(node_id, echo)
+        await self.node_records.store_record(node_id, echo)
 
     async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle a peer request that any node serves, whether active or not. Raises ForwardRejected."""
@@ -309,18 +311,22 @@ class DatabaseBackend(ClusterComponents):
 
     def get_active_address(self) -> str:
         """Return the active node's API address, or "" if it is unknown or this node is partitioned."""
-        return self.roster.find(self.log.leader).api_address if self.log.leader and not self.are_reads_failing else ""
+        return (
+            self.node_records.find(self.log.leader).api_address
+            if self.log.leader and not self.are_reads_failing
+            else ""
+        )
 
     def get_leader_status(self, active_since: str) -> dict[str, Any]:
         """Return the body of `sys/leader`."""
-        record = self.roster.find(self.log.leader) if self.log.leader else NodeRecord()
+        record = self.node_records.find(self.log.leader) if self.log.leader else NodeRecord()
         return format_leader(record, active_since, is_self=self.log.is_active)
 
     def list_nodes(self) -> list[dict[str, Any]]:
         """Return all nodes for `sys/ha-status`. Only the active node knows the time of each node's last echo."""
         descriptions = []
-        for node_id, record in sorted(self.roster.all().items()):
-            echo_age_seconds = None if node_id == self.node_id else self.roster.measure_echo_age(node_id)
+        for node_id, record in sorted(self.node_records.all().items()):
+            echo_age_seconds = None if node_id == self.node_id else self.node_records.measure_echo_age(node_id)
             last_echo_time = None if echo_age_seconds is None else self._core.now() - echo_age_seconds
             node = format_node(record, last_echo_time, is_active=node_id == self.log.leader)
             descriptions.append({**node, "node_id": node_id, **self.statuses.describe(node_id)})

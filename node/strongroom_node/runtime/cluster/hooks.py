@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.ha.components import ClusterNodeInfo, CoreHooks
-from strongroom_node.ha.gateway import GatewayHooks
+from strongroom_node.ha.forwarder import ForwarderHooks
 from strongroom_node.runtime import status
 
 if TYPE_CHECKING:
@@ -18,11 +18,11 @@ def build_node_info(node_id: str, core: "Core") -> ClusterNodeInfo:
     return ClusterNodeInfo(node_id, config.api_addr, config.cluster_addr, PRODUCT_VERSION, config.snapshot_dirs)
 
 
-def build_hooks(core: "Core", gateway_hooks: GatewayHooks) -> CoreHooks:
+def build_hooks(core: "Core", forwarder_hooks: ForwarderHooks) -> CoreHooks:
     """Return the callbacks through which the cluster layer calls `core`."""
     components = core.components
     return CoreHooks(
-        gateway=gateway_hooks,
+        forwarder=forwarder_hooks,
         seal_info=core.seal_manager.key_store,
         get_snapshot_source=partial(status.build_snapshot_origin, components, core.seal_manager),
         get_snapshot_observer=lambda: components.metrics,

@@ -8,7 +8,7 @@ from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.drill_record import Standbys
-from strongroom_node.ha.gateway import GatewayHooks
+from strongroom_node.ha.forwarder import ForwarderHooks
 from strongroom_node.ha.readiness import ReadinessProbe
 from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
 from strongroom_node.runtime.cluster_backend import Loop
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 class RaftBackend(RaftCluster):
     """A Raft cluster as used by the node's lifecycle; implements `ClusterBackend`."""
 
-    def __init__(self, store: RaftStore, core: "Core", hooks: GatewayHooks) -> None:
+    def __init__(self, store: RaftStore, core: "Core", hooks: ForwarderHooks) -> None:
         node_info = build_node_info(store.settings.node_id, core)
         super().__init__(
             store,
@@ -63,11 +63,11 @@ class RaftBackend(RaftCluster):
         unhealthy = frozenset(node_id for node_id in addresses if not servers.get(node_id, {}).get("healthy"))
         return Standbys(addresses, len(members.voters) // 2 + 1, unhealthy)
 
-    def get_unsealed_loops(self) -> Mapping[str, Loop]:
+    def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return the loops that stay in contact with the other nodes and check whether reads can be served."""
         return {"cluster": self.run_maintenance, "readiness": self._readiness.run}
 
-    def get_active_loops(self) -> Mapping[str, Loop]:
+    def get_loops_while_active(self) -> Mapping[str, Loop]:
         """Return the loops that run autopilot and take automated snapshots."""
         return {"autopilot": self.autopilot.run, "snapshots": self.auto_snapshots.run}
 
@@ -75,7 +75,8 @@ class RaftBackend(RaftCluster):
         """Return every other node by its id, whether or not it is reachable."""
         return {
             node_id: Peer(
-                self.roster.find(node_id).api_address, partial(self.store.peer_connections.forward, node_id, address)
+                self.node_records.find(node_id).api_address,
+                partial(self.store.peer_connections.forward, node_id, address),
             )
             for node_id, address in self.log.members.addresses.items()
             if node_id != self.node_id

@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from strongroom_node.gotemplate import BUILTINS, Budget, Evaluator, MissingKey, TemplateError, parse
+from strongroom_node.gotemplate import BUILTINS, EvaluationBudget, Evaluator, MissingKey, TemplateError, parse
 from strongroom_node.gotemplate.values import StringMap
 from strongroom_node.sdk.ldap.ber import OCTETS, SEQUENCE, encode_boolean, encode_element
 
@@ -49,7 +49,9 @@ def fill(template: str, values: Mapping[str, str]) -> str:
             tree = parse(template, BUILTINS)
         except TemplateError:
             return _fill_legacy_filter(template, fields)
-        return Evaluator(tree, BUILTINS, Budget(_TEMPLATE_STEPS_MAX, 1 << 20), MissingKey.ERROR).render(fields)
+        return Evaluator(tree, BUILTINS, EvaluationBudget(_TEMPLATE_STEPS_MAX, 1 << 20), MissingKey.ERROR).render(
+            fields
+        )
     except (TemplateError, KeyError) as error:
         raise FilterInvalid(f"invalid search filter template; the available fields are {', '.join(values)}") from error
 

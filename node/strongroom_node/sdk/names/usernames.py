@@ -12,7 +12,7 @@ Source: https://developer.hashicorp.com/vault/docs/concepts/username-templating
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Final
 
-from strongroom_node.gotemplate import Budget, Evaluator, MissingKey, Syntax, TemplateError, parse
+from strongroom_node.gotemplate import EvaluationBudget, Evaluator, MissingKey, Syntax, TemplateError, parse
 from strongroom_node.gotemplate.nodes import Action, Block, Node, Pipeline, Selector
 from strongroom_node.gotemplate.values import StringMap
 from strongroom_node.sdk.names.username_functions import FUNCTION_NAMES, FunctionInputs, TemplateInvalid, bind_functions
@@ -53,7 +53,7 @@ class UsernameTemplate:
 
     def fill(self, values: Mapping[str, str], now: float, random: Callable[[int], str] = random_base62) -> str:
         """Render the username for these field values. Raises TemplateInvalid if a function rejects its arguments."""
-        budget = Budget(_EVALUATION_STEPS_MAX, _OUTPUT_BYTES_MAX)
+        budget = EvaluationBudget(_EVALUATION_STEPS_MAX, _OUTPUT_BYTES_MAX)
         evaluator = Evaluator(
             self._tree, bind_functions(FunctionInputs(now, random), STEPS_MAX), budget, MissingKey.ERROR
         )

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from pkcs11 import MGF, Attribute, GCMParams, KeyType, Mechanism, MechanismFlag, ObjectClass, Session
 
-from strongroom_node.seals.pkcs11.sessions import DECRYPTION_ERRORS, TokenLogin, TokenSessions, get_error_name
+from strongroom_node.seals.pkcs11.sessions import DECRYPTION_ERRORS, PKCS11LoginSettings, TokenSessions, get_error_name
 from strongroom_node.seals.pkcs11.settings import AES_GCM, RSA_OAEP, KeyReference, PKCS11Settings
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.seal.errors import SealError, SealRefused, UnwrapFailed
@@ -19,7 +19,7 @@ class HSMKeyService:
 
     def __init__(self, settings: PKCS11Settings) -> None:
         self._settings = settings
-        login = TokenLogin(
+        login = PKCS11LoginSettings(
             settings.library,
             settings.slot,
             settings.token_label,

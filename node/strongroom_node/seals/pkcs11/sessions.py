@@ -48,7 +48,7 @@ A vendor's library need not be thread-safe, can be initialized only once, and ha
 
 
 @dataclass(frozen=True, slots=True)
-class TokenLogin:
+class PKCS11LoginSettings:
     """A token and its PIN. The token must match all of `slot`, `label` and `serial` that are set."""
 
     library: str
@@ -62,7 +62,7 @@ class TokenLogin:
 class TokenSessions:
     """Runs work in sessions with one token. `pin_advice` says what to do about a rejected PIN."""
 
-    def __init__(self, login: TokenLogin, pin_advice: str) -> None:
+    def __init__(self, login: PKCS11LoginSettings, pin_advice: str) -> None:
         self._login = login
         self._pin_advice = pin_advice
         self._pin_error = ""

@@ -51,7 +51,7 @@ def check_database(config: ServerConfig) -> Iterator[Finding]:
     if storage is None or build_dialect is None:
         return
     try:
-        risks = asyncio.run(_probe_database_servers(build_dialect(storage.settings)))
+        durability_risks = asyncio.run(_probe_database_servers(build_dialect(storage.settings)))
     except ClusterError as error:
         grants = f"deploy/{storage.type}/grants.sql"
         yield failure(
@@ -60,7 +60,7 @@ def check_database(config: ServerConfig) -> Iterator[Finding]:
             f"Start the database, or correct the storage stanza. The database user needs the grants in {grants}.",
         )
         return
-    for risk in risks:
+    for risk in durability_risks:
         yield warning("database", risk, "Change this database setting.")
 
 
@@ -77,7 +77,7 @@ async def _probe_database_servers(dialect: DatabaseDialect) -> Sequence[str]:
             reasons.append(str(error))
         else:
             session.terminate()
-            return session.risks
+            return session.durability_risks
     raise DatabaseUnreachable("; ".join(reasons))
 
 

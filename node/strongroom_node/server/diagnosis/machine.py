@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from strongroom_cluster.raft.disk.space import RESERVE_BYTES, compute_reserve
+from strongroom_cluster.raft.disk.space import RESERVE_BYTES, compute_reserved_disk_bytes
 from strongroom_node.audit.devices.file import get_file_path
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
@@ -15,7 +15,7 @@ from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.plan import get_storage_directory
 from strongroom_node.storages.raft_settings import check_data_belongs_to_node
 from strongroom_storage import process_memory
-from strongroom_storage.memory_file import check_memory_files
+from strongroom_storage.memory_file import check_memory_file_support
 
 OPEN_FILES_MIN: Final = 4096
 """Minimum open file limit: several times what the node and 1,000 clients, with one descriptor each, need."""
@@ -34,7 +34,7 @@ _MOUNTINFO_FILE: Final = Path("/proc/self/mountinfo")
 def check_limits(config: ServerConfig) -> Iterator[Finding]:
     """Check this process's resource limits, which a server started in the same way would share."""
     try:
-        check_memory_files()
+        check_memory_file_support()
     except OSError as error:
         text = f"cannot create in-memory files, which clustering and workers require: {error.strerror}"
         yield failure("machine", text, "Mount /proc, and allow memfd_create in the seccomp filter.")
@@ -77,7 +77,7 @@ def check_storage(config: ServerConfig) -> Iterator[Finding]:
         except ConfigInvalid as error:
             yield failure("storage", str(error), "Check whether this is another node's configuration.")
     disk = shutil.disk_usage(ancestor)
-    if disk.free < compute_reserve(disk.total) + RESERVE_BYTES:
+    if disk.free < compute_reserved_disk_bytes(disk.total) + RESERVE_BYTES:
         text = f"only {disk.free >> 20} MiB are free at {ancestor}, so writes will soon be rejected"
         yield failure("storage", text, "Free disk space, or use a larger disk.")
     file_system_type = find_file_system_type(ancestor.resolve(), _MOUNTINFO_FILE.read_text(errors="replace"))

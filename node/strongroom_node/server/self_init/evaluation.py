@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from strongroom_node import gotemplate
 from strongroom_node.config.initialize.sources import ValueSource, convert_value, iter_sources
-from strongroom_node.config.initialize.stanza import FIELD_TYPES, OPERATIONS, InitialRequest
+from strongroom_node.config.initialize.stanza import FIELD_TYPES, OPERATIONS, SelfInitRequest
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.names.username_functions import FunctionInputs, TemplateInvalid, bind_functions
@@ -31,7 +31,7 @@ class ValueEvaluator:
         self._files: dict[str, str] = {}  # each is read once, because it may be a pipe
         self._history: dict[str, dict[str, dict[str, Any]]] = {"requests": {}, "responses": {}}
 
-    def check_inputs(self, requests: Sequence[InitialRequest]) -> None:
+    def check_inputs(self, requests: Sequence[SelfInitRequest]) -> None:
         """Read the variables and files of every request that is certain to run, and parse all templates."""
         for request in requests:
             conditions = [request.condition, request.fields.get("when", True)]
@@ -44,12 +44,12 @@ class ValueEvaluator:
                 elif source.kind == "cel" or (is_condition_static and source.kind in _STATIC_SOURCE_KINDS):
                     self._evaluate(source)
 
-    def is_enabled(self, request: InitialRequest) -> bool:
+    def is_enabled(self, request: SelfInitRequest) -> bool:
         """Return whether `when` is true for a request and its stanza."""
         conditions = (request.condition, request.fields.get("when", True))
         return all(self._evaluate_field(request, "when", condition) for condition in conditions)
 
-    def evaluate_fields(self, request: InitialRequest) -> dict[str, Any]:
+    def evaluate_fields(self, request: SelfInitRequest) -> dict[str, Any]:
         """Return the fields of a request, which later requests can then refer to."""
         fields = {name: self._evaluate_field(request, name, value) for name, value in request.fields.items()}
         if fields["operation"] not in OPERATIONS:
@@ -59,11 +59,11 @@ class ValueEvaluator:
         self._history["requests"].setdefault(request.stanza, {})[request.name] = {**fields, "map": fields.get("data")}
         return fields
 
-    def record_response(self, request: InitialRequest, response: dict[str, Any]) -> None:
+    def record_response(self, request: SelfInitRequest, response: dict[str, Any]) -> None:
         """Store the response to a request, for later requests to refer to."""
         self._history["responses"].setdefault(request.stanza, {})[request.name] = response
 
-    def _evaluate_field(self, request: InitialRequest, name: str, value: Any) -> Any:
+    def _evaluate_field(self, request: SelfInitRequest, name: str, value: Any) -> Any:
         evaluated = self._evaluate(value)
         try:
             return convert_value(evaluated, FIELD_TYPES[name])
@@ -98,7 +98,7 @@ class ValueEvaluator:
                 return self._files[parameters["path"]]
             case "template":
                 data = {**self._evaluate(parameters.get("data", {})), **self._history}
-                budget = gotemplate.Budget(_TEMPLATE_STEPS_MAX, VALUE_BYTES_MAX)
+                budget = gotemplate.EvaluationBudget(_TEMPLATE_STEPS_MAX, VALUE_BYTES_MAX)
                 tree = _parse_template(source)
                 return gotemplate.Evaluator(tree, _bind_functions(), budget, gotemplate.MissingKey.ERROR).render(data)
             case "cel":

@@ -13,7 +13,7 @@ from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.ha.join.founder import FounderElection, NodeState
+from strongroom_node.ha.join.bootstrap_election import BootstrapElection, NodeState
 from strongroom_node.ha.log_limiter import LogLimiter
 from strongroom_node.runtime.cluster.database import DatabaseBackend
 from strongroom_node.runtime.core import Core
@@ -39,7 +39,7 @@ class SelfInitializer:
         self._config = config
         self._evaluator = evaluator
         self._key_store = core.seal_manager.key_store
-        self._election = FounderElection(
+        self._election = BootstrapElection(
             core.cluster.node_id, random_uuid(), is_non_voter=core.config.joins_as_non_voter
         )
         self._records: list[Operation] | None = None
@@ -82,7 +82,7 @@ class SelfInitializer:
         while not self._key_store.is_initialized:
             poll_results = await poll_nodes(self._core.config.retry_join)
             decision = self._election.decide(self._read_storage_state(), poll_results)
-            if decision.is_founder:
+            if decision.is_bootstrap_node:
                 return True
             if decision.reason and not self._key_store.is_initialized:
                 await self._wait_to_retry(decision.reason)

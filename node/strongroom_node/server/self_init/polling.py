@@ -8,8 +8,8 @@ import msgspec
 
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
+from strongroom_node.ha.join.bootstrap_election import NodeReport, NodeState, PollResults, find_member
 from strongroom_node.ha.join.client import JoinUnavailable, request_seal_status
-from strongroom_node.ha.join.founder import NodeReport, NodeState, PollResults, find_member
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.server.plan import get_storage_directory
 from strongroom_node.server.self_init.evaluation import ValueEvaluator

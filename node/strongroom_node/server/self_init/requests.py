@@ -10,7 +10,7 @@ import structlog
 from multidict import CIMultiDict, CIMultiDictProxy
 
 from strongroom_node.config.initialize.sources import convert_value
-from strongroom_node.config.initialize.stanza import InitialRequest
+from strongroom_node.config.initialize.stanza import SelfInitRequest
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.http.decode import parse_request_options
 from strongroom_node.http.errors import map_error_to_status
@@ -33,7 +33,7 @@ class RequestFailed(Exception):
 
 
 async def run_requests(
-    core: Core, requests: Sequence[InitialRequest], evaluator: ValueEvaluator, root_token: str
+    core: Core, requests: Sequence[SelfInitRequest], evaluator: ValueEvaluator, root_token: str
 ) -> list[str]:
     """Run the requests in order, and return the tokens that they created. Raises ConfigInvalid at the first failure."""
     tokens = []

@@ -18,7 +18,7 @@ from strongroom_cluster.store import open_store
 from strongroom_cluster.traces import REQUEST_TAG_PREFIX
 from strongroom_node.assembly import create_core
 from strongroom_node.audit.manager import AuditManager
-from strongroom_node.config.initialize.stanza import InitialRequest
+from strongroom_node.config.initialize.stanza import SelfInitRequest
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.bodies import InitBody
 from strongroom_node.runtime.cluster.raft import RaftBackend
@@ -28,7 +28,7 @@ from strongroom_node.runtime.host import HostServices
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
 from strongroom_node.server.self_init.requests import RequestFailed, run_requests, send_request
-from strongroom_storage.entry import FLAGS_OFFSET, RESERVED, TRANSACTION_BYTES_MAX
+from strongroom_storage.entry import FLAGS_OFFSET, RESERVED_PREFIX, TRANSACTION_BYTES_MAX
 from strongroom_storage.log import Operation
 
 STAGING_DIRECTORY: Final = "initialize"
@@ -50,14 +50,14 @@ class _IsolatedRaftBackend(RaftBackend):
     async def on_became_active(self) -> None:
         """Do nothing: the real node creates the cluster CA and its own node record."""
 
-    def get_unsealed_loops(self) -> Mapping[str, Loop]:
+    def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return no loops."""
         return {}
 
-    get_active_loops = get_unsealed_loops
+    get_loops_while_active = get_loops_while_unsealed
 
 
-async def stage_records(node: Core, requests: Sequence[InitialRequest], evaluator: ValueEvaluator) -> list[Operation]:
+async def stage_records(node: Core, requests: Sequence[SelfInitRequest], evaluator: ValueEvaluator) -> list[Operation]:
     """Run the requests on a temporary core with the seal and settings of `node`, and return its records.
 
     Raises ConfigInvalid, or a RequestError if the seal fails before the first request.
@@ -106,7 +106,7 @@ def _create_temporary_core(node: Core) -> Core:
     return create(open_store(None))
 
 
-async def _configure_core(core: Core, requests: Sequence[InitialRequest], evaluator: ValueEvaluator) -> None:
+async def _configure_core(core: Core, requests: Sequence[SelfInitRequest], evaluator: ValueEvaluator) -> None:
     """Initialize a core without recovery keys, run the requests, and revoke the root token."""
     init_response = await core.seal_manager.initialize(InitBody())
     root_token = init_response["root_token"]
@@ -153,10 +153,12 @@ def _read_records(core: Core) -> list[Operation]:
 
     Internal (reserved) keys are omitted, because they describe only the temporary core's log.
     """
-    read_batch = core.store.barrier.backend.scan_records(RESERVED)
+    read_batch = core.store.barrier.backend.scan_records(RESERVED_PREFIX)
     records: list[Operation] = []
     while batch := read_batch(_SCAN_BATCH_RECORDS):
         records += [
-            (key, record[FLAGS_OFFSET:]) for key, record in batch if not key.startswith((RESERVED, REQUEST_TAG_PREFIX))
+            (key, record[FLAGS_OFFSET:])
+            for key, record in batch
+            if not key.startswith((RESERVED_PREFIX, REQUEST_TAG_PREFIX))
         ]
     return records

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.audit.search import Access, matches_any
-from strongroom_node.policy.visibility import ANY_NAME, get_folder
+from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME, get_folder
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
 from strongroom_node.sdk.request import Request
 from strongroom_node.system.kv_tools.location import load_caller
@@ -46,7 +46,8 @@ class AuditFilter:
         if self._is_root:
             return self._patterns
         probe_paths = {
-            pattern: pattern[:-1] + ANY_NAME if pattern.endswith("*") else pattern for pattern in self._patterns
+            pattern: pattern[:-1] + WILDCARD_ONLY_NAME if pattern.endswith("*") else pattern
+            for pattern in self._patterns
         }
         denied_paths = await self._find_denied(probe_paths.values())
         self.denied_patterns = [pattern for pattern, probe_path in probe_paths.items() if probe_path in denied_paths]

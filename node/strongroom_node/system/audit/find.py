@@ -16,7 +16,7 @@ from strongroom_node.audit.search import Access, SearchQuery, SearchResult, get_
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
 from strongroom_node.expiration.owners import Owner
-from strongroom_node.ha.gateway import KIND
+from strongroom_node.ha.forwarder import KIND
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
 from strongroom_node.sdk.fields import AnyValue, Int, Text
 from strongroom_node.sdk.path import Path, Where

@@ -30,7 +30,7 @@ async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response
     pending_members = [
         name
         for name in sorted(cluster.log.members.addresses)
-        if cluster.roster.find(name).issuing_ca != latest_fingerprint
+        if cluster.node_records.find(name).issuing_ca != latest_fingerprint
     ]
     return Response(data={"authorities": descriptions, "waiting_for": pending_members})
 

@@ -3,7 +3,7 @@
 from functools import partial
 from typing import TYPE_CHECKING, Any, get_args
 
-from strongroom_node.ha.drill import Drills
+from strongroom_node.ha.drill import DrillManager
 from strongroom_node.ha.drill_record import (
     MOUNT_PATH,
     SILENCE_SECONDS_DEFAULT,
@@ -29,7 +29,7 @@ _KINDS = get_args(DrillKind)
 _MOUNT_FIELDS = {"type": "kv", "description": "temporary mount of a failover drill; removed automatically"}
 
 
-def _require_drills(engine: "SystemEngine") -> Drills:
+def _require_drills(engine: "SystemEngine") -> DrillManager:
     if engine.core.drills is None:
         raise BadRequest('a drill requires "raft", "postgresql" or "mysql" storage; this server is not clustered')
     return engine.core.drills
@@ -45,7 +45,7 @@ async def read_status(engine: "SystemEngine", _request: Request) -> Response:
             "ready": not blocker,
             "reason": blocker,
             "active_node": drills.node_id,
-            "api_addresses": {node_id: node.api_address for node_id, node in drills.roster.all().items()},
+            "api_addresses": {node_id: node.api_address for node_id, node in drills.node_records.all().items()},
             "mount": MOUNT_PATH,
             "latest": None if latest is None else _describe_drill(drills, latest),
         }
@@ -74,7 +74,7 @@ async def clean_up_drill(engine: "SystemEngine", _request: Request) -> None:
     await _require_drills(engine).finish()
 
 
-def _describe_drill(drills: Drills, record: DrillRecord) -> dict[str, Any]:
+def _describe_drill(drills: DrillManager, record: DrillRecord) -> dict[str, Any]:
     return {
         "id": record.id,
         "kind": record.kind,

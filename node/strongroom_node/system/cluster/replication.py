@@ -159,7 +159,7 @@ def _format_report(report: LossReport) -> dict[str, Any]:
         "last_time": format_micros(micros(report.last_time)) if report.last_time else "",
         "changes": [
             {
-                "path": change.path if change.is_named else "sys/raw/" + change.path,
+                "path": change.path if change.is_api_path else "sys/raw/" + change.path,
                 "operation": "deleted" if change.is_deleted else "written",
             }
             for change in report.changes

@@ -62,7 +62,7 @@ class TokenEventAccess:
         except (NotFound, NamespaceLocked, PermissionDenied):  # also if the namespace is not a descendant
             return False
         if canonicalizer is not None:
-            if acl.list_slow_compilations(canonicalizer):
+            if acl.list_acls_slow_to_compile(canonicalizer):
                 raise PolicyNotCompiled
             acl, path = acl.with_canonical_names(canonicalizer), canonicalizer.canonicalize(path)
         decision = acl.check(Operation.LIST, path)

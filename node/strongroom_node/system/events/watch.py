@@ -29,7 +29,7 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.system.self_service import authorize_self_service
 from strongroom_node.watch.indexes import KEYS_MAX, compute_index, compute_listing_index
 from strongroom_node.watch.protocol import (
-    LOCKED,
+    NAMESPACE_LOCKED,
     PATH_LENGTH_MAX,
     PATHS_MAX,
     POLICIES_CHANGED,
@@ -161,7 +161,7 @@ async def _compute_watch_result(
             return build_empty_result(POLICIES_CHANGED)
         except (NotFound, NamespaceLocked) as error:
             if isinstance(error, NamespaceLocked) and namespace_id == own_namespace_id:
-                return build_empty_result(LOCKED)
+                return build_empty_result(NAMESPACE_LOCKED)
             current |= dict.fromkeys(targets, _DENIED)
     return compare_indexes(query.previous_indexes, current)
 
@@ -228,7 +228,7 @@ def _get_path_index(components: Components, acl: ACL, path: str, *, has_budget: 
     match = None if route is None else route.match(path[len(route.mount.path) :], operation)
     declaration, captures = match or (None, {})
     if declaration is None or not (declaration.unauthenticated and declaration.record):
-        if canonicalizer is not None and acl.list_slow_compilations(canonicalizer):
+        if canonicalizer is not None and acl.list_acls_slow_to_compile(canonicalizer):
             raise PolicyNotCompiled
         path_acl, canonical_path = (
             (acl, path)

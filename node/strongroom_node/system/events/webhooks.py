@@ -23,7 +23,7 @@ from strongroom_node.webhooks.sender import post_event
 from strongroom_node.webhooks.store import (
     CONFIGS,
     NO_POSITION,
-    STATES,
+    WEBHOOK_STATES,
     Webhook,
     WebhookState,
     WebhookStore,
@@ -99,7 +99,7 @@ async def write_webhook(engine: "SystemEngine", request: Request) -> Response | 
         if before is None:
             if len(CONFIGS.names(tx)) >= WEBHOOKS_MAX:
                 raise BadRequest(f"a cluster can have at most {WEBHOOKS_MAX} webhooks")
-            STATES.put(tx, webhook.id, None, WebhookState(position=log.get_position() or NO_POSITION))
+            WEBHOOK_STATES.put(tx, webhook.id, None, WebhookState(position=log.get_position() or NO_POSITION))
         CONFIGS.put(tx, name, before, webhook)
     await tx.commit()
     service.notify_change()
@@ -154,7 +154,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     """Return the state of a webhook's queue and its latest results."""
     store = _get_store(engine)
     webhook = store.get_webhook(CONFIGS.key(request))
-    if webhook is None or (state := STATES.get(store.view, webhook.settings.id)) is None:
+    if webhook is None or (state := WEBHOOK_STATES.get(store.view, webhook.settings.id)) is None:
         return None
     oldest_event = store.get_oldest_event(webhook.settings.id, state)
     times = {

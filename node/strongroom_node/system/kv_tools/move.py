@@ -233,7 +233,7 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
         return Response(data={**data, **counts, "policies": policies})
     async with audit_accesses(components.audit, caller, move.iter_accesses()):
         for location in (source, target):
-            components.mounts.require_live(location.engine.mount, location.path)
+            components.mounts.require_mounted(location.engine.mount, location.path)
         with source.engine.view.transaction() as tx:
             move.write(tx)
         await tx.commit()

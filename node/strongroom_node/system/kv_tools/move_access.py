@@ -73,8 +73,8 @@ class MoveAuthorizer:
         if traits.has_explicit_metadata and caller.find_denial(Operation.UPDATE, target_metadata):
             caller.require(Operation.CREATE, target_metadata)
         if all(
-            caller.acl.is_uniform(source.build_api_path(prefix, folder))
-            and caller.acl.is_uniform(target.build_api_path(prefix, get_folder(target_name)))
+            caller.acl.has_same_rules_for_children(source.build_api_path(prefix, folder))
+            and caller.acl.has_same_rules_for_children(target.build_api_path(prefix, get_folder(target_name)))
             for prefix in _CHECKED_PREFIXES
         ):
             self._allowed.add((folder, traits))

@@ -36,7 +36,9 @@ class _PolicyAccessChange:
         folder = get_folder(source_path)
         if folder != self.uniform_folder:
             self.change = self._may_read(target_path) - self._may_read(source_path)
-            is_uniform = self.acl.is_uniform(folder) and self.acl.is_uniform(get_folder(target_path))
+            is_uniform = self.acl.has_same_rules_for_children(folder) and self.acl.has_same_rules_for_children(
+                get_folder(target_path)
+            )
             self.uniform_folder = folder if is_uniform else None
         self.gains += self.change > 0
         self.losses += self.change < 0

@@ -19,7 +19,7 @@ from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.trash import iter_trash
 from strongroom_node.engines.kv.undo import PlannedUndo, SecretUndoer, SnapshotRecords
 from strongroom_node.engines.kv.undo_plan import NO_CHANGE, UndoProblem, VersionAction, existed_at
-from strongroom_node.policy.visibility import ANY_NAME, Visibility
+from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME, Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Int, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
@@ -292,7 +292,7 @@ class FolderUndo:
             for operation, prefix in self._list_accesses(undo)
         )
         async with audit_accesses(components.audit, self._caller, accesses):
-            components.mounts.require_live(mount, location.path)
+            components.mounts.require_mounted(mount, location.path)
             with location.engine.view.transaction() as tx:
                 for planned in changes:
                     self._undoer.apply(tx, self._refresh_plan(tx, planned))
@@ -325,9 +325,9 @@ class FolderUndo:
         """Return warnings if the undo may skip removed secrets. They reveal nothing about the stored data."""
         location, kv_engine = self._location, self._location.engine
         window, warnings = micros(kv_engine.system.undo_window()), []
-        reason = self._find_restore_denial(location.name + ANY_NAME if location.is_folder else location.name)
+        reason = self._find_restore_denial(location.name + WILDCARD_ONLY_NAME if location.is_folder else location.name)
         if reason and (window or self.snapshot_folder.time):
-            warnings.append(f"removed secrets are skipped where {reason.replace(ANY_NAME, '*')}")
+            warnings.append(f"removed secrets are skipped where {reason.replace(WILDCARD_ONLY_NAME, '*')}")
         if (
             self._time is not None
             and not self.snapshot_folder.time

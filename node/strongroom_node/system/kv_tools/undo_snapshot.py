@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.undo import SnapshotRecords
 from strongroom_node.ha.snapshots.verdict import GOOD
-from strongroom_node.ha.snapshots.verifier import ExportedPart, ExportQuery, ExportRequest
+from strongroom_node.ha.snapshots.verifier import ExportMessage, ExportQuery, ExportRequest
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.parsing.timestamps import micros
@@ -34,7 +34,7 @@ class _SnapshotFolderCollector:
         self._folder, self._location = folder, location
         self._byte_count = 0
 
-    def add_part(self, part: ExportedPart) -> None:
+    def add_part(self, part: ExportMessage) -> None:
         """Store one exported record, or the snapshot's creation time if the part has no key. Raises BadRequest."""
         if not part.has_mount:
             raise BadRequest(f"the snapshot has no KV v2 mount at {self._location.engine.mount.path}")

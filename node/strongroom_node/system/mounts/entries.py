@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 
 from strongroom_node.core.components import Components
-from strongroom_node.core.mounts.external import Registration, normalize_version
+from strongroom_node.core.mounts.external import PluginRegistration, normalize_version
 from strongroom_node.core.mounts.table import (
     PROTECTED_PATHS,
     Mount,
@@ -168,7 +168,7 @@ def build_tuned_entry(components: Components, mount: Mount, fields: dict[str, An
 def _parse_tuned_version(components: Components, mount: Mount, requested: str) -> str:
     """Return an external mount's version after a tune request. Clients send "" to leave it unchanged."""
     version = normalize_version(requested) or mount.plugin_version
-    registration = components.plugins.external.get(mount.plugin_kind, mount.type) or Registration()
+    registration = components.plugins.external.get(mount.plugin_kind, mount.type) or PluginRegistration()
     if registration.pinned_version and version not in {mount.plugin_version, registration.pinned_version}:
         raise BadRequest(
             f'plugin_version cannot be set for {mount.plugin_kind} plugin "{mount.type}" as a pinned version '

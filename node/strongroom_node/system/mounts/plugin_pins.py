@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from strongroom_node.core.mounts.external import KINDS, ExternalCatalog, Registration, normalize_version
+from strongroom_node.core.mounts.external import KINDS, ExternalCatalog, PluginRegistration, normalize_version
 from strongroom_node.sdk.errors import BadRequest, NotFound, format_multierror
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path
@@ -48,7 +48,7 @@ async def write_pin(engine: "SystemEngine", request: Request) -> Response:
     if not version:
         raise BadRequest("missing plugin version")
 
-    def pin(before: Registration) -> Registration:
+    def pin(before: PluginRegistration) -> PluginRegistration:
         if version not in before.versions:
             raise BadRequest(
                 f'plugin not found in the catalog; {kind} plugin "{name[:128]}" version {version} does not exist'
@@ -56,12 +56,12 @@ async def write_pin(engine: "SystemEngine", request: Request) -> Response:
         return replace(before, pinned_version=version)
 
     plugins = engine.components.plugins
-    before = plugins.external.get(kind, name) or Registration()
+    before = plugins.external.get(kind, name) or PluginRegistration()
     if pin(before) != before:
         # Test-run the version first, because pinning one that cannot start would stop all of the plugin's mounts.
         await plugins.external.inspect(before.versions[version].to_binary(kind, name, version))
         await plugins.external.update(kind, name, pin)
-        await plugins.restart_external(kind, name)
+        await plugins.restart_external_plugin(kind, name)
     return Response()
 
 
@@ -90,12 +90,12 @@ async def delete_pin(engine: "SystemEngine", request: Request) -> Response:
                 "Their next start will fail: change their plugin_version, or pin a version again"
             )
     await plugins.external.update(kind, name, lambda before: replace(before, pinned_version=""))
-    await plugins.restart_external(kind, name, except_accessors=unstartable_accessors)
+    await plugins.restart_external_plugin(kind, name, except_accessors=unstartable_accessors)
     return response
 
 
 async def _find_start_error(
-    catalog: ExternalCatalog, registration: Registration, kind: str, name: str, version: str
+    catalog: ExternalCatalog, registration: PluginRegistration, kind: str, name: str, version: str
 ) -> str:
     """Return why a version cannot run, or "" if it starts."""
     if version not in registration.versions:

@@ -31,7 +31,7 @@ async def _reload_by_name(components: Components, kinds: Iterable[str], name: st
     """
     is_known = False
     for kind in kinds:
-        instance_count = await components.plugins.restart_external(kind, name)
+        instance_count = await components.plugins.restart_external_plugin(kind, name)
         paths: list[str] = []
         if kind != "database" or components.plugins.has_builtin(kind, name):
             paths = [path for path, mount in components.mounts.all().items() if _uses_plugin(mount, kind, name)]

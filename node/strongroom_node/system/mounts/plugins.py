@@ -10,7 +10,7 @@ import msgspec
 from strongroom_node.core.mounts.external import (
     KINDS,
     ExternalCatalog,
-    Registration,
+    PluginRegistration,
     is_builtin_version,
     is_valid_name,
     normalize_version,
@@ -67,7 +67,7 @@ async def read_catalog(engine: "SystemEngine", _request: Request) -> Response:
     for kind in KINDS:
         registrations = plugins.external.load_all(kind)
         for name in plugins.list_names(kind):
-            versions = registrations.get(name, Registration()).versions
+            versions = registrations.get(name, PluginRegistration()).versions
             if "" not in versions and plugins.has_builtin(kind, name):
                 detailed.append({**_describe_in_process_plugin(plugins, kind, name), "name": name, "type": kind})
             detailed += [
@@ -168,7 +168,7 @@ async def register_plugin(engine: "SystemEngine", request: Request) -> Response 
     if not await engine.system.run_blocking(os.path.isfile, f"{directory}/{binary.command}"):
         raise BadRequest(f'error while validating the command path: plugin_directory has no file "{binary.command}"')
     binary, warning = await _apply_reported_version(catalog, binary)
-    before = catalog.get(binary.kind, binary.name) or Registration()
+    before = catalog.get(binary.kind, binary.name) or PluginRegistration()
     patterns = request.get("allowed_namespaces")
     allowed_namespaces = None if patterns is None else tuple(pattern.strip("/") for pattern in patterns)
     await catalog.register(binary, allowed_namespaces)
@@ -182,7 +182,7 @@ async def register_plugin(engine: "SystemEngine", request: Request) -> Response 
     )
     # A warning means that the new binary failed to start, which is a reason to keep the old process.
     if may_revoke_namespace_access or (is_binary_replaced and not warning):
-        await engine.components.plugins.restart_external(binary.kind, binary.name)
+        await engine.components.plugins.restart_external_plugin(binary.kind, binary.name)
     return Response(warnings=[warning]) if warning else None
 
 
@@ -201,7 +201,7 @@ async def deregister_plugin(engine: "SystemEngine", request: Request) -> None:
     kind = parse_plugin_type(request)
     version = normalize_version(request.get("version", ""))
 
-    def remove_version(before: Registration) -> Registration:
+    def remove_version(before: PluginRegistration) -> PluginRegistration:
         if version and version == before.pinned_version:
             raise BadRequest("cannot delete a pinned version")
         versions = {

@@ -14,7 +14,7 @@ from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
 from strongroom_node.namespaces.acl import ACLLayer, NestedACL
 from strongroom_node.policy.acl import ACL, compile_policies
-from strongroom_node.policy.builtin import IMMUTABLE
+from strongroom_node.policy.builtin import IMMUTABLE_POLICIES
 from strongroom_node.policy.explain import Explanation, Query, Reason, explain, is_allowed, update_reason_if_granted
 from strongroom_node.policy.parse import PolicyInvalid, decode_text
 from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
@@ -252,7 +252,7 @@ def parse_proposed_policies(components: Components, request: Request, caller_acl
     proposed = {}
     for requested_name, text in request.get("proposed_policies", {}).items():
         name = requested_name.lower()
-        if not isinstance(text, str) or not name or name in IMMUTABLE:
+        if not isinstance(text, str) or not name or name in IMMUTABLE_POLICIES:
             raise BadRequest("proposed_policies must map the names of writable policies to policy documents")
         path = f"sys/policies/acl/{name}"
         query = Query(

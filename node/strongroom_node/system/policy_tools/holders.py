@@ -10,7 +10,7 @@ from strongroom_node.identity.records import Group, decode_entity, decode_group
 from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.request import Request
 from strongroom_node.system.settings import iter_auth_settings
-from strongroom_node.tokens.policies import DEFAULT
+from strongroom_node.tokens.policies import DEFAULT_POLICY
 from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.view import StorageView
 
@@ -103,7 +103,7 @@ def _list_role_policies(
     )
     names += [name for name in granting_policies if matches_any(name, allowed) and not matches_any(name, denied)]
     if "token_policies" in values and not values.get("token_no_default_policy"):
-        names.append(DEFAULT)
+        names.append(DEFAULT_POLICY)
     return tuple(names)
 
 

@@ -3,7 +3,7 @@
 import time
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.policy.assertions import TestsInvalid, run_policy_tests
+from strongroom_node.policy.assertions import PolicyTestsInvalid, run_policy_tests
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Int, Map
 from strongroom_node.sdk.path import Path, Where
@@ -30,7 +30,7 @@ async def run_tests(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest("files must map file names to their contents")
     try:
         return Response(data=await engine.system.run_long(_run_within_budget, files, engine.components.now()))
-    except TestsInvalid as error:
+    except PolicyTestsInvalid as error:
         raise BadRequest(str(error)) from None
 
 

@@ -47,14 +47,14 @@ from strongroom_node.system.policy_tools.holders import is_policy_held
 from strongroom_node.system.usage.query import (
     PERIOD_RESPONSE_FIELDS,
     UsageQuery,
-    declare_since,
+    declare_since_field,
     iter_in_slices,
     load_caller_acl,
 )
 from strongroom_node.usage.rollup import DAY, RETENTION_SECONDS
 from strongroom_node.usage.totals import (
     ANONYMOUS,
-    GUEST,
+    GUEST_CALLER,
     WATCH,
     Caller,
     Counter,
@@ -239,7 +239,7 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
         counters = await query.load(lambda key: key.operation in _OPERATIONS and _may_have_policy(key.caller, proposed))
     if any(key.kind is PathKind.OVERFLOW and key.caller == ANONYMOUS for key in counters):
         query.warnings.append("The counters reached a limit, and some requests were counted without their callers.")
-    if any(key.caller == GUEST for key in counters):
+    if any(key.caller == GUEST_CALLER for key in counters):
         query.warnings.append("Requests with tokens of ancestor namespaces are not evaluated, even for group members.")
     evaluation = _PolicyEvaluation(
         query, proposed, await run_in_thread_if_large(engine, before + after, list_changed_patterns, before, after)
@@ -303,7 +303,7 @@ async def _explain_counter(engine: "SystemEngine", compiler: _PolicyCompiler, ke
 
 
 async def _describe_denial(engine: "SystemEngine", compiler: _PolicyCompiler, key: CounterKey) -> dict[str, Any]:
-    if key.caller == GUEST:
+    if key.caller == GUEST_CALLER:
         summary = "The token's policies belong to an ancestor namespace."
     elif key.caller != ANONYMOUS and not key.path:
         summary = "The path was not recorded: it is in a child namespace, or no mount serves it."
@@ -349,7 +349,7 @@ PATHS: Final = (
                 max_items=PROPOSED_POLICIES_MAX,
                 max_length=BULK_LENGTH_MAX,
             ),
-            "since": declare_since(RETENTION_SECONDS),
+            "since": declare_since_field(RETENTION_SECONDS),
             "requests": AnyValue(
                 "Requests to evaluate instead of the usage counters, each with operation, path and policies.",
                 max_items=SUPPLIED_REQUESTS_MAX,
@@ -376,7 +376,7 @@ PATHS: Final = (
     Path(
         "usage/denials",
         fields={
-            "since": declare_since(DAY, query=True),
+            "since": declare_since_field(DAY, query=True),
             "limit": Int(f"Maximum number of results, up to {RESULTS_MAX}.", default=100, query=True),
         },
         read=explain_denials,

@@ -33,7 +33,7 @@ from strongroom_node.system.usage.path_filter import PathFilter
 from strongroom_node.system.usage.query import (
     PERIOD_RESPONSE_FIELDS,
     UsageQuery,
-    declare_since,
+    declare_since_field,
     format_time,
     iter_in_slices,
     load_caller_acl,
@@ -198,7 +198,7 @@ PATHS: Final = (
         "who",
         fields={
             **REQUEST_FIELDS,
-            "since": declare_since(RETENTION_SECONDS),
+            "since": declare_since_field(RETENTION_SECONDS),
             "limit": Int(
                 f"Maximum number of holders and of callers, up to {RESULTS_MAX}.", default=100, ignores_null=True
             ),

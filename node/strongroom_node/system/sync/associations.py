@@ -169,7 +169,7 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
         else {}
     )
     with store.view.transaction() as tx:
-        components.mounts.require_live(mount, location.path)
+        components.mounts.require_mounted(mount, location.path)
         require_not_being_deleted(require_destination(store, destination_key, tx))
         association = store.get_association(destination_key, secret_id, tx) or association
         for name in copies:

@@ -25,7 +25,7 @@ from strongroom_node.sdk.errors import (
     Unavailable,
 )
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
-from strongroom_node.sync.client import DestinationClient, ForeignSecret, Receipt
+from strongroom_node.sync.client import DestinationClient, ForeignSecret, ProviderState
 from strongroom_node.sync.copies import SecretCopy, plan_copies
 from strongroom_node.sync.network import require_allowed_address
 from strongroom_node.sync.records import Association, Destination, SyncStatus
@@ -115,7 +115,7 @@ class Delivery:
             raise Internal(f"the sync queue of {self._destination_key} has an entry without an association")
         try:
             copies = await self._plan_copies(association)
-            if not self._destination.is_abandoned:
+            if not self._destination.keeps_remote_secrets:
                 await self._send(copies)
         except Exception as error:
             if is_fatal_error(error):
@@ -162,7 +162,7 @@ class Delivery:
         for name in (*outdated, *obsolete):
             try:
                 if name in copies:
-                    await client.put(name, copies[name].value, self._load_receipt(name))
+                    await client.put(name, copies[name].value, self._load_provider_state(name))
                     await self._update_remote(name, digest=digests[name])
                 else:
                     await self._delete(client, name)
@@ -202,13 +202,13 @@ class Delivery:
         await tx.commit()
         return outdated, obsolete
 
-    def _load_receipt(self, name: str) -> Receipt:
+    def _load_provider_state(self, name: str) -> ProviderState:
         """Return the stored proof, such as an ARN, that secret sync created the remote secret."""
         remote = self._store.get_remote_secret(self._destination_key, name)
-        return Receipt(dict(remote.receipt) if remote else {}, partial(self._store_receipt, name))
+        return ProviderState(dict(remote.provider_state) if remote else {}, partial(self._store_provider_state, name))
 
-    async def _store_receipt(self, name: str, values: dict[str, str]) -> None:
-        await self._update_remote(name, receipt=values)
+    async def _store_provider_state(self, name: str, values: dict[str, str]) -> None:
+        await self._update_remote(name, provider_state=values)
 
     async def _update_remote(self, name: str, **changes: object) -> None:
         with self._store.view.transaction() as tx:
@@ -218,7 +218,7 @@ class Delivery:
 
     async def _delete(self, client: DestinationClient, name: str) -> None:
         try:
-            await client.delete(name, self._load_receipt(name))
+            await client.delete(name, self._load_provider_state(name))
         except ForeignSecret:
             _log.warning("remote secret has another owner; not deleted", destination=self._destination_key, name=name)
         with self._store.view.transaction() as tx:

@@ -183,9 +183,9 @@ async def _require_readable_secrets(engine: "SystemEngine", request: Request, de
 async def write_destination(
     kind: DestinationType, engine: "SystemEngine", request: Request, *, is_patch: bool = False
 ) -> Response:
-    """Create or update a destination, and start a sweep so that new credentials and tags take effect.
+    """Create or update a destination, and start a resync so that new credentials and tags take effect.
 
-    A sweep is a background pass that queues all of the destination's associations to be synced again.
+    The resync queues all of the destination's associations in the background.
     """
     store, name = engine.components.sync, request.get("name")
     if not _NAME.fullmatch(name):
@@ -202,7 +202,7 @@ async def write_destination(
             await _require_readable_secrets(engine, request, destination_key)
     with store.view.transaction() as tx:
         current = store.get_destination(destination_key, tx)
-        if (current and _strip_sweep_state(current)) != (before and _strip_sweep_state(before)):
+        if (current and _strip_resync_state(current)) != (before and _strip_resync_state(before)):
             raise BadRequest(f"the sync destination {destination_key} was modified concurrently; check it and retry")
         if current is None and len(store.list_destinations(tx)) >= DESTINATIONS_MAX:
             raise BadRequest(f"a namespace can have at most {DESTINATIONS_MAX} sync destinations")
@@ -213,13 +213,13 @@ async def write_destination(
                 f"the destination has synced secrets in {old_location}; create a new destination for {location}"
             )
         else:
-            store.start_sweep(tx, after, is_forced=current.is_sweep_forced)
+            store.start_resync(tx, after, is_forced=current.is_resync_forced)
     await tx.commit()
     return Response(data=_describe_destination(after))
 
 
-def _strip_sweep_state(destination: Destination) -> Destination:
-    return replace(destination, sweep_after=None, is_sweep_forced=False)
+def _strip_resync_state(destination: Destination) -> Destination:
+    return replace(destination, resync_cursor=None, is_resync_forced=False)
 
 
 async def delete_destination(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response | None:
@@ -233,9 +233,9 @@ async def delete_destination(kind: DestinationType, engine: "SystemEngine", requ
         if not (request.get("purge", False) or keeps_remote_secrets or destination.purged_at):
             _require_no_associations(store, tx, destination_key)
         if store.list_associations(destination_key, limit=1, tx=tx):
-            keeps_remote_secrets = keeps_remote_secrets or destination.is_abandoned
-            store.start_sweep(
-                tx, replace(destination, purged_at=engine.components.now(), is_abandoned=keeps_remote_secrets)
+            keeps_remote_secrets = keeps_remote_secrets or destination.keeps_remote_secrets
+            store.start_resync(
+                tx, replace(destination, purged_at=engine.components.now(), keeps_remote_secrets=keeps_remote_secrets)
             )
         else:
             store.delete_destination(tx, destination_key)

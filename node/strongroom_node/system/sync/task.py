@@ -38,9 +38,9 @@ async def process_queue(engine: "SystemEngine", destination_key: str) -> float |
     """Deliver a destination's due secrets. Return when the next one is due, or None if the queue is empty."""
     store, now = engine.components.sync, engine.components.now
     while (destination := store.get_destination(destination_key)) is not None:
-        if destination.sweep_after is not None:  # a sweep, which queues all associations in batches, is in progress
+        if destination.resync_cursor is not None:  # a resync, which queues all associations in batches, is in progress
             with store.view.transaction() as tx:
-                store.continue_sweep(tx, destination_key)
+                store.continue_resync(tx, destination_key)
             await tx.commit()
             continue
         due_secret_ids = [
@@ -52,7 +52,7 @@ async def process_queue(engine: "SystemEngine", destination_key: str) -> float |
             if await _requeue_future_dated_entries(store, destination_key, now()):
                 continue
             break
-        if store.get_config().disabled and not destination.is_abandoned:
+        if store.get_config().disabled and not destination.keeps_remote_secrets:
             return now() + PAUSED_POLL_SECONDS
         session = DestinationSession(engine, destination, compute_owner_tag(engine, destination_key))
         deliveries = (Delivery(session, secret_id).run() for secret_id in due_secret_ids)
@@ -64,7 +64,7 @@ async def process_queue(engine: "SystemEngine", destination_key: str) -> float |
     await _finish_purge(engine, destination_key)
     with store.view.transaction() as tx:  # sees a change whose commit is still in flight
         destination = store.get_destination(destination_key, tx)
-        if destination is not None and destination.sweep_after is not None:
+        if destination is not None and destination.resync_cursor is not None:
             return now()
         return next((due_time for due_time, _ in store.list_queue(destination_key, 1, tx)), None)
 

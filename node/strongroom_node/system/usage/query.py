@@ -29,7 +29,7 @@ PERIOD_RESPONSE_FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def declare_since(default_seconds: float, *, query: bool = False) -> Field:
+def declare_since_field(default_seconds: float, *, query: bool = False) -> Field:
     """Declare the field that selects the period."""
     return Duration(
         "Length of the period, at most 30 days.", default=float(default_seconds), query=query, ignores_null=True
@@ -73,11 +73,11 @@ class UsageQuery:
     async def start(self, period_seconds: float, period_seconds_max: float = RETENTION_SECONDS) -> None:
         """Flush the counters of all nodes, and select the last `period_seconds`. Raises BadRequest."""
         usage = self.engine.components.usage
-        if not usage.process_counters.is_enabled or usage.process_counters.flush_cluster is None:
+        if not usage.process_counters.is_enabled or usage.process_counters.flush_all_nodes is None:
             raise BadRequest("requests are not counted, because the server has disable_usage_tracking = true")
         if not 0 < period_seconds <= period_seconds_max:
             raise BadRequest(f"the period must be positive and at most {period_seconds_max // 86_400:.0f} days")
-        coverage = await usage.process_counters.flush_cluster()
+        coverage = await usage.process_counters.flush_all_nodes()
         self.counting_since = coverage.started_at and max(coverage.started_at, usage.get_erase_time())
         self.since = self.engine.components.now() - period_seconds
         if not self.counting_since:

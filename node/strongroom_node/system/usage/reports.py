@@ -24,13 +24,13 @@ from strongroom_node.system.usage.lease_owners import SCAN_DELAY_FACTOR, describ
 from strongroom_node.system.usage.query import (
     PERIOD_RESPONSE_FIELDS,
     UsageQuery,
-    declare_since,
+    declare_since_field,
     format_time,
     iter_in_slices,
     load_caller_acl,
 )
 from strongroom_node.usage.census import GROUPS_MAX, KINDS, Group, classify_lease
-from strongroom_node.usage.last_reads import OVERFLOW, SecretID
+from strongroom_node.usage.last_reads import OVERFLOW_PLACEHOLDER, KVSecretRef
 from strongroom_node.usage.rollup import DAY, MINUTE
 from strongroom_node.usage.totals import LOGIN, WATCH, Caller, Counter
 from strongroom_storage.view import StorageView
@@ -204,17 +204,17 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
     await query.start(request.get("days") * DAY, STALE_DAYS_MAX * DAY)
     cutoff = query.since // DAY * DAY  # only the day of a read is stored
 
-    def add_reads(reads: dict[SecretID, int], chunk: list[Counter]) -> None:
+    def add_reads(reads: dict[KVSecretRef, int], chunk: list[Counter]) -> None:
         for secret, time in usage.last_reads.iter_reads(chunk):
             reads[secret] = max(time, reads.get(secret, 0))
 
-    recent_reads: dict[SecretID, int] = await usage.counters.reduce(0, dict, add_reads, resolution=MINUTE)
+    recent_reads: dict[KVSecretRef, int] = await usage.counters.reduce(0, dict, add_reads, resolution=MINUTE)
 
-    def get_last_read(secret: SecretID) -> int:
+    def get_last_read(secret: KVSecretRef) -> int:
         return max(recent_reads.get(secret, 0), usage.last_reads.get(secret))
 
     def describe(mount: Mount, view: StorageView, name: str, visibility: Visibility) -> dict[str, Any] | None:
-        last_read = get_last_read(SecretID(mount.accessor, name))
+        last_read = get_last_read(KVSecretRef(mount.accessor, name))
         secret = read_secret_metadata(view, name) if last_read < cutoff and visibility is Visibility.METADATA else None
         version = None if secret is None else secret.get_version(secret.current_version)
         write_time = 0 if version is None else version.created // MICROSECONDS
@@ -225,7 +225,7 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
         last_read_day = (format_time(last_read) or "")[:10] or None
         return {"path": mount.path + name, "updated_time": format_time(write_time), "last_read": last_read_day}
 
-    if (last_overflow_time := get_last_read(OVERFLOW)) >= cutoff:
+    if (last_overflow_time := get_last_read(OVERFLOW_PLACEHOLDER)) >= cutoff:
         query.warnings.append(
             f"The counters last reached a limit at {format_time(last_overflow_time)}, and some reads were counted "
             "without their paths. A listed secret may have been read."
@@ -237,8 +237,8 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
 async def erase_counters(engine: "SystemEngine", _request: Request) -> None:
     """Delete the stored usage data."""
     usage = engine.components.usage
-    if usage.process_counters.is_enabled and usage.process_counters.flush_cluster is not None:
-        await usage.process_counters.flush_cluster()
+    if usage.process_counters.is_enabled and usage.process_counters.flush_all_nodes is not None:
+        await usage.process_counters.flush_all_nodes()
     await usage.erase()
 
 
@@ -247,7 +247,7 @@ _LIMIT: Final = Int(f"Maximum number of results, up to {RESULTS_MAX}.", default=
 PATHS: Final = (
     Path(
         "usage/callers",
-        fields={"since": declare_since(DAY, query=True), "limit": _LIMIT},
+        fields={"since": declare_since_field(DAY, query=True), "limit": _LIMIT},
         read=report_callers,
         sudo=True,
         where=Where.ACTIVE,
@@ -262,7 +262,7 @@ PATHS: Final = (
     Path(
         "usage/growth",
         fields={
-            "since": declare_since(DAY, query=True),
+            "since": declare_since_field(DAY, query=True),
             "limit": _LIMIT,
             "daily": Bool("Add the totals of each day as `series`.", query=True),
         },

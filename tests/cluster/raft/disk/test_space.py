@@ -14,7 +14,7 @@ from strongroom_cluster.raft.disk.space import (
     DiskSpace,
     DiskStatus,
     assess_cluster_disks,
-    compute_reserve,
+    compute_reserved_disk_bytes,
     describe_disk_shortage,
 )
 
@@ -95,16 +95,16 @@ def test_disk_status_is_low_below_the_reserve_and_recovers_with_hysteresis() -> 
 
 def test_reserve_scales_down_on_a_small_disk() -> None:
     """Writes must be able to resume on a 160 MB volume. A large disk keeps the default reserve."""
-    small = DiskSpace(compute_reserve(160 << 20))
+    small = DiskSpace(compute_reserved_disk_bytes(160 << 20))
     assert small.record_free_space(31 << 20)
     assert small.record_free_space(40 << 20)
     assert small.disk_status is PLENTY
-    assert compute_reserve(1 << 40) == 64 << 20
-    assert DiskSpace(compute_reserve(1 << 40)).needed_bytes == 80 << 20
+    assert compute_reserved_disk_bytes(1 << 40) == 64 << 20
+    assert DiskSpace(compute_reserved_disk_bytes(1 << 40)).needed_bytes == 80 << 20
 
 
 def test_disk_shortage_message_names_the_nodes_and_the_required_space() -> None:
-    space = DiskSpace(compute_reserve(160 << 20))
+    space = DiskSpace(compute_reserved_disk_bytes(160 << 20))
     space.record_free_space(5 << 20)
     assert describe_disk_shortage("n0", space, {"n1": LOW}) == "40 MiB must be free on n0, which has 5 MiB"
     message = describe_disk_shortage("n0", DiskSpace(), {"n3": NONE, "n1": PLENTY, "n2": LOW})

@@ -301,7 +301,7 @@ async def test_single_node_does_not_start_without_its_acknowledged_entries(tmp_p
     settings = RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1")
     store = open_raft_store(tmp_path, settings)
     store.bootstrap()
-    await store.enter(None)
+    await store.start_raft(None)
     await wait_until(lambda: store.log.is_active)
     await fill(store, 20)
     await store.close()
@@ -312,7 +312,7 @@ async def test_single_node_does_not_start_without_its_acknowledged_entries(tmp_p
     (tmp_path / "peers.json").write_text(json.dumps([{"id": "n0", "address": "127.0.0.1:1"}]))
     for _ in range(2):  # the operator's recovery persists across restarts
         store = open_raft_store(tmp_path, settings)
-        await store.enter(None)
+        await store.start_raft(None)
         await wait_until(lambda store=store: store.log.is_active)
         await store.close()
 

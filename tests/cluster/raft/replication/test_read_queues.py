@@ -12,14 +12,14 @@ def test_heartbeat_round_completes_only_the_leader_reads_queued_before_it() -> N
     assert reads.needs_round
     reads.assign_round(7, 3)
     reads.add(lambda index: results.append(("c", index)), 10)
-    reads.complete_ready(2, 99)
+    reads.complete_ready_reads(2, 99)
     assert not results
-    reads.complete_ready(3, 6)
+    reads.complete_ready_reads(3, 6)
     assert not results  # not applied here
-    reads.complete_ready(3, 7)
+    reads.complete_ready_reads(3, 7)
     assert results == [("a", 7), ("b", 7)]
     reads.assign_round(9, 4)
-    reads.complete_ready(4, 9)
+    reads.complete_ready_reads(4, 9)
     assert results[-1] == ("c", 9)
     reads.add(lambda index: results.append(("d", index)), 10)
     reads.expire(9.9)
@@ -41,9 +41,9 @@ def test_follower_has_one_read_request_in_flight() -> None:
     assert reads.start_request_if_due(1.0, 1) == 102
     reads.on_read_reply(101, 4)  # too late
     reads.on_read_reply(102, 6)
-    reads.complete_ready(5)
+    reads.complete_ready_reads(5)
     assert not results
-    reads.complete_ready(6)
+    reads.complete_ready_reads(6)
     assert results == [6, 6]
     reads.add(results.append, 10)
     reads.start_request_if_due(2, 1)
@@ -106,7 +106,7 @@ def test_snapshot_transfer_advances_only_on_a_new_acknowledgement() -> None:
     assert outgoing.acknowledge(200)
     outgoing.acknowledge(0)
     for _ in range(8):
-        outgoing.count_round()
+        outgoing.count_heartbeat_round()
     assert (outgoing.sent_bytes, outgoing.acked_bytes) == (0, 0)
 
 
@@ -120,7 +120,7 @@ def test_connection_rejections_are_counted_and_their_logging_is_rate_limited() -
 def test_leader_read_is_not_completed_without_a_heartbeat_round() -> None:
     reads, results = LeaderReads(), []
     reads.add(results.append, 10)
-    reads.complete_ready(99, 99)
+    reads.complete_ready_reads(99, 99)
     assert not results
 
 
@@ -131,5 +131,5 @@ def test_follower_read_is_not_completed_by_the_reply_to_an_earlier_request() -> 
     reads.add(late.append, 10)
     reads.on_read_reply(number + 1, 4)
     reads.on_read_reply(number, 5)
-    reads.complete_ready(99)
+    reads.complete_ready_reads(99)
     assert (early, late) == ([5], [])

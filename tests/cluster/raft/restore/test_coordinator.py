@@ -296,7 +296,7 @@ def test_restore_staging_messages_from_another_term_or_a_non_leader_are_ignored(
     for message in (
         wire.StagePart(term - 1, STAGE, 0, b"x", False, 1),
         wire.StagePart(term + 1, STAGE, 0, b"x", False, 1),
-        wire.StageEnd(term - 1, STAGE),
+        wire.StageCancel(term - 1, STAGE),
         wire.StageAck(term, STAGE, 0, True, False, 1),
     ):
         follower.core.receive(leader_node.name, message)

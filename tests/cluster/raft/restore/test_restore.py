@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from support.harness.polling import wait_until
 
-from strongroom_cluster.archive.layout import ArchiveOrigin, SumsSealer
+from strongroom_cluster.archive.layout import ArchiveOrigin, ChecksumAuthenticator
 from strongroom_cluster.archive.unpack import RestoreContext, unpack_archive
 from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.errors import ProposalRejected
@@ -35,7 +35,9 @@ def get(store, path):
 
 def build_archive(store, root=ROOT_KEY):
     read_view, index, term = store.open_read_view()
-    data = b"".join(ArchiveWriter(read_view, (index, term), store.log.members, ORIGIN, SumsSealer(root)).iter_chunks())
+    data = b"".join(
+        ArchiveWriter(read_view, (index, term), store.log.members, ORIGIN, ChecksumAuthenticator(root)).iter_chunks()
+    )
     read_view.close()
     return data
 
@@ -100,7 +102,7 @@ async def test_restore_replaces_the_state_on_every_node(cluster):
         assert get(store, "more") is None
         assert store.barrier.keyring.status().term == 1
         assert store.log.members == members
-        assert store.log.era == 1
+        assert store.log.store_generation == 1
     assert [len(epochs) for epochs in replacements.values()] == [1, 1, 1]
     await put(leader, "k", b"after")
     await wait_until(lambda: all(get(store, "k") == b"after" for store in cluster.stores.values()))
@@ -155,7 +157,7 @@ async def test_writes_based_on_the_replaced_state_are_rejected(cluster):
     watch_replacements(leader)
     await put(leader, "k", b"later")
     await stage(leader, data)
-    earlier_request = RequestWrites(era=leader.log.era)
+    earlier_request = RequestWrites(store_generation=leader.log.store_generation)
     restore_task = asyncio.ensure_future(leader.log.restore(STAGE))
     outcomes = {"written": 0, "refused": 0}
 

@@ -5,12 +5,12 @@ from support.suites.template_values import INPUTS, build_secret, render
 
 from strongroom_node.agent.template import (
     FileWrite,
-    Options,
     PluginOutput,
     SecretList,
     SecretRead,
     SecretWrite,
     TemplateError,
+    TemplateOptions,
     parse_secret,
     parse_template,
 )
@@ -47,7 +47,7 @@ def test_files_are_written_only_after_a_complete_evaluation():
 
 
 def test_an_error_has_the_file_the_position_and_the_dependencies():
-    template = parse_template('one\n{{ with secret "a" }}{{ .Data.x.y }}{{ end }}', Options(name="app.tpl"))
+    template = parse_template('one\n{{ with secret "a" }}{{ .Data.x.y }}{{ end }}', TemplateOptions(name="app.tpl"))
     with pytest.raises(TemplateError) as raised:
         template.evaluate({SecretRead("a"): build_secret(v=1)}, INPUTS)
     error = raised.value

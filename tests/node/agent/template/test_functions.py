@@ -107,7 +107,7 @@ def test_generated_templates_render_or_raise_a_template_error():
 def test_heavy_libraries_are_imported_on_first_use():
     program = (
         "import sys; from strongroom_node.agent.template import *; import strongroom_node.agent.template.local\n"
-        "parse_template('{{ toJSON 1 }}{{ if 0 }}{{ toYAML 1 }}{{ end }}').evaluate({}, Inputs({}, 0, int))\n"
+        "parse_template('{{ toJSON 1 }}{{ if 0 }}{{ toYAML 1 }}{{ end }}').evaluate({}, EvaluationInputs({}, 0, int))\n"
         "print(*sys.modules)"
     )
     modules = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()

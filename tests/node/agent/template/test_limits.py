@@ -8,7 +8,7 @@ from support.suites.template_values import INPUTS, render
 from strongroom_node.agent.template import TemplateError, parse_template
 from strongroom_node.agent.template.functions import PURE_FUNCTIONS
 from strongroom_node.agent.template.regex import Regex
-from strongroom_node.gotemplate import Budget, Evaluator, FunctionError, parse
+from strongroom_node.gotemplate import EvaluationBudget, Evaluator, FunctionError, parse
 
 MEBIBYTE = '(sprig_repeat 1048576 "a")'
 LINES = '(sprig_repeat 1000 "a\\n")'
@@ -78,19 +78,19 @@ def test_maximally_nested_template_prints_a_maximally_nested_value():
 )
 def test_every_loop_iteration_counts_against_the_step_budget(text):
     with pytest.raises(TemplateError, match="more than 1,000 steps"):
-        Evaluator(parse(text, PURE_FUNCTIONS), PURE_FUNCTIONS, Budget(1000)).render()
+        Evaluator(parse(text, PURE_FUNCTIONS), PURE_FUNCTIONS, EvaluationBudget(1000)).render()
 
 
 def test_regular_expression_runs_in_linear_time_and_counts_against_the_budget():
-    assert Regex("^(a+)+$", Budget(20_000)).matches("a" * 1000 + "!") is False
+    assert Regex("^(a+)+$", EvaluationBudget(20_000)).matches("a" * 1000 + "!") is False
     with pytest.raises(FunctionError, match="more than 20,000 steps"):
-        Regex("^(a+)+$", Budget(20_000)).matches("a" * 1_000_000 + "!")
+        Regex("^(a+)+$", EvaluationBudget(20_000)).matches("a" * 1_000_000 + "!")
 
 
 def test_regex_searches_that_each_scan_the_entire_text_exhaust_the_step_budget():
     text = "".join(random.Random(0).choices("ab", k=5000))
     with pytest.raises(FunctionError, match="more than 20,000 steps"):
-        Regex("[ab]*a[ab]{200}c|[ab]", Budget(20_000)).replace_all(text, "")
+        Regex("[ab]*a[ab]{200}c|[ab]", EvaluationBudget(20_000)).replace_all(text, "")
 
 
 @pytest.mark.parametrize(
@@ -112,7 +112,7 @@ def test_cheap_regex_searches_are_not_charged_their_worst_case_cost(text, output
     [(r"\B", "a€b", "a€b"), (r"\B", "€€", "<>€<>€<>"), ("(é)|(x)", "€é€x", "€<é>€<>"), ("é(.)", "é\udcff", "<\udcff>")],
 )
 def test_regex_matches_do_not_split_a_multibyte_character(pattern, text, output):
-    assert Regex(pattern, Budget()).replace_all(text, "<$1>") == output
+    assert Regex(pattern, EvaluationBudget()).replace_all(text, "<$1>") == output
 
 
 @pytest.mark.integration

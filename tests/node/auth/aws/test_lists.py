@@ -6,7 +6,7 @@ from strongroom_node.auth.aws.lists import (
     DENY_LIST,
     PAGE_SIZE,
     SAFETY_BUFFER_SECONDS,
-    ListEntry,
+    AccessOrDenyListEntry,
     load_entry,
     put_entry,
 )
@@ -14,7 +14,7 @@ from strongroom_node.auth.aws.lists import (
 
 async def put(mount, name, expires):
     with mount.view.transaction() as tx:
-        put_entry(tx, ACCESS_LIST, name, ListEntry(created=0, expires=expires))
+        put_entry(tx, ACCESS_LIST, name, AccessOrDenyListEntry(created=0, expires=expires))
     await tx.commit()
 
 
@@ -34,7 +34,7 @@ async def test_expired_entries_are_deleted_after_the_safety_buffer(bare):
 
 async def test_denied_role_tag_is_retained_for_180_days_without_a_tidy_configuration(bare):
     with bare.view.transaction() as tx:
-        put_entry(tx, DENY_LIST, "tag", ListEntry(created=0, expires=bare.clock() + 10))
+        put_entry(tx, DENY_LIST, "tag", AccessOrDenyListEntry(created=0, expires=bare.clock() + 10))
     await tx.commit()
     bare.clock.advance(180 * 24 * 3600 + 9)
     await ENGINE.periodic(bare.engine)

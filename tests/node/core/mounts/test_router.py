@@ -14,7 +14,7 @@ async def node():
 
 async def test_request_that_will_write_is_routed_to_the_active_node(node):
     def select_node(path):
-        return node.core.namespaces.boundary.select_node(Request(Operation.UPDATE, path))
+        return node.core.namespaces.router.select_node(Request(Operation.UPDATE, path))
 
     await node.request("update", "sys/mounts/transit", type="transit")
     assert select_node("transit/encrypt/orders") is Where.DEFAULT  # the first encryption creates the key
@@ -59,6 +59,6 @@ async def test_only_paths_under_sys_and_auth_token_resolve_to_built_in_routes(no
     router = node.core.components.router
     await node.request("update", "sys/auth/tokens", type="userpass")
     await node.request("update", "sys/mounts/system", type="kv")
-    assert router.find_built_in("auth/token/create", Operation.UPDATE) is not None
-    assert router.find_built_in("auth/tokens/login/ann", Operation.UPDATE) is None
-    assert router.find_built_in("system/x", Operation.UPDATE) is None
+    assert router.find_built_in_declaration("auth/token/create", Operation.UPDATE) is not None
+    assert router.find_built_in_declaration("auth/tokens/login/ann", Operation.UPDATE) is None
+    assert router.find_built_in_declaration("system/x", Operation.UPDATE) is None

@@ -107,8 +107,8 @@ async def test_host_change_with_the_old_password_does_not_send_the_rotated_passw
 def test_root_password_from_before_a_rotation_is_accepted_for_a_different_username():
     passwords = Passwords(given=Account(username="a", password="first"))
     rotated = Config(root=passwords).with_rotation_step(Passwords(given=Account(username="a", password="made")))
-    assert rotated.was_replaced("first")
-    assert not rotated.was_replaced("made")
+    assert rotated.is_rotated_out_password("first")
+    assert not rotated.is_rotated_out_password("made")
     assert "first" not in f"{rotated} {rotated.replaced_password_hash!r}"
     fields = {"plugin_name": "mysql-database-plugin", "connection_url": "/app", "username": "b", "password": "first"}
     request = Request(Operation.UPDATE, "database/config/my", fields=fields)

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from strongroom_node.engines.kv.record import Gap, SecretMetadata, SecretVersion
+from strongroom_node.engines.kv.record import DeletionPeriod, SecretMetadata, SecretVersion
 from strongroom_node.engines.kv.undo_plan import (
     PastState,
     UndoProblem,
@@ -25,18 +25,18 @@ def build_secret(*versions, current=0, **fields):
         (build_secret(SecretVersion(10), SecretVersion(20)), {9: 0, 10: 1, 19: 1, 20: 2}),
         (build_secret(SecretVersion(10, deletion_time=20)), {19: 1, 20: 0}),
         (build_secret(SecretVersion(10, destroyed=True, destroyed_at=20)), {19: 1, 20: 0}),
-        (build_secret(SecretVersion(10), gaps=(Gap(1, 20, 30),)), {19: 1, 20: 0, 29: 0, 30: 1}),
-        (build_secret(SecretVersion(10), gaps=(Gap(0, 20, 30),)), {19: 1, 20: 0, 29: 0, 30: 1}),
-        (build_secret(SecretVersion(10), SecretVersion(15), gaps=(Gap(1, 20, 30),)), {25: 2}),
+        (build_secret(SecretVersion(10), deletion_periods=(DeletionPeriod(1, 20, 30),)), {19: 1, 20: 0, 29: 0, 30: 1}),
+        (build_secret(SecretVersion(10), deletion_periods=(DeletionPeriod(0, 20, 30),)), {19: 1, 20: 0, 29: 0, 30: 1}),
+        (build_secret(SecretVersion(10), SecretVersion(15), deletion_periods=(DeletionPeriod(1, 20, 30),)), {25: 2}),
     ],
-    ids=["written", "deleted", "destroyed", "undeleted", "restored", "gap of another version"],
+    ids=["written", "deleted", "destroyed", "undeleted", "restored", "deletion period of another version"],
 )
 def test_point_in_time_state_of_a_secret_includes_changes_at_or_before_that_time(secret, versions_by_time):
     assert {time: find_past_state(secret, time, NOW).version for time in versions_by_time} == versions_by_time
 
 
 def test_point_in_time_state_before_the_retained_deletion_history_is_reported_as_incomplete():
-    secret = build_secret(SecretVersion(10), gaps_known_from=30)
+    secret = build_secret(SecretVersion(10), deletions_known_from=30)
     assert find_past_state(secret, 29, NOW) == PastState(problem=UndoProblem.HISTORY_INCOMPLETE)
     assert find_past_state(secret, 30, NOW) == PastState(1)
 

@@ -270,14 +270,14 @@ async def test_members_are_not_changed_while_a_snapshot_is_restored(node, archiv
     assert not node.cluster.membership.is_frozen
 
 
-async def test_cluster_ca_roster_and_members_survive_a_restore(node, archive):
+async def test_cluster_ca_node_records_and_members_survive_a_restore(node, archive):
     view = node.core.components.barrier.view("core/raft/")
     stored_cas = view.get("authorities")
-    await node.cluster.roster.set_non_voter("n7", non_voter=True)
+    await node.cluster.node_records.set_non_voter("n7", non_voter=True)
     await node.request("update", SNAPSHOT, upload=Body(archive))
     assert view.get("authorities") == stored_cas
-    assert node.cluster.roster.find("n7").non_voter
-    assert node.cluster.roster.find("n0").api_address == "http://127.0.0.1:1"
+    assert node.cluster.node_records.find("n7").non_voter
+    assert node.cluster.node_records.find("n0").api_address == "http://127.0.0.1:1"
     assert list(node.store.log.members.voters) == ["n0"]
 
 
@@ -300,7 +300,7 @@ async def test_cached_objects_of_the_previous_state_are_never_served(node):
 
 
 async def test_read_that_spans_a_restore_is_rejected(node, archive, monkeypatch):
-    run = node.cluster.gateway._run
+    run = node.cluster.forwarder._run
     restored = False
 
     async def run_and_restore(request):
@@ -311,7 +311,7 @@ async def test_read_that_spans_a_restore_is_rejected(node, archive, monkeypatch)
             await node.cluster.restorer.restore(Body(archive), is_forced=False)
         return response
 
-    monkeypatch.setattr(node.cluster.gateway, "_run", run_and_restore)
+    monkeypatch.setattr(node.cluster.forwarder, "_run", run_and_restore)
     error = await node.expect_error("read", "cubbyhole/k")
     assert isinstance(error, Unavailable)
     assert "restored during" in error.messages[0]

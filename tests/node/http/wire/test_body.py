@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.wire.body import CHUNK_BYTES_MEAN_MIN, SMALL_CHUNKS_MAX, ChunkedBodyParser, SizedBodyParser
 
 pytestmark = pytest.mark.integration
@@ -46,7 +46,7 @@ def test_content_length_body_split_anywhere_is_parsed(content, data):
 def test_number_of_small_chunks_is_bounded():
     parser = ChunkedBodyParser(1 << 30)
     assert feed_in_segments(parser, encode_chunked(*[b"x"] * (SMALL_CHUNKS_MAX - 1))) == b""
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(HTTPLayerError) as raised:
         feed_in_segments(ChunkedBodyParser(1 << 30), encode_chunked(*[b"x"] * 2 * SMALL_CHUNKS_MAX))
     assert raised.value.status == 400
 
@@ -61,7 +61,7 @@ def test_number_of_normal_sized_chunks_is_unbounded():
 def test_large_chunk_increases_the_number_of_small_chunks_allowed():
     chunks = [bytes(SMALL_CHUNKS_MAX * CHUNK_BYTES_MEAN_MIN), *[b"x"] * (2 * SMALL_CHUNKS_MAX - 3)]
     assert feed_in_segments(ChunkedBodyParser(1 << 30), encode_chunked(*chunks)) == b""
-    with pytest.raises(WireError):
+    with pytest.raises(HTTPLayerError):
         feed_in_segments(ChunkedBodyParser(1 << 30), encode_chunked(*chunks, *[b"x"] * SMALL_CHUNKS_MAX))
 
 
@@ -71,6 +71,6 @@ def test_chunk_size_may_have_leading_zeros():
     assert feed_in_segments(body, b"0000000000000003\r\nabc\r\n" + b"0" * 200 + b"\r\n\r\n") == b""
     assert body.take_all() == b"abc"
     for size, status in ((b"f" * 9, 413), (b"f" * 250, 413), (b"0" * 300, 400), (b"", 400), (b"0x3", 400)):
-        with pytest.raises(WireError) as raised:
+        with pytest.raises(HTTPLayerError) as raised:
             feed_in_segments(ChunkedBodyParser(10), size + b"\r\n")
         assert raised.value.status == status

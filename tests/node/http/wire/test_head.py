@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.harness.edge import FakeCore, edge, message
 
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.wire.head import HeadParser
 from strongroom_node.sdk.errors import RedirectToActive
 
@@ -28,7 +28,7 @@ async def test_unknown_method_is_rejected(verb):
 
 
 def test_non_utf8_vault_header_is_reported_by_name():
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(HTTPLayerError) as raised:
         HeadParser(10).parse(b"GET /v1/a HTTP/1.1\r\nHost: a\r\nX-Vault-Token: \xff\r\n\r\n")
     assert raised.value.messages == ("the header x-vault-token is not UTF-8",)
 
@@ -294,7 +294,7 @@ def test_every_accepted_head_is_parsed_identically_by_aiohttp(heads):
         data = text[: text.index(b"\r\n\r\n") + 4]
         try:
             head = parser.parse(data)
-        except WireError:
+        except HTTPLayerError:
             continue
         target, headers, keeps_alive = parse_with_aiohttp(data.replace(b"HTTP/1.2", b"HTTP/1.1"))
         path = re.sub(r"\Ahttps?://[^/?#]+(?=/)", "", target)

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.harness.edge import message
 
-from strongroom_node.http.errors import WireError
+from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.wire.messages import MessageReader
 
 CHUNKED = b"POST /v1/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
@@ -72,7 +72,7 @@ def test_reader_exposes_the_state_of_an_incomplete_message():
 def test_invalid_or_oversized_message_is_rejected_with_its_status(data, status):
     messages = MessageReader()
     messages.add(data)
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(HTTPLayerError) as raised:
         messages.read_message(150, 100)
     assert raised.value.status == status
 
@@ -123,7 +123,7 @@ def test_request_that_arrives_byte_by_byte_is_not_rejected():
 def test_invalid_start_of_a_request_head_is_rejected_without_waiting_for_more_bytes(data, status, text):
     messages = MessageReader()
     messages.add(data)
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(HTTPLayerError) as raised:
         read_all(messages)
     assert raised.value.status == status
     assert text in str(raised.value)

@@ -8,7 +8,7 @@ from support.harness.namespaces import create_namespaces, request_in
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_node.audit import search
-from strongroom_node.ha.gateway import KIND
+from strongroom_node.ha.forwarder import KIND
 from strongroom_node.namespaces.names import DEPTH_MAX
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.request import Operation

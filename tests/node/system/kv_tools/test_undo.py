@@ -152,7 +152,7 @@ async def test_a_version_that_was_already_destroyed_is_not_reported_as_a_problem
 
 
 async def test_undo_to_a_time_before_the_retained_history_is_reported_as_incomplete(node, monkeypatch):
-    monkeypatch.setattr(record, "GAPS_MAX", 2)
+    monkeypatch.setattr(record, "DELETION_PERIODS_MAX", 2)
     await put(node, "secret/team/db", "value")
     times = []
     for _ in range(3):

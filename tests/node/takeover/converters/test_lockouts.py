@@ -6,7 +6,7 @@ import pytest
 from support.harness.node import START
 from support.takeover.storage import SourceStorage, list_reasons, taken_over
 
-from strongroom_node.identity.carried_lockouts import CarriedLockouts
+from strongroom_node.identity.imported_lockouts import ImportedLockouts
 from strongroom_node.sdk.errors import PermissionDenied
 
 pytestmark = pytest.mark.integration
@@ -43,7 +43,7 @@ async def test_lockouts_apply_until_they_expire_or_are_unlocked(tmp_path):
         assert [await is_locked(node, name, "team/") for name in ("ann", "old")] == [False, True]
 
         await node.request("update", f"sys/locked-users/{accessor}/unlock/Bob")
-        await CarriedLockouts(node.core.store.barrier).delete("root", accessor, "cyd")  # as another active node does
+        await ImportedLockouts(node.core.store.barrier).delete("root", accessor, "cyd")  # as another active node does
         node.time += 200
         await become_active_again(node)
         assert [await is_locked(node, name) for name in ("ann", "bob", "cyd", "eve")] == [True, False, False, False]

@@ -4,10 +4,10 @@ from collections.abc import Iterable
 
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import Keyring
-from strongroom_storage.barrier.root_key_transfer import SUCCESSOR_RECORD_KEY, decrypt_successor_key
+from strongroom_storage.barrier.root_key_transfer import NEW_ROOT_KEY_STORAGE_KEY, decrypt_successor_key
 from strongroom_storage.crypto import frame
 from strongroom_storage.crypto.aead import AEAD
-from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT_KEY, RESERVED
+from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT_KEY, RESERVED_PREFIX
 from strongroom_storage.errors import FrameInvalid, RootKeyInvalid, StoreCorrupt
 
 
@@ -21,14 +21,14 @@ class Thief:
 
     def learn(self, records: Iterable[tuple[bytes, bytes]]) -> None:
         """Decrypt every keyring and successor key in a store's records that the known keys can decrypt."""
-        records = [(key, record) for key, record in records if not key.startswith(RESERVED)]
+        records = [(key, record) for key, record in records if not key.startswith(RESERVED_PREFIX)]
         known = -1
         while known != len(self.roots) + len(self.keys):
             known = len(self.roots) + len(self.keys)
             for key, record in records:
                 if record[FLAGS_OFFSET] == FLAGS_ROOT_KEY:
                     self._open_keyring(key, record[BODY_OFFSET:])
-                elif key == SUCCESSOR_RECORD_KEY:
+                elif key == NEW_ROOT_KEY_STORAGE_KEY:
                     self._open_successor(record[BODY_OFFSET:])
 
     def reads(self, key: bytes, record: bytes) -> bytes | None:

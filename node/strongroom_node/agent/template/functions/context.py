@@ -3,8 +3,8 @@
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from strongroom_node.agent.template.inputs import Inputs
-from strongroom_node.gotemplate import Budget
+from strongroom_node.agent.template.inputs import EvaluationInputs
+from strongroom_node.gotemplate import EvaluationBudget
 from strongroom_node.gotemplate.times import Time
 
 if TYPE_CHECKING:
@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 class FunctionContext:
     """The inputs and the step budget of one evaluation."""
 
-    inputs: Inputs
-    budget: Budget
+    inputs: EvaluationInputs
+    budget: EvaluationBudget
     _regexes: dict[str, "Regex"] = field(default_factory=dict, repr=False)
 
     def read_time(self) -> Time:

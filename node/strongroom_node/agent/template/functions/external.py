@@ -20,7 +20,7 @@ from strongroom_node.agent.template.dependencies import (
     SecretWrite,
 )
 from strongroom_node.agent.template.functions.scratch import Scratch
-from strongroom_node.agent.template.inputs import DependencyValue, Inputs, Options
+from strongroom_node.agent.template.inputs import DependencyValue, EvaluationInputs, TemplateOptions
 from strongroom_node.agent.template.responses import PEMBundle, Secret
 from strongroom_node.gotemplate import Evaluator, Function, FunctionError
 from strongroom_node.gotemplate.signatures import shallow
@@ -59,8 +59,8 @@ class ExternalFunctions:
     def __init__(
         self,
         values: Mapping[Dependency, DependencyValue],
-        inputs: Inputs,
-        options: Options,
+        inputs: EvaluationInputs,
+        options: TemplateOptions,
         evaluator: Evaluator,
     ) -> None:
         self._values = values

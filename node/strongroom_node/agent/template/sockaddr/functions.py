@@ -14,7 +14,16 @@ from strongroom_node.agent.template.sockaddr.addresses import (
     SPECIAL_PURPOSE_RFC,
     InterfaceAddress,
 )
-from strongroom_node.gotemplate import BUILTINS, Budget, Evaluator, Function, FunctionError, MissingKey, Syntax, parse
+from strongroom_node.gotemplate import (
+    BUILTINS,
+    EvaluationBudget,
+    Evaluator,
+    Function,
+    FunctionError,
+    MissingKey,
+    Syntax,
+    parse,
+)
 
 _Predicate = Callable[[InterfaceAddress], bool]
 
@@ -81,7 +90,7 @@ def evaluate_expression(expression: str, addresses: Sequence[InterfaceAddress]) 
         "unique": _drop_adjacent_duplicates,
     }
     tree = parse("{{ " + expression + " }}", functions, syntax=Syntax(is_lenient=True))
-    return Evaluator(tree, functions, Budget(), MissingKey.ERROR).render(host_addresses)
+    return Evaluator(tree, functions, EvaluationBudget(), MissingKey.ERROR).render(host_addresses)
 
 
 def _check_addresses(value: Any) -> _Addresses:
@@ -157,7 +166,7 @@ def _filter(selector: str, values: str, addresses: Any, *, is_included: bool) ->
 def _build_predicates(selector: str, values: str) -> list[_Predicate]:
     match selector.lower():
         case "address" | "name" | "port" as name:
-            regex = Regex(values, Budget())
+            regex = Regex(values, EvaluationBudget())
             return [lambda interface: regex.matches(interface.read_attribute("string" if name == "address" else name))]
         case "flag" | "flags":
             return [_build_flag_predicate(values)]

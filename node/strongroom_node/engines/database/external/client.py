@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeVar
 
 from strongroom_node.engines.database.external import messages
-from strongroom_node.engines.database.external.details import build_details, redact_error
+from strongroom_node.engines.database.external.details import build_connection_details, redact_error
 from strongroom_node.engines.database.records import Config
 from strongroom_node.plugin_host.errors import PluginCallRejected
 from strongroom_node.sdk.connections import Connection
@@ -104,7 +104,7 @@ class ExternalDatabase:
             return (await self._initialize(pending_password, verify=True))[0]
 
     async def _initialize(self, password: str | None, *, verify: bool) -> tuple[PluginChannel, dict[str, Any]]:
-        details = build_details(self.config, password)
+        details = build_connection_details(self.config, password)
         request = messages.Initialization(encode_struct(details), verify)
         channel = await self._open_plugin()
         try:

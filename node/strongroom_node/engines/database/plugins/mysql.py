@@ -32,7 +32,7 @@ from strongroom_node.engines.database.plugins.tls import build_client_context
 from strongroom_node.engines.database.redaction import redact_message
 from strongroom_node.engines.database.statements import MYSQL, Statement, quote_sql
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
-from strongroom_storage.mysql_driver import GuardedConnection
+from strongroom_storage.mysql_driver import TLSEnforcingConnection
 
 # https://mariadb.com/kb/en/mariadb-error-code-reference/
 _UNREACHABLE_CODES: Final = frozenset({1021, 1040, 1053, 1114, 1152, 1290, 1836, 1927, 2003, 2006, 2013, 2014})
@@ -302,7 +302,7 @@ class MySQL:
         """Log in to the first reachable host."""
         mode, tls = _resolve_tls(address.tls, tls)
         for number, (host, port) in enumerate(address.hosts, 1):
-            connection = GuardedConnection(
+            connection = TLSEnforcingConnection(
                 host=host,
                 port=port,
                 unix_socket=host if host.startswith("/") else None,

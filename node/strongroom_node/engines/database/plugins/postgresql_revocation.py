@@ -26,7 +26,7 @@ SESSION_EXIT_TIMEOUT_SECONDS: Final = 2.0
 """How long terminated sessions get to drop their temporary objects and exit."""
 POLL_INTERVAL_SECONDS: Final = 0.01
 LOCK_TIMEOUTS_MAX: Final = 2
-"""After this many lock timeouts, a step skips its remaining statements: other requests wait for the session."""
+"""After this many lock timeouts, a step skips its remaining statements, to free the connection for others."""
 NAME_BYTES_MAX: Final = 63
 MEMBERSHIP_OPTIONS_VERSION_MIN: Final = 16
 """The first PostgreSQL version in which each membership has its own grantor and INHERIT option."""

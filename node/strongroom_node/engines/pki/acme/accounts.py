@@ -9,7 +9,7 @@ from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.engines.pki.acme.quotas import NEW_ACCOUNTS_QUOTA, QUOTAS
 from strongroom_node.engines.pki.acme.records import (
     ACCOUNTS,
-    BINDINGS,
+    EXTERNAL_ACCOUNT_BINDINGS,
     UNUSED_ACCOUNT_TTL_SECONDS,
     ACMEAccount,
     ExternalAccountBinding,
@@ -114,11 +114,11 @@ def _verify_and_consume_eab(tx: Transaction, acme_request: ACMERequest, document
             raise ACMEProblem("externalAccountRequired", "this server requires an external account binding")
         return ""
     eab_id = parse_jws(document).header.get("kid") if isinstance(document, dict) else None
-    binding = BINDINGS.get(tx, eab_id) if isinstance(eab_id, str) and is_id(eab_id) else None
+    binding = EXTERNAL_ACCOUNT_BINDINGS.get(tx, eab_id) if isinstance(eab_id, str) and is_id(eab_id) else None
     if binding is None or binding.directory != acme_request.directory:
         raise ACMEProblem("unauthorized", "external account binding not found for this directory")
     verify_eab(document, binding.secret, acme_request.key, f"{acme_request.base_url}/new-account")
-    BINDINGS.put(tx, str(eab_id), binding, None)
+    EXTERNAL_ACCOUNT_BINDINGS.put(tx, str(eab_id), binding, None)
     return str(eab_id)
 
 
@@ -184,7 +184,7 @@ async def create_eab(engine: PKIEngine, request: Request) -> Response | None:
     binding = ExternalAccountBinding(secret=secret, directory=directory, created=engine.now())
     eab_id = random_base62(ID_CHARACTERS)
     with engine.view.transaction() as tx:
-        BINDINGS.put(tx, eab_id, None, binding)
+        EXTERNAL_ACCOUNT_BINDINGS.put(tx, eab_id, None, binding)
     await tx.commit()
     return Response(
         data={
@@ -208,8 +208,12 @@ def _list_eab_warnings(engine: PKIEngine) -> list[str]:
 
 async def list_eabs(engine: PKIEngine, request: Request) -> Response | None:
     """List the EABs that have not been used."""
-    eab_ids = BINDINGS.names(engine.view, *request.page)
-    bindings = {eab_id: binding for eab_id in eab_ids if (binding := BINDINGS.get(engine.view, eab_id)) is not None}
+    eab_ids = EXTERNAL_ACCOUNT_BINDINGS.names(engine.view, *request.page)
+    bindings = {
+        eab_id: binding
+        for eab_id in eab_ids
+        if (binding := EXTERNAL_ACCOUNT_BINDINGS.get(engine.view, eab_id)) is not None
+    }
     return listing(
         eab_ids,
         {

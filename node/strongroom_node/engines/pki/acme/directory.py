@@ -7,7 +7,13 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.pki.acme import accounts, authorizations, management, orders, revocation
-from strongroom_node.engines.pki.acme.records import BINDINGS, CONFIG, EAB_POLICIES, Config, load_acme_config
+from strongroom_node.engines.pki.acme.records import (
+    CONFIG,
+    EAB_POLICIES,
+    EXTERNAL_ACCOUNT_BINDINGS,
+    Config,
+    load_acme_config,
+)
 from strongroom_node.engines.pki.acme.service import (
     NONCE_KEY_BYTES,
     NONCE_KEY_PATH,
@@ -249,7 +255,7 @@ PATHS = (
     Path(
         "eab/{name}",
         fields={"name": Text("ID of the binding.")},
-        delete=BINDINGS.delete,
+        delete=EXTERNAL_ACCOUNT_BINDINGS.delete,
         help="Delete an external account binding.",
         title="Delete a binding",
     ),

@@ -36,7 +36,7 @@ from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.role_policy import CertificateRequest
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.keypair import ExternalKey, encode_public_der
-from strongroom_node.engines.pki.x509.name_syntax import canonicalize_ip_address, is_host
+from strongroom_node.engines.pki.x509.name_syntax import canonicalize_ip_address, is_hostname
 from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.engines.pki.x509.template import ApprovedRequest
 from strongroom_node.engines.pki.x509.validity import (
@@ -122,7 +122,7 @@ def _parse_identifiers(data: dict[str, Any]) -> tuple[Identifier, ...]:
         if not isinstance(kind, str) or kind not in {"dns", "ip"}:
             raise ACMEProblem("unsupportedIdentifier", "identifiers must be of type dns or ip")
         address = canonicalize_ip_address(value) if isinstance(value, str) else ""
-        if not isinstance(value, str) or not (address if kind == "ip" else is_host(value) and not address):
+        if not isinstance(value, str) or not (address if kind == "ip" else is_hostname(value) and not address):
             raise ACMEProblem(
                 "rejectedIdentifier", f"an identifier is not a valid {'address' if kind == 'ip' else 'host name'}"
             )

@@ -123,7 +123,7 @@ class Authorization(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 
 CONFIG: Final = Records("config/acme", Config)
 ACCOUNTS: Final = Records("acme/account/", ACMEAccount)
-BINDINGS: Final = Records("acme/binding/", ExternalAccountBinding)
+EXTERNAL_ACCOUNT_BINDINGS: Final = Records("acme/binding/", ExternalAccountBinding)
 AUTHORIZATIONS: Final = Records("acme/authorization/", Authorization)
 ORDERS: Final = Records("acme/order/", Order)
 """Keyed by `<account>/<order>`."""

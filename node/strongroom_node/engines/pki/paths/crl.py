@@ -17,7 +17,7 @@ from strongroom_node.engines.pki.crl_publisher import (
 )
 from strongroom_node.engines.pki.engine import CRL_CONFIG, DEFAULT_CRL_CONFIG, PKIEngine
 from strongroom_node.engines.pki.ignored_settings import list_ignored_setting_warnings
-from strongroom_node.engines.pki.records import CRLConfig, CRLHead
+from strongroom_node.engines.pki.records import CRLConfig, CRLManifest
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError, Unavailable
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
@@ -44,7 +44,7 @@ def _resolve_ca_id(engine: PKIEngine, request: Request) -> str:
     return engine.get_issuer(engine.find_issuer(reference)).ca_id
 
 
-def _compute_crl_size(head: CRLHead) -> int:
+def _compute_crl_size(head: CRLManifest) -> int:
     entries_size = 0 if head.is_disabled else sum(size for _, size in head.parts)
     return len(head.header) + entries_size + len(head.trailer)
 
@@ -52,7 +52,7 @@ def _compute_crl_size(head: CRLHead) -> int:
 class _CRLStream:
     """A large CRL, streamed from its stored chunks ("parts"). Parts are append-only, but a rebuild may delete them."""
 
-    def __init__(self, engine: PKIEngine, ca_id: str, head: CRLHead) -> None:
+    def __init__(self, engine: PKIEngine, ca_id: str, head: CRLManifest) -> None:
         self._bytes_left = _compute_crl_size(head)
         self._chunks = iter_crl_chunks(engine, ca_id, head)
 

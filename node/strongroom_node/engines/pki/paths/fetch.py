@@ -128,7 +128,7 @@ async def read_certificate_pem(engine: PKIEngine, request: Request) -> Response 
 
 async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate and chain in a JSON response."""
-    issuer_id = engine.find_issuer_to_read(request.fields["issuer_ref"])
+    issuer_id = engine.find_issuer_or_raise_500(request.fields["issuer_ref"])
     issuer = engine.get_issuer(issuer_id)
     chain = [pem + "\n" for pem in format_chain(engine, issuer)]
     return Response(
@@ -143,13 +143,13 @@ async def read_issuer_json(engine: PKIEngine, request: Request) -> Response | No
 
 async def read_issuer_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate in DER."""
-    pem = engine.get_issuer(engine.find_issuer_to_read(request.fields["issuer_ref"])).pem
+    pem = engine.get_issuer(engine.find_issuer_or_raise_500(request.fields["issuer_ref"])).pem
     return build_conditional_response(engine, request, pem, lambda: _build_raw_response(pem, DER_CONTENT_TYPE))
 
 
 async def read_issuer_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer's certificate in PEM."""
-    pem = engine.get_issuer(engine.find_issuer_to_read(request.fields["issuer_ref"])).pem
+    pem = engine.get_issuer(engine.find_issuer_or_raise_500(request.fields["issuer_ref"])).pem
     return build_conditional_response(engine, request, pem, lambda: _build_raw_response(pem, PEM_CONTENT_TYPE))
 
 

@@ -35,7 +35,7 @@ from strongroom_node.engines.pki.paths.keys import generate_private_key
 from strongroom_node.engines.pki.paths.revoke import LEASE
 from strongroom_node.engines.pki.paths.topics import TOPICS
 from strongroom_node.engines.pki.records import Role
-from strongroom_node.engines.pki.role_policy import is_expensive
+from strongroom_node.engines.pki.role_policy import is_expensive_to_evaluate
 from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.extensions import decode_basic_constraints
@@ -214,7 +214,7 @@ async def _issue_certificate(
         key = await generate_private_key(engine, KeySpec(role.key_type, role.key_bits))
     else:
         key = csr
-    if csr is None or is_expensive(role, cert_request):
+    if csr is None or is_expensive_to_evaluate(role, cert_request):
         # The issuer may have been revoked in the meantime.
         signing_issuer = resolve_signing_issuer(engine, signing_issuer.issuer_id)
     steps = _sign_and_build_response_data(

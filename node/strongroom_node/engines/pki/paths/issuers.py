@@ -75,7 +75,7 @@ def describe_issuer(engine: PKIEngine, issuer_id: str) -> dict[str, Any]:
 
 async def read(engine: PKIEngine, request: Request) -> Response | None:
     """Return an issuer with its settings."""
-    issuer_id = engine.find_issuer_to_read(request.fields["issuer_ref"])
+    issuer_id = engine.find_issuer_or_raise_500(request.fields["issuer_ref"])
     return Response(data=describe_issuer(engine, issuer_id))
 
 
@@ -202,8 +202,8 @@ async def delete_root(engine: PKIEngine, _request: Request) -> Response | None:
         for prefix, path in ((ISSUER_PREFIX, ISSUER_DIRECTORY), (KEY_PREFIX, KEY_DIRECTORY)):
             for record_id in load_directory(tx, path).names:
                 tx.delete(prefix + record_id)
-            follows_latest = load_directory(tx, path).follows_latest
-            tx.put(path, records.encode(NameDirectory(follows_latest=follows_latest)))
+            default_follows_latest_issuer = load_directory(tx, path).default_follows_latest_issuer
+            tx.put(path, records.encode(NameDirectory(default_follows_latest_issuer=default_follows_latest_issuer)))
     await tx.commit()
     return None
 
@@ -233,7 +233,9 @@ async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
 
 
 def _describe_config(directory: NameDirectory) -> Response:
-    return Response(data={"default": directory.default, "default_follows_latest_issuer": directory.follows_latest})
+    return Response(
+        data={"default": directory.default, "default_follows_latest_issuer": directory.default_follows_latest_issuer}
+    )
 
 
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
@@ -246,8 +248,12 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
             raise BadRequest(
                 f"Error resolving issuer reference: unable to find PKI issuer for reference: {reference[:64]}"
             )
-        follows_latest = request.get("default_follows_latest_issuer", directory.follows_latest)
-        directory = msgspec.structs.replace(directory, default=issuer_id, follows_latest=follows_latest)
+        default_follows_latest_issuer = request.get(
+            "default_follows_latest_issuer", directory.default_follows_latest_issuer
+        )
+        directory = msgspec.structs.replace(
+            directory, default=issuer_id, default_follows_latest_issuer=default_follows_latest_issuer
+        )
         tx.put(ISSUER_DIRECTORY, records.encode(directory))
     await tx.commit()
     response = _describe_config(directory)

@@ -10,7 +10,7 @@ from strongroom_node.engines.pki.crl_publisher import REVOKED_PREFIX
 from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, PKIEngine
 from strongroom_node.engines.pki.inventory import EXPIRY_INDEX, NAME_INDEX, build_name_prefix, extract_indexed_names
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
-from strongroom_node.engines.pki.x509.name_syntax import is_host, parse_ip_address
+from strongroom_node.engines.pki.x509.name_syntax import is_hostname, parse_ip_address
 from strongroom_node.engines.pki.x509.serials import (
     MINUTE_PREFIX_DIGITS,
     format_serial,
@@ -155,7 +155,7 @@ def _scan_index(engine: PKIEngine, request: Request, now: int) -> Iterator[str]:
     prefix = EXPIRY_INDEX.rstrip("/")
     if request.has("name"):
         name = request.fields["name"].lower().rstrip(".")
-        if parse_ip_address(name) is None and not is_host(name):
+        if parse_ip_address(name) is None and not is_hostname(name):
             raise BadRequest("name is neither a host name nor an IP address")
         prefix = NAME_INDEX + build_name_prefix(name)
     else:

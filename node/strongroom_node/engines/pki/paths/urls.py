@@ -95,14 +95,17 @@ def _update_cluster(before: ClusterURLs | None, request: Request) -> ClusterURLs
         if url and not is_url(url):
             raise BadRequest(f"invalid, non-URL {name} given to cluster: {url[:200]}")
     before = before or ClusterURLs()
-    original_urls = before.as_written | {name: request.fields[name] for name in changes}
+    original_urls = before.urls_with_trailing_slash | {name: request.fields[name] for name in changes}
     return apply_request_fields(
-        before, request, **changes, as_written={name: url for name, url in original_urls.items() if url[-1:] == "/"}
+        before,
+        request,
+        **changes,
+        urls_with_trailing_slash={name: url for name, url in original_urls.items() if url[-1:] == "/"},
     )
 
 
 def _describe_cluster(cluster: ClusterURLs) -> dict[str, str]:
-    return {"path": cluster.path, "aia_path": cluster.aia_path, **cluster.as_written}
+    return {"path": cluster.path, "aia_path": cluster.aia_path, **cluster.urls_with_trailing_slash}
 
 
 FIELDS: Final[dict[str, Field]] = {

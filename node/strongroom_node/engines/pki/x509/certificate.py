@@ -25,7 +25,7 @@ from strongroom_node.engines.pki.x509.verification import (
     SignatureInvalid,
     decode_key_algorithm,
     load_public_key,
-    split_signed,
+    parse_signed_data,
     verify_signature,
 )
 
@@ -46,7 +46,7 @@ class ParsedCertificate:
     def __init__(self, data: bytes) -> None:
         """Split a stored certificate into its fields. Use `parse_certificate` for untrusted input."""
         self.der = data
-        self._signed_data = split_signed(data, "the certificate")
+        self._signed_data = parse_signed_data(data, "the certificate")
         fields = der.unpack_sequence(self._signed_data.body, "the certificate", None)
         if fields[0].tag == _VERSION_TAG:
             del fields[0]

@@ -21,7 +21,7 @@ from strongroom_node.engines.pki.x509.subjects import DistinguishedName
 from strongroom_node.engines.pki.x509.verification import (
     SignatureInvalid,
     load_public_key,
-    split_signed,
+    parse_signed_data,
     verify_signature,
 )
 from strongroom_node.sdk.errors import BadRequest
@@ -54,7 +54,7 @@ def parse_csr(text: str) -> Steps[CSR]:
         raise BadRequest(f"the csr is larger than {CSR_BYTES_MAX} bytes")
     block = select_block(text, "csr", CSR_LABELS, "csr contains no data")
     try:
-        signed = split_signed(block.der, "the CSR")
+        signed = parse_signed_data(block.der, "the CSR")
         _, name, key_info, *attributes = der.unpack_sequence(
             signed.body, "the CSR", der.INTEGER, der.SEQUENCE, der.SEQUENCE
         )

@@ -11,7 +11,7 @@ import msgspec
 _LABEL: Final = r"[A-Za-z0-9]+(?:-+[A-Za-z0-9]+)*"
 _HOST: Final = re.compile(rf"(?:\*\.)?{_LABEL}(?:\.{_LABEL})*\.?")
 _CACHED_HOSTS_MAX: Final = 256
-"""Size of the `is_host` cache. A name is checked up to four times while a certificate is issued and indexed."""
+"""Size of the `is_hostname` cache. A name is checked up to four times while a certificate is issued and indexed."""
 _WILDCARD_LABEL: Final = re.compile(rf"(?:{_LABEL})?\*(?:{_LABEL})?")
 _ATOM: Final = r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~-]+"
 _MAILBOX: Final = re.compile(rf'(?:{_ATOM}(?:\.{_ATOM})*|"(?:[ !#-\[\]-~]|\\[ -~])+")@[\w-]+(?:\.[\w-]+)*', re.ASCII)
@@ -81,7 +81,7 @@ def to_ascii(text: str) -> str:
     return text
 
 
-def is_host(text: str) -> bool:
+def is_hostname(text: str) -> bool:
     """Return whether the text is an ASCII host name, optionally with a leading `*.`."""
     return len(text) <= HOST_CHARACTERS_MAX and _is_host(text)
 
@@ -92,10 +92,10 @@ def _is_host(text: str) -> bool:
 
 
 def is_nonstandard_host(text: str, *, allow_underscore: bool) -> bool:
-    """Like `is_host`, but also accept a partial wildcard (`web*.example.com`) and, optionally, underscores."""
+    """Like `is_hostname`, but also accept a partial wildcard (`web*.example.com`) and, optionally, underscores."""
     normalized = text.replace("_", "x") if allow_underscore else text
     label, _, parent = normalized.partition(".")
-    return is_host(normalized) or (is_wildcard_label(label) and "*" not in parent and is_host(parent))
+    return is_hostname(normalized) or (is_wildcard_label(label) and "*" not in parent and is_hostname(parent))
 
 
 def is_mailbox(text: str) -> bool:

@@ -73,7 +73,7 @@ class SignedData(NamedTuple):
     signature: bytes
 
 
-def split_signed(data: bytes, description: str) -> SignedData:
+def parse_signed_data(data: bytes, description: str) -> SignedData:
     """Split a CSR or a certificate into its signed body, algorithm and signature. Raises DERInvalid."""
     parts = der.split_elements(der.decode(data, der.SEQUENCE, description), description)
     if [part.tag for part in parts] != [der.SEQUENCE, der.SEQUENCE, der.BIT_STRING]:

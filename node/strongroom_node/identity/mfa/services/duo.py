@@ -15,8 +15,8 @@ from strongroom_node.identity.mfa.records import DuoSettings
 from strongroom_node.identity.mfa.services.service import (
     PUSH_APPROVAL_TIMEOUT_SECONDS,
     FactorRejected,
+    MFAServiceUser,
     ServiceEnvironment,
-    ServiceUser,
     get_nested,
     require_success,
 )
@@ -25,7 +25,7 @@ _PREAUTH_PATH: Final = "/auth/v2/preauth"
 _AUTH_PATH: Final = "/auth/v2/auth"
 
 
-async def confirm(environment: ServiceEnvironment, settings: DuoSettings, caller: ServiceUser) -> None:
+async def confirm(environment: ServiceEnvironment, settings: DuoSettings, caller: MFAServiceUser) -> None:
     """Run Duo's preauth check, then authenticate the user by push or passcode if Duo requires it."""
     user_fields = {"username": caller.username}
     preauth_result = get_nested(

@@ -12,8 +12,8 @@ from strongroom_node.identity.mfa.records import OktaSettings
 from strongroom_node.identity.mfa.services.service import (
     PUSH_APPROVAL_TIMEOUT_SECONDS,
     FactorRejected,
+    MFAServiceUser,
     ServiceEnvironment,
-    ServiceUser,
     get_nested,
     require_success,
 )
@@ -23,7 +23,7 @@ _POLL_INTERVAL_SECONDS: Final = 1.0
 _NOT_FOUND: Final = 404
 
 
-async def confirm(environment: ServiceEnvironment, settings: OktaSettings, caller: ServiceUser) -> None:
+async def confirm(environment: ServiceEnvironment, settings: OktaSettings, caller: MFAServiceUser) -> None:
     """Send a push notification to the user's device and poll for the result."""
     user_id = await _fetch_user_id(environment, settings, caller.username)
     factors = await _call_api(environment, settings, "GET", f"users/{user_id}/factors")

@@ -42,7 +42,7 @@ class ServiceEnvironment:
 
 
 @dataclass(frozen=True, slots=True)
-class ServiceUser:
+class MFAServiceUser:
     """The username at the service, the client address, and the passcode if one was entered."""
 
     username: str
@@ -53,7 +53,7 @@ class ServiceUser:
 class FactorValidator(Protocol):
     """A function that validates a second factor with an external service."""
 
-    async def __call__(self, environment: ServiceEnvironment, settings: Any, caller: ServiceUser) -> None:
+    async def __call__(self, environment: ServiceEnvironment, settings: Any, caller: MFAServiceUser) -> None:
         """Return if the service approves the login, and raise FactorRejected if it does not.
 
         Raises WebRequestFailed if the service is unreachable or its response is invalid.

@@ -26,7 +26,7 @@ _ACCESSOR_PREFIXES: Final = {_SHARED_PREFIX: "accessor/", _LOCAL_PREFIX: "access
 
 
 def convert(mount: SourceMount) -> None:
-    """Convert each role, and then its secret IDs if the role was carried (converted and stored)."""
+    """Convert each role, and then its secret IDs if the role was converted."""
     mixed_case_names = _read_mixed_case_names(mount)
     salt = b"" if (salt_record := mount.get("salt")) is None else salt_record.peek()
     has_unreadable_roles = False

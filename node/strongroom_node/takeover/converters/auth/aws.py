@@ -19,7 +19,14 @@ from strongroom_node.auth.aws.engine import (
     STSRoleConfig,
     validate_account_number,
 )
-from strongroom_node.auth.aws.lists import ACCESS_LIST, DENY_LIST, TIDY_CONFIGS, ListEntry, TidyConfig, put_entry
+from strongroom_node.auth.aws.lists import (
+    ACCESS_LIST,
+    DENY_LIST,
+    TIDY_CONFIGS,
+    AccessOrDenyListEntry,
+    TidyConfig,
+    put_entry,
+)
 from strongroom_node.sdk.parsing.durations import parse_duration
 from strongroom_node.sdk.parsing.encoding import decode_base64
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
@@ -145,8 +152,8 @@ def _read_instance_constraints(fields: JSONFields) -> dict[str, tuple[str, ...]]
     return constraints
 
 
-def _read_list_entry(fields: JSONFields) -> ListEntry:
-    return ListEntry(
+def _read_list_entry(fields: JSONFields) -> AccessOrDenyListEntry:
+    return AccessOrDenyListEntry(
         created=fields.time("creation_time"),
         expires=fields.time("expiration_time"),
         updated=fields.time("last_updated_time"),

@@ -9,7 +9,7 @@ from strongroom_node.auth.cert.login import KEY_IDS_FIELD, PUBLIC_KEY_HASH_FIELD
 from strongroom_node.auth.cert.records import CONFIG, CRLS, ROLES, Config, Role, StoredCRL, encode_serial
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
-from strongroom_node.takeover.converters.auth.token_fields import GO_NAMES, read_token_params
+from strongroom_node.takeover.converters.auth.token_fields import GO_STRUCT_FIELD_NAMES, read_token_params
 from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -52,7 +52,7 @@ def _read_config(item: Item, fields: JSONFields) -> Config:
 
 
 def _read_role(_item: Item, fields: JSONFields) -> Role:
-    token = read_token_params(fields, stored_as=GO_NAMES)
+    token = read_token_params(fields, stored_as=GO_STRUCT_FIELD_NAMES)
     retries = fields.integer("OcspMaxRetries") if fields.has("OcspMaxRetries") else None
     request = build_request_from_record(
         fields, roles.PATHS, "certs/{name}", stored_as=_ROLE_FIELDS, ocsp_max_retries=retries

@@ -9,7 +9,7 @@ from strongroom_node.takeover.converters.core.mounts import TOKEN_TYPES
 from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 
-GO_NAMES: Final = {
+GO_STRUCT_FIELD_NAMES: Final = {
     "bound_cidrs": "BoundCIDRs",
     "max_ttl": "MaxTTL",
     "period": "Period",

@@ -6,7 +6,7 @@ from strongroom_node.auth.userpass.engine import USERS, User, validate_username
 from strongroom_node.auth.userpass.passwords import COST_MAX, hash_password, validate_hash, validate_password
 from strongroom_node.takeover.context import MountConverter, SourceMount
 from strongroom_node.takeover.converters.auth.records import convert_records
-from strongroom_node.takeover.converters.auth.token_fields import GO_NAMES, read_token_params
+from strongroom_node.takeover.converters.auth.token_fields import GO_STRUCT_FIELD_NAMES, read_token_params
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -18,7 +18,7 @@ def convert(mount: SourceMount) -> None:
 
 
 def _read_user(_item: Item, fields: JSONFields) -> User:
-    token = read_token_params(fields, stored_as=GO_NAMES)
+    token = read_token_params(fields, stored_as=GO_STRUCT_FIELD_NAMES)
     password = fields.text("Password")  # Vault before 0.2 stored the password itself
     if password_hash := fields.data("PasswordHash"):
         with omit_on_error(f"its password hash is not bcrypt with a cost of at most {COST_MAX}"):

@@ -16,7 +16,7 @@ _SOURCE_PREFIX: Final = "sys/external-keys/"
 
 
 def convert_external_keys(namespace: SourceNamespace) -> None:
-    """Convert each configuration, and then its keys if the configuration was carried (converted and stored).
+    """Convert each configuration, and then its keys if the configuration was converted.
 
     Call this after the omitted mounts have been removed from the mount table, so that their grants are dropped.
     """

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from strongroom_node.identity.carried_lockouts import CarriedLockout, CarriedLockouts
+from strongroom_node.identity.imported_lockouts import ImportedLockout, ImportedLockouts
 from strongroom_node.identity.lockout import resolve_lockout_settings
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.errors import Obsolete
@@ -12,7 +12,7 @@ from strongroom_node.takeover.formats.compression import decompress
 def convert_lockouts(namespace: SourceNamespace) -> None:
     """Migrate the lockouts that have not expired. Each source record holds the time of the last failed login."""
     conversion = namespace.conversion
-    lockouts = CarriedLockouts(conversion.target.barrier)
+    lockouts = ImportedLockouts(conversion.target.barrier)
     for record in namespace.scan("core/login/lockedUsers/"):
         accessor, _, alias = record.name.removeprefix(f"{namespace.namespace.id}/").partition("/")
         mount = namespace.mounts_by_accessor.get(accessor)
@@ -24,4 +24,4 @@ def convert_lockouts(namespace: SourceNamespace) -> None:
             locked_until = failed_at + resolve_lockout_settings(conversion.config.user_lockout, mount.entry).duration
             if locked_until <= conversion.now:
                 raise Obsolete
-            lockouts.put(item.tx, CarriedLockout(namespace.namespace.id, accessor, alias, locked_until))
+            lockouts.put(item.tx, ImportedLockout(namespace.namespace.id, accessor, alias, locked_until))

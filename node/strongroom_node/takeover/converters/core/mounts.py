@@ -1,6 +1,6 @@
 """Convert the mount tables, and run the converter for each mount's type.
 
-A mount is *carried* (migrated), *obsolete* (not needed here) or *omitted* (not migrated, and listed in the report).
+A mount is *converted*, *obsolete* (not needed here) or *omitted* (not migrated, and listed in the report).
 """
 
 from collections.abc import Iterator
@@ -47,7 +47,7 @@ _INEFFECTIVE_SETTINGS: Final = ("allowed_managed_keys", "delegated_auth_accessor
 
 
 def convert_mount_tables(namespace: SourceNamespace) -> None:
-    """Write the entries of the mounts that can be carried, and list all mounts in `namespace.mounts`."""
+    """Write the entries of the mounts that can be converted, and list all mounts in `namespace.mounts`."""
     for key, is_auth in _IS_AUTH_BY_TABLE.items():
         for record, fields in _iter_entries(namespace, key):
             try:
@@ -71,7 +71,7 @@ def _iter_entries(namespace: SourceNamespace, key: str) -> Iterator[tuple[Record
             entries = [JSONFields(entry) for entry in document.raw("entries") or ()] if record is table else [document]
         except Omitted as error:
             raise TakeoverFailed(f"the mount table {escape_path(record.key)} is corrupt: {error}") from error
-        namespace.store.set_outcome(record.number, Outcome.CARRIED)
+        namespace.store.set_outcome(record.number, Outcome.CONVERTED)
         yield from ((record, entry) for entry in entries)
 
 
@@ -189,7 +189,7 @@ def _report_ineffective_settings(item: Item, fields: JSONFields) -> None:
 
 
 def _require_supported(mount: SourceMount, fields: JSONFields) -> None:
-    """Raise Omitted or Obsolete unless the mount can be carried."""
+    """Raise Omitted or Obsolete unless the mount can be converted."""
     entry = mount.entry
     if entry.type == "agent_registry" and not mount.store.has_records(mount.prefix):
         raise Obsolete  # Vault 2.0 mounts it in every cluster

@@ -13,7 +13,7 @@ from strongroom_node.core.mounts.external import (
     KINDS,
     Executable,
     ExternalCatalog,
-    Registration,
+    PluginRegistration,
     is_builtin_version,
     is_valid_name,
     normalize_version,
@@ -85,14 +85,14 @@ def _convert_executable(conversion: Conversion, item: Item, fields: JSONFields) 
         item.report_change(f"it cannot run until plugin_directory has {requirement}")
 
 
-def _add_version(version: str, executable: Executable, registration: Registration) -> Registration:
+def _add_version(version: str, executable: Executable, registration: PluginRegistration) -> PluginRegistration:
     return replace(registration, versions={**registration.versions, version: executable})
 
 
 def _convert_pinned_version(conversion: Conversion, item: Item, fields: JSONFields) -> None:
     kind, name, version = _read_kind_name_version(fields)
 
-    def pin(registration: Registration) -> Registration:
+    def pin(registration: PluginRegistration) -> PluginRegistration:
         if version not in registration.versions:
             raise Omitted("its version is not in the catalog")
         return replace(registration, pinned_version=version)
@@ -126,10 +126,10 @@ def prepare_external_plugin(
     conversion = namespace.conversion
     catalog = _get_catalog(conversion)
     version = "" if is_builtin_version(version) else version
-    registration = catalog.get(kind, name) or Registration()
+    registration = catalog.get(kind, name) or PluginRegistration()
     path = f"sys/plugins/catalog/{kind}/{name}"
 
-    def update(change: Callable[[Registration], Registration], reason: str) -> None:
+    def update(change: Callable[[PluginRegistration], PluginRegistration], reason: str) -> None:
         conversion.run(catalog.update(kind, name, change))
         conversion.report.add_change(path, reason)
 

@@ -1,6 +1,6 @@
 """ACL policies and password policies."""
 
-from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT, IMMUTABLE
+from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT, IMMUTABLE_POLICIES
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.errors import Omitted, omit_on_error
@@ -11,7 +11,7 @@ from strongroom_node.takeover.items import Item
 def convert_policies(namespace: SourceNamespace) -> None:
     """Convert the policies. One that cannot be converted becomes deny-all, because it may have had a `deny` rule."""
     policies = namespace.components.policies
-    namespace.discard(*(f"sys/policy/{name}" for name in IMMUTABLE))
+    namespace.discard(*(f"sys/policy/{name}" for name in IMMUTABLE_POLICIES))
     with namespace.item("sys/policies/acl/default") as item:
         policies.put_in_transaction(item.tx, "default", DEFAULT_TEXT)
     for record in namespace.scan("sys/policy/"):

@@ -46,7 +46,7 @@ def _read_config(fields: JSONFields) -> QuotaConfig:
 
 def _read_rule(namespace: SourceNamespace, name: str, fields: JSONFields) -> RateLimit:
     fields.ignore("id", "name", "type")
-    fields.ignore_default("group_by", "ip")
+    fields.ignore_if_default("group_by", "ip")
     namespace_path = fields.text("namespace_path")
     prefix = "" if namespace_path == "root" else namespace_path
     with omit_on_error("its namespace or mount is missing or omitted"):

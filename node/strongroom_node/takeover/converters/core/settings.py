@@ -99,6 +99,6 @@ def _convert_autopilot(namespace: SourceNamespace) -> None:
             min_quorum=fields.integer("min_quorum"),
             trailing_entries_max=fields.integer("max_trailing_logs") or defaults.trailing_entries_max,
         )
-        if reason := config.find_error():
+        if reason := config.find_validation_error():
             raise Omitted(reason)
         put_autopilot_config(item.tx, namespace.components.barrier, config)

@@ -125,7 +125,7 @@ def _read_body(mount: SourceMount, key: str, number: int) -> bytes:
     version = ProtobufFields(data_record.peek())
     body = version.data(1)
     version.ignore(2, 3)  # copies of the times in the metadata
-    if any(version.iter_unread()):
+    if any(version.iter_unread_fields()):
         raise Omitted(f"version {number} has fields that are not supported")
     return _validate_body(body)
 
@@ -168,7 +168,8 @@ def _read_metadata(fields: ProtobufFields, versions: dict[int, ProtobufFields], 
         custom_metadata=custom or None,
         authors={key: _decode_author(encoded) for encoded, key in authors.items()},
         updated_by=updated_by,
-        gaps_known_from=now,  # the source does not record past deletions, so undo cannot go back before the takeover
+        # The source does not record past deletions, so undo cannot go back before the takeover.
+        deletions_known_from=now,
     )
 
 

@@ -4,7 +4,7 @@ import hashlib
 from typing import Final
 
 from strongroom_node.engines.ssh.ca import import_key_pair
-from strongroom_node.engines.ssh.engine import ROLES, ZERO_ADDRESS, OTPRole, SigningRole
+from strongroom_node.engines.ssh.engine import ROLES, ZERO_ADDRESS_ROLES, OTPRole, SigningRole
 from strongroom_node.engines.ssh.issuer_store import (
     DEFAULT_REFERENCE,
     StoredCA,
@@ -15,7 +15,7 @@ from strongroom_node.engines.ssh.issuer_store import (
     put_issuer,
 )
 from strongroom_node.engines.ssh.issuers import validate_issuer_name
-from strongroom_node.engines.ssh.otp import SECRET, OTPRecord, build_otp_path, put_otp
+from strongroom_node.engines.ssh.otp import OTP_SECRET_TYPE, OTPRecord, build_otp_path, put_otp
 from strongroom_node.engines.ssh.roles import PORT_DEFAULT, validate_otp_role, validate_signing_role
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
 from strongroom_node.takeover.converters.structs import read_struct
@@ -45,7 +45,7 @@ def convert(mount: SourceMount) -> None:
         with mount.item("config/zeroaddress") as item:
             names = item.read_json(zero_address).texts("roles")
             otp_roles = tuple(name for name in names if isinstance(ROLES.get(item.tx, name), OTPRole))
-            ZERO_ADDRESS.put(item.tx, "", None, otp_roles or None)
+            ZERO_ADDRESS_ROLES.put(item.tx, "", None, otp_roles or None)
     # An OTP is discarded unless `convert_lease` converts its lease, because only the lease holds the plaintext OTP.
     mount.discard("otp/", "salt", "config/migrationLog", *_CA_KEY_PATHS, *_CA_KEY_PATHS.values())
 
@@ -126,8 +126,8 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     record = mount.get("otp/" + hashlib.sha256(mount.require("salt").peek() + password.encode()).hexdigest())
     if record is not None and lease.expire_time > mount.conversion.now:
         put_otp(item.tx.at(mount.view), path, read_struct(item.track(JSONFields.decode(record.peek())), OTPRecord))
-        item.defer(lambda _tx: mount.store.set_outcome(record.number, Outcome.CARRIED))
-    return ConvertedLease(SECRET.name, {"record": path})
+        item.defer(lambda _tx: mount.store.set_outcome(record.number, Outcome.CONVERTED))
+    return ConvertedLease(OTP_SECRET_TYPE.name, {"record": path})
 
 
 CONVERTER: Final = MountConverter(convert, convert_lease=convert_lease)

@@ -1,4 +1,4 @@
-"""Converts the keys of a TOTP engine from a Vault or OpenBao backup. An item is *carried* if it was converted."""
+"""Converts the keys of a TOTP engine from a Vault or OpenBao backup."""
 
 from typing import Final
 

@@ -36,17 +36,17 @@ def require_readable(record: Record) -> Iterator[None]:
 
 
 def unpack_bucket(mount: SourceMount, record: Record) -> dict[str, ProtobufFields]:
-    """Return a bucket's protobuf messages by ID, and mark the bucket as carried (converted). Raises FormatInvalid."""
+    """Return a bucket's protobuf messages by ID, and mark the bucket as converted. Raises FormatInvalid."""
     bucket = ProtobufFields(decompress(record.peek()))
     bucket.ignore(1)
     messages = {}
     for entry in bucket.messages(2):
         entry.message(2).ignore(1)  # the URL of the message's type
         messages[entry.text(1)] = ProtobufFields(entry.message(2).data(2))
-    if any(bucket.iter_unread()):
+    if any(bucket.iter_unread_fields()):
         raise FormatInvalid("the bucket has an unknown layout")
     if not record.outcome:
-        mount.store.set_outcome(record.number, Outcome.CARRIED)
+        mount.store.set_outcome(record.number, Outcome.CONVERTED)
     return messages
 
 
@@ -58,7 +58,7 @@ def find_record_namespace(namespace: SourceNamespace, namespace_id: str) -> Sour
     return namespace.conversion.namespaces.get(namespace_id) if namespace_id else namespace
 
 
-def list_lineage(namespace: SourceNamespace) -> list[SourceNamespace]:
+def list_namespace_and_ancestors(namespace: SourceNamespace) -> list[SourceNamespace]:
     """Return a namespace and its ancestors, nearest first."""
     conversion = namespace.conversion
     lineage = [namespace]

@@ -1,6 +1,6 @@
 """Convert entities with their aliases.
 
-An entity is *carried* if it is converted, and *omitted* if it cannot be. An omitted entity is stored as disabled,
+An entity is *omitted* if it cannot be converted. An omitted entity is stored as disabled,
 because a login would otherwise create a new entity.
 """
 

@@ -36,7 +36,7 @@ def convert_groups(namespace: SourceNamespace) -> None:
 
 def convert_memberships(namespace: SourceNamespace) -> None:
     """Add the members and parents of the groups, once the entities and groups of all namespaces exist."""
-    lineage = buckets.list_lineage(namespace)
+    lineage = buckets.list_namespace_and_ancestors(namespace)
     for record, fields in _iter_groups(namespace):
         with buckets.require_readable(record):
             _add_entities(lineage, fields.text(1), fields.texts(5))
@@ -120,7 +120,7 @@ def _add_entities(lineage: list[SourceNamespace], group_id: str, entity_ids: tup
     """Add the members. Vault leaves the IDs of some deleted entities in a group, and ignores them."""
     member_ids = []
     for entity_id in entity_ids:
-        owner = _find_namespace(lineage, IdentityStore.get_entity_exact, entity_id)
+        owner = _find_namespace(lineage, IdentityStore.get_entity_ignoring_merges, entity_id)
         if owner in lineage:
             member_ids.append(entity_id)
         elif owner:

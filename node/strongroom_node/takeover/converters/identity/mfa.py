@@ -1,6 +1,6 @@
 """Convert login MFA: methods, enforcements and TOTP seeds.
 
-A record is *omitted* if it cannot be converted, and *carried* if it is converted. An enforcement is stored even if all
+A record is *omitted* if it cannot be converted. An enforcement is stored even if all
 its methods are omitted, so that the logins that it applies to fail instead of skipping MFA.
 """
 
@@ -37,7 +37,9 @@ def convert_mfa(namespace: SourceNamespace) -> None:
             if owner is None:
                 raise Obsolete
             method = _read_method(fields)
-            item.tx.at(owner.components.identity.mfa.view).put(records.METHOD + method.id, records.encode(method))
+            item.tx.at(owner.components.identity.mfa.view).put(
+                records.METHOD_PREFIX + method.id, records.encode(method)
+            )
     for record in namespace.scan("sys/login-mfa/enforcement/", include_processed=True):
         with buckets.require_readable(record):
             _convert_enforcement(namespace, record)
@@ -151,7 +153,10 @@ def _convert_enforcement(namespace: SourceNamespace, record: Record) -> None:
 
 
 def _find_method(namespace: SourceNamespace, method_id: str) -> MFAMethod | None:
-    methods = (ancestor.components.identity.mfa.get_method(method_id) for ancestor in buckets.list_lineage(namespace))
+    methods = (
+        ancestor.components.identity.mfa.get_method(method_id)
+        for ancestor in buckets.list_namespace_and_ancestors(namespace)
+    )
     return next(filter(None, methods), None)
 
 
@@ -174,8 +179,8 @@ def _put_enforcement(namespace: SourceNamespace, enforcement: Enforcement, metho
         namespace.report_change(path, f"another enforcement has the same name, so it is renamed to {enforcement.name}")
     with store.view.transaction() as tx:
         for method in methods:
-            tx.put(records.METHOD + method.id, records.encode(method))
-        tx.put(records.ENFORCEMENT + encode_name(enforcement.name), records.encode(enforcement))
+            tx.put(records.METHOD_PREFIX + method.id, records.encode(method))
+        tx.put(records.ENFORCEMENT_PREFIX + encode_name(enforcement.name), records.encode(enforcement))
     if note:
         namespace.report_change(path, note)
     if not methods:
@@ -194,7 +199,8 @@ def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFi
             fields = secret.message(2)
             fields.ignore(1, 6, 8)  # the issuer, key size and account name of the enrollment
             key_records = (
-                ancestor.get(f"{_SEEDS_PREFIX}{method_id}/{entity_id}") for ancestor in buckets.list_lineage(namespace)
+                ancestor.get(f"{_SEEDS_PREFIX}{method_id}/{entity_id}")
+                for ancestor in buckets.list_namespace_and_ancestors(namespace)
             )
             record = next(filter(None, key_records), None)
             inline_key = fields.text(9)
@@ -204,7 +210,7 @@ def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFi
                 raise Obsolete
             seed = TOTP(secret=b32decode(key + "=" * (-len(key) % 8)), **_read_totp_parameters(fields)).validate()
             tx = item.tx.at(namespace.components.identity.mfa.view)
-            tx.put(f"{records.SECRET}{method_id}/{entity_id}", records.encode(seed))
+            tx.put(f"{records.SECRET_PREFIX}{method_id}/{entity_id}", records.encode(seed))
 
 
 def discard_unused_seeds(namespace: SourceNamespace) -> None:

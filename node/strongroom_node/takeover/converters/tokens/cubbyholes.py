@@ -12,7 +12,7 @@ from strongroom_node.takeover.errors import FormatInvalid, Obsolete, Omitted
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 from strongroom_node.takeover.records import Outcome, Record
-from strongroom_node.tokens.policies import WRAPPING
+from strongroom_node.tokens.policies import RESPONSE_WRAPPING_POLICY
 
 _MOUNT: Final = "cubbyhole/"
 
@@ -63,12 +63,16 @@ class CubbyholeConverter:
         owner = self._owners.find(token.decode(), mount.namespace) if token else None
         if owner is None or owner.outcome is Outcome.OBSOLETE:
             raise Obsolete
-        if owner.outcome is not Outcome.CARRIED:
+        if owner.outcome is not Outcome.CONVERTED:
             raise Omitted("the cubbyholes of omitted tokens are lost")
         fields = JSONFields.decode(value)
         tokens = mount.namespace.components.tokens
-        tokens.link_owner(item.tx, owner.key)
-        if path == "wrapinfo" and (entry := tokens.get_stored(owner.key)) and entry.policies == (WRAPPING,):
+        tokens.register_owning_token(item.tx, owner.key)
+        if (
+            path == "wrapinfo"
+            and (entry := tokens.get_stored(owner.key))
+            and entry.policies == (RESPONSE_WRAPPING_POLICY,)
+        ):
             item.track(fields)
             wrap_record = WrapRecord(
                 fields.time("creation_time"), fields.seconds("creation_ttl"), fields.text("creation_path")

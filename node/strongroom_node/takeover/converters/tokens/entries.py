@@ -14,7 +14,7 @@ from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 from strongroom_node.tokens import ids
-from strongroom_node.tokens.policies import ROOT, WRAPPING, deduplicate_names
+from strongroom_node.tokens.policies import RESPONSE_WRAPPING_POLICY, ROOT_POLICY, deduplicate_names
 
 LEASE_PREFIX: Final = "sys/expire/id/"
 
@@ -58,7 +58,7 @@ def read_live_token(
     auth = lease.object("auth")
     auth.ignore(*_REDUNDANT_AUTH_FIELDS)
     expire_time = lease.time("expire_time")
-    is_permanent = entry.policies == (ROOT,) and not entry.creation_ttl and not expire_time
+    is_permanent = entry.policies == (ROOT_POLICY,) and not entry.creation_ttl and not expire_time
     is_expired = not is_permanent and expire_time <= namespace.conversion.now
     if is_expired or entry.num_uses < 0 or lease.text("revokeErr"):
         raise Obsolete
@@ -107,7 +107,7 @@ def _read_record(fields: JSONFields) -> TokenEntry:
 
 def find_auth_mount(namespace: SourceNamespace, entry: TokenEntry) -> SourceMount:
     """Return the auth method that issued a token. A wrapping token has the path of the request that it wraps."""
-    mount = None if entry.policies == (WRAPPING,) else namespace.find_mount(entry.path + "/")
+    mount = None if entry.policies == (RESPONSE_WRAPPING_POLICY,) else namespace.find_mount(entry.path + "/")
     return mount if mount is not None and mount.entry.is_auth else namespace.mounts["auth/token/"]
 
 
@@ -117,7 +117,7 @@ def require_supported(namespace: SourceNamespace, entry: TokenEntry, fields: JSO
         raise Omitted("it is not a service token")
     if (fields.text("namespace_id") or ROOT_ID) != namespace.namespace.id:
         raise Omitted("it is stored outside its namespace")
-    if ROOT in entry.policies and (len(entry.policies) > 1 or not namespace.namespace.is_root):
+    if ROOT_POLICY in entry.policies and (len(entry.policies) > 1 or not namespace.namespace.is_root):
         raise Omitted("it has the root policy in a namespace, or together with other policies")
     if fields.text("inline_policy"):
         raise Omitted("it has an inline policy")

@@ -23,6 +23,6 @@ def convert_token_keys(root: SourceNamespace) -> None:
         with root.item("sys/wrapping/pubkey") as item:
             fields = item.read_json(record)
             fields.ignore("x", "y")
-            fields.ignore_default("type", "p521")
+            fields.ignore_if_default("type", "p521")
             key = ec.derive_private_key(fields.integer("d"), ec.SECP521R1())
             item.tx.put("core/" + SIGNING_KEY_PATH, encode_key(key))

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from strongroom_node.expiration.owners import GUEST_ORIGIN, describe_origin
+from strongroom_node.expiration.owners import GUEST_ORIGIN, get_token_origin
 from strongroom_node.expiration.revocation import ERROR_CHARACTERS_MAX
 from strongroom_node.expiration.schedule import ATTEMPTS_MAX, IRREVOCABLE_RETRY_SECONDS
 from strongroom_node.lease_index.index import LeaseIndex
@@ -82,18 +82,18 @@ def _assign_owner(namespace: SourceNamespace, item: Item, lease: Lease, token: s
         if claims is None:
             return replace(lease, expiry_limit=lease.expire_time)
         is_guest = claims.entry.namespace != namespace.namespace.token_namespace_id
-        origin = GUEST_ORIGIN if is_guest else describe_origin(claims.entry)
+        origin = GUEST_ORIGIN if is_guest else get_token_origin(claims.entry)
         lease = replace(_cap_expiry(lease, claims.entry.expire_time), expiry_limit=claims.entry.expire_time)
-        lease = replace(lease, batch_origin=origin)
+        lease = replace(lease, batch_token_origin=origin)
         token = claims.parent_token
     owner = owners.find(vault_tokens.extract_stored_token(token), namespace) if token else None
     if owner is None:
         return lease
-    if owner.outcome is not Outcome.CARRIED:
+    if owner.outcome is not Outcome.CONVERTED:
         # If the token's source record was not found, the token is only assumed to be omitted. The lease then keeps its
         # expiry, because an assumption does not justify revoking a live credential.
         return lease if owner.record is None else _cap_expiry(lease, namespace.conversion.now)
-    namespace.components.tokens.link_owner(item.tx, owner.key)
+    namespace.components.tokens.register_owning_token(item.tx, owner.key)
     return replace(lease, token=owner.key)
 
 

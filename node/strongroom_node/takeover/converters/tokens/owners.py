@@ -1,6 +1,6 @@
 """The conversion outcome of each token, which determines the outcome of its children, leases and cubbyholes.
 
-A token is *carried* (converted), *obsolete* (dropped because no client can use it) or *omitted* (not convertible).
+A token is *converted*, *obsolete* (dropped because no client can use it) or *omitted* (not convertible).
 """
 
 from typing import NamedTuple
@@ -15,7 +15,7 @@ from strongroom_node.takeover.records import Outcome, Record
 class OwnerToken(NamedTuple):
     """The conversion outcome of a token of the source cluster.
 
-    For a carried token, `key` is its new salted ID. For any other token, `record` is its source record, if known.
+    For a converted token, `key` is its new salted ID. For any other token, `record` is its source record, if known.
     """
 
     outcome: Outcome
@@ -24,14 +24,14 @@ class OwnerToken(NamedTuple):
 
 
 class OwnerIndex:
-    """Finds tokens by their plaintext: carried tokens in the new store, and the others in an index on disk."""
+    """Finds tokens by their plaintext: converted tokens in the new store, and the others in an index on disk."""
 
     def __init__(self, conversion: Conversion) -> None:
         self._conversion = conversion
         self._record_keys = conversion.create_index()
         self._has_unreadable_token = False
 
-    def add_uncarried(self, token: str, record: Record) -> None:
+    def add_unconverted(self, token: str, record: Record) -> None:
         """Index a token that is obsolete, omitted, or waiting for its parent. `token` is empty if it is unreadable."""
         if token:
             self._record_keys.put(token, record.key.encode(errors="surrogateescape"))
@@ -50,7 +50,7 @@ class OwnerIndex:
         tokens = home.components.tokens
         key = tokens.compute_key(token)
         if tokens.view.index_of("id/" + key):
-            return OwnerToken(Outcome.CARRIED, key)
+            return OwnerToken(Outcome.CONVERTED, key)
         record_key = self._record_keys.get(token)
         record = None if record_key is None else namespace.store.get(record_key.decode(errors="surrogateescape"))
         if record is not None:

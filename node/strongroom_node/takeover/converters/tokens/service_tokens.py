@@ -1,6 +1,6 @@
 """Convert a namespace's service tokens, parents first.
 
-A token is *carried* (converted), *obsolete* (dropped because no client can use it) or *omitted* (dropped because it
+A token is *converted*, *obsolete* (dropped because no client can use it) or *omitted* (dropped because it
 cannot be converted). If a token is dropped, its children are dropped too.
 """
 
@@ -38,7 +38,7 @@ class TokenConverter:
             token, parent_token = _peek_ids(record)
             parent = self._find_parent(parent_token)
             if parent_token and (parent is None or not parent.outcome):
-                self._owners.add_uncarried(token, record)
+                self._owners.add_unconverted(token, record)
             else:
                 self._convert(record)
         for record in self._namespace.scan(_PREFIX):
@@ -70,7 +70,7 @@ class TokenConverter:
             self._cubbyholes.add_owner(token, fields.text("cubbyhole_id"), salted_id)
             self._put_token(item, fields, token, salted_id)
         if not item.is_converted:
-            self._owners.add_uncarried(token, record)
+            self._owners.add_unconverted(token, record)
             self._omissions.count(item, TOKENS)
 
     def _put_token(self, item: Item, fields: JSONFields, token: str, salted_id: str) -> None:
@@ -84,7 +84,7 @@ class TokenConverter:
             raise Obsolete
         if mount.omission:
             raise Omitted(mount.omission)
-        if parent is not None and parent.outcome is not Outcome.CARRIED:
+        if parent is not None and parent.outcome is not Outcome.CONVERTED:
             raise Omitted("its parent is omitted")
         entries.require_supported(namespace, entry, fields, auth)
         entry = entries.complete_entry(mount, item, entry, fields, auth, token)

@@ -3,7 +3,7 @@
 import pytest
 from support.harness.clocks import FakeClock
 
-from strongroom_node.identity.mfa.services.service import ServiceEnvironment, ServiceUser
+from strongroom_node.identity.mfa.services.service import MFAServiceUser, ServiceEnvironment
 
 
 @pytest.fixture
@@ -23,4 +23,4 @@ def environment(clock):
 
 @pytest.fixture
 def caller():
-    return lambda name, passcode="": ServiceUser(name, "203.0.113.9", passcode)
+    return lambda name, passcode="": MFAServiceUser(name, "203.0.113.9", passcode)

@@ -1,4 +1,4 @@
-"""Logins and renewals of carried mounts, against fakes.
+"""Logins and renewals of converted mounts, against fakes.
 
 Vault cannot log in at these fakes in the interop tests. The tokens' records follow the definitions in its source.
 """

@@ -1,4 +1,4 @@
-"""Legacy fields of auth methods apply, and nothing is carried without one of its restrictions."""
+"""Legacy fields of auth methods apply, and nothing is converted without one of its restrictions."""
 
 import base64
 

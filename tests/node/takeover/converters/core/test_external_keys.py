@@ -9,7 +9,7 @@ PREFIX = "sys/external-keys/"
 PKCS11 = {"plugin": "pkcs11", "values": {"lib": "vendor", "slot": 1, "pin": "s3cret"}}
 
 
-async def test_supported_configs_are_carried_with_the_grants_of_existing_mounts(tmp_path):
+async def test_supported_configs_are_converted_with_the_grants_of_existing_mounts(tmp_path):
     storage = SourceStorage()
     storage.mount("app/", "transit")
     storage.put(f"{PREFIX}configs/hsm", PKCS11)

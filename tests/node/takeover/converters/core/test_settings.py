@@ -1,4 +1,4 @@
-"""Quotas, audit devices and settings are carried with their restrictions, or omitted with a reason to act on."""
+"""Quotas, audit devices and settings are converted with their restrictions, or omitted with a reason to act on."""
 
 import pytest
 from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
@@ -82,7 +82,7 @@ async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
         ("control_group {}", "denies all access"),
     ],
 )
-def test_policy_with_a_condition_is_carried_and_reported_as_changed(tmp_path, condition, change):
+def test_policy_with_a_condition_is_converted_and_reported_as_changed(tmp_path, condition, change):
     storage = SourceStorage()
     storage.put("sys/policy/p", {"Raw": f'path "secret/*" {{ capabilities = ["read"]\n {condition} }}'})
     report = plan(storage, tmp_path)
@@ -91,7 +91,7 @@ def test_policy_with_a_condition_is_carried_and_reported_as_changed(tmp_path, co
 
 
 def test_policy_whose_name_cannot_be_stored_stops_the_takeover(tmp_path):
-    """Its tokens would be carried, and have whatever it denied them."""
+    """Its tokens would be converted, and have whatever it denied them."""
     storage = SourceStorage()
     storage.put("sys/policy/" + "a" * 600, {"Raw": 'path "secret/*" { capabilities = ["deny"] }'})
     with pytest.raises(TakeoverFailed, match="sys/policies/acl/aaa"):

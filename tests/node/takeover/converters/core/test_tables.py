@@ -49,7 +49,7 @@ async def test_mount_keeps_its_user_lockout_and_an_unregistered_plugin_or_tainte
     }
 
 
-def test_moved_auth_method_is_carried_unless_the_move_is_unfinished(tmp_path):
+def test_moved_auth_method_is_converted_unless_the_move_is_unfinished(tmp_path):
     storage = SourceStorage()
     storage.mount("auth/moved/", "userpass", mount_state="unmounting")
     storage.mount("auth/moving/", "userpass", mount_state="unmounting", tainted=True)

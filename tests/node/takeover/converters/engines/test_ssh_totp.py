@@ -36,7 +36,7 @@ async def test_legacy_ssh_ca_and_role_records_are_converted(tmp_path):
     assert list(list_reasons(node.report)) == ["ssh/roles/dynamic", "ssh/roles/restricted"]
 
 
-async def test_otp_is_carried_only_with_an_unexpired_lease(tmp_path):
+async def test_otp_is_converted_only_with_an_unexpired_lease(tmp_path):
     storage = SourceStorage()
     mount = storage.mount("ssh/", "ssh")
     mount.put("salt", b"salt")
@@ -54,7 +54,7 @@ async def test_otp_is_carried_only_with_an_unexpired_lease(tmp_path):
     assert list_reasons(node.report) == {}
 
 
-async def test_issuers_keep_their_references_and_only_valid_totp_keys_are_carried(tmp_path):
+async def test_issuers_keep_their_references_and_only_valid_totp_keys_are_converted(tmp_path):
     storage = SourceStorage()
     mount = storage.mount("ssh/", "ssh")
     mount.put("config/issuers", {"default": "id-main"})

@@ -1,4 +1,4 @@
-"""An entity, group, MFA setting or OIDC record that cannot be carried never increases access."""
+"""An entity, group, MFA setting or OIDC record that cannot be converted never increases access."""
 
 import uuid
 

@@ -52,7 +52,11 @@ async def test_lease_in_a_namespace_is_scheduled_to_expire_and_is_revoked_with_i
     async with taken_over(storage, tmp_path, hold=True) as node:
         leases = node.core.namespaces.open(tenant.id).components.leases
         lease = leases.get(lease_ids[1])
-        assert (lease.expire_time, lease.expiry_limit, lease.batch_origin) == (START + 600, START + 600, GUEST_ORIGIN)
+        assert (lease.expire_time, lease.expiry_limit, lease.batch_token_origin) == (
+            START + 600,
+            START + 600,
+            GUEST_ORIGIN,
+        )
         assert leases.get(unreadable).expiry_limit == START + 3600
         assert node.core.namespaces.ledger.get(tenant.id).leases_due <= START + 600
         await node.request("update", "auth/token/revoke-self", token)

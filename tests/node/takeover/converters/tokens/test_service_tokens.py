@@ -1,4 +1,4 @@
-"""Service tokens are carried with all of their restrictions and after their parents, or not at all."""
+"""Service tokens are converted with all of their restrictions and after their parents, or not at all."""
 
 import hashlib
 
@@ -135,7 +135,7 @@ async def test_server_side_consistent_token_is_returned_unchanged_and_valid_only
         assert lookup(node, signed) is None
 
 
-async def test_cubbyholes_are_carried_or_dropped_with_their_tokens(tmp_path):
+async def test_cubbyholes_are_converted_or_dropped_with_their_tokens(tmp_path):
     storage = SourceStorage()
     cubbyholes = storage.mount("cubbyhole/", "cubbyhole")
     tenant = storage.namespace("tenant")

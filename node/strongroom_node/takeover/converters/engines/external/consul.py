@@ -29,7 +29,7 @@ def convert(mount: SourceMount) -> None:
 
 
 def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
-    if fields.text("token_type") == "management":  # if carried, the role would issue unrestricted tokens
+    if fields.text("token_type") == "management":  # if converted, the role would issue unrestricted tokens
         raise Omitted(
             "its token_type requires the legacy ACL system, removed in Consul 1.11: recreate it with consul_policies"
         )

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database import connections, credentials, roles, root, static_roles
 from strongroom_node.engines.database.address import parse_address
-from strongroom_node.engines.database.external.details import apply_details
+from strongroom_node.engines.database.external.details import apply_connection_details
 from strongroom_node.engines.database.plugins import registry
 from strongroom_node.engines.database.records import (
     CONFIGS,
@@ -118,7 +118,7 @@ def _read_external_connection(fields: JSONFields, version: str, now: float) -> C
     if details.get("self_managed"):
         raise Omitted("self_managed is not supported")
     with omit_on_error("its settings are too large, or its username or password is not a string"):
-        return apply_details(config, details)
+        return apply_connection_details(config, details)
 
 
 def _read_connection(fields: JSONFields, now: float) -> Config:
@@ -138,7 +138,7 @@ def _read_connection(fields: JSONFields, now: float) -> Config:
 
 def _is_connection_omitted(mount: SourceMount, name: str) -> bool:
     record = mount.get(f"config/{name}")
-    return record is not None and record.outcome is not Outcome.CARRIED
+    return record is not None and record.outcome is not Outcome.CONVERTED
 
 
 def _find_connection(mount: SourceMount, item: Item, name: str) -> Config | None:

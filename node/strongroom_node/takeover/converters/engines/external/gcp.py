@@ -15,12 +15,12 @@ from strongroom_node.engines.gcp.records import (
     CONFIG,
     IMPERSONATED_ACCOUNTS,
     IMPORTED_TAG,
-    LEDGERS,
+    INVENTORIES,
     ROLESETS,
     STATIC_ACCOUNTS,
+    AccountInventory,
     Config,
     ImpersonatedAccount,
-    Ledger,
     ManagedAccount,
 )
 from strongroom_node.sdk.cloud.gcp.client import EMAIL, parse_key_file
@@ -86,9 +86,9 @@ def _read_impersonated_account(fields: JSONFields) -> ImpersonatedAccount:
 
 
 def _convert_managed_account(item: Item, records: Records[ManagedAccount], name: str, fields: JSONFields) -> None:
-    """Store a roleset or static account, and update the ledger of its service account.
+    """Store a roleset or static account, and update the inventory of its service account.
 
-    The ledger is the record of the IAM bindings and keys that must be deleted with the roleset or static account.
+    The inventory is the record of the IAM bindings and keys that must be deleted with the roleset or static account.
     """
     fields.ignore("Name", "RawBindings")
     is_roleset = records is ROLESETS
@@ -96,17 +96,17 @@ def _convert_managed_account(item: Item, records: Records[ManagedAccount], name:
     with omit_on_error("its bindings reference a resource that is not supported"):
         grants = canonicalize_bindings(account.bindings)
     records.put(item.tx, name, None, account)
-    previous_ledger = LEDGERS.get(item.tx, account.email)
-    ledger = previous_ledger or Ledger(project=account.project, email=account.email)
+    previous_inventory = INVENTORIES.get(item.tx, account.email)
+    inventory = previous_inventory or AccountInventory(project=account.project, email=account.email)
     key_ids = () if account.token_key is None else (account.token_key.private_key_id,)
-    ledger = replace(
-        ledger,
-        record_keys=(*ledger.record_keys, records.prefix + name),
-        creation_tag=IMPORTED_TAG if is_roleset else ledger.creation_tag,
-        grants=merge_bindings([*ledger.grants.items(), *grants.items()]),
-        key_ids=(*ledger.key_ids, *key_ids),
+    inventory = replace(
+        inventory,
+        record_keys=(*inventory.record_keys, records.prefix + name),
+        creation_tag=IMPORTED_TAG if is_roleset else inventory.creation_tag,
+        grants=merge_bindings([*inventory.grants.items(), *grants.items()]),
+        key_ids=(*inventory.key_ids, *key_ids),
     )
-    LEDGERS.put(item.tx, account.email, previous_ledger, ledger)
+    INVENTORIES.put(item.tx, account.email, previous_inventory, inventory)
 
 
 def _read_managed_account(fields: JSONFields, name: AccountName) -> ManagedAccount:
@@ -139,8 +139,13 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     if account is not None and source_digest == _compute_source_digest(mount, records.prefix + name):
         digest = keys.compute_bindings_digest(account)
     tx = item.tx.at(mount.view)
-    if (ledger := LEDGERS.get(tx, key["email"])) is not None:
-        LEDGERS.put(tx, ledger.email, ledger, replace(ledger, leased_keys=ledger.leased_keys | {key["id"]: lease.id}))
+    if (inventory := INVENTORIES.get(tx, key["email"])) is not None:
+        INVENTORIES.put(
+            tx,
+            inventory.email,
+            inventory,
+            replace(inventory, leased_keys=inventory.leased_keys | {key["id"]: lease.id}),
+        )
     converted = keys.KeyLease(
         record=records.prefix + name,
         project=key["project"],

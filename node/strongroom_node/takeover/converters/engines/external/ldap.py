@@ -9,8 +9,8 @@ from strongroom_node.engines.ldap import check_outs, config, credentials, librar
 from strongroom_node.engines.ldap.records import (
     ACCOUNTS,
     CONFIG,
+    LIBRARY_SETS,
     ROLES,
-    SETS,
     STATIC_ROLES,
     CheckOut,
     Config,
@@ -176,7 +176,7 @@ def _convert_library_set(mount: SourceMount, item: Item, name: str, fields: JSON
         "disable_check_in_enforcement": fields.boolean("disable_check_in_enforcement"),
     }
     request = build_request(library.PATHS, "library/{name+}", data)
-    SETS.put(item.tx, _validate_name(name), None, library.update_set(None, request))
+    LIBRARY_SETS.put(item.tx, _validate_name(name), None, library.update_set(None, request))
     for username in usernames:
         account = _read_library_account(mount, item, name, username)
         with omit_on_error(_SHARED_ACCOUNT_REASON):

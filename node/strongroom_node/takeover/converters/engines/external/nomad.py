@@ -5,7 +5,7 @@ from uuid import UUID
 
 from strongroom_node.engines.nomad import config, credentials, roles
 from strongroom_node.engines.nomad.config import LEASE_CONFIG, LeaseConfig
-from strongroom_node.engines.nomad.engine import ACCESS
+from strongroom_node.engines.nomad.engine import ACCESS_CONFIG
 from strongroom_node.engines.nomad.roles import ROLES
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
 from strongroom_node.takeover.converters.requests import build_request
@@ -24,7 +24,7 @@ def convert(mount: SourceMount) -> None:
             length = fields.integer("max_token_name_length")
             request = build_request(config.PATHS, "config/access", {**access, "max_token_name_length": length})
             with omit_on_error("its address or token is invalid; NOMAD_ADDR and Unix sockets are not supported"):
-                ACCESS.put(item.tx, "", None, config.update_config(None, request))
+                ACCESS_CONFIG.put(item.tx, "", None, config.update_config(None, request))
     if record := mount.get("config/lease"):
         with mount.item("config/lease", is_essential=True) as item:  # without it, tokens would live longer
             fields = item.read_json(record)

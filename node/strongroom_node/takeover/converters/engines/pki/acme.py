@@ -10,8 +10,8 @@ from strongroom_node.engines.pki.acme.jws import encode_jwk, parse_jwk
 from strongroom_node.engines.pki.acme.orders import REQUESTER_PREFIX
 from strongroom_node.engines.pki.acme.records import (
     ACCOUNTS,
-    BINDINGS,
     CONFIG,
+    EXTERNAL_ACCOUNT_BINDINGS,
     ACMEAccount,
     Config,
     ExternalAccountBinding,
@@ -42,7 +42,9 @@ def convert_acme(mount: SourceMount) -> None:
             item.tx.put(NONCE_KEY_PATH, random_bytes(NONCE_KEY_BYTES))
     for record in mount.scan("acme/eab/"):
         with mount.item(f"eab/{record.name}", "acme_bindings") as item:
-            BINDINGS.put(item.tx, record.name, None, _read_binding(record.name, item.read_json(record)))
+            EXTERNAL_ACCOUNT_BINDINGS.put(
+                item.tx, record.name, None, _read_binding(record.name, item.read_json(record))
+            )
     has_orders = False
     for record in mount.scan("acme/accounts/"):  # an account sorts before its orders and certificates
         account_id, _, key = record.name.partition("/")
@@ -82,7 +84,7 @@ def _read_acme_directory(fields: JSONFields) -> str:
 
 def _read_binding(binding_id: str, fields: JSONFields) -> ExternalAccountBinding:
     fields.ignore("key-id")
-    fields.ignore_default("key-type", "hs")
+    fields.ignore_if_default("key-type", "hs")
     secret = fields.data("private-bytes")
     if not secret or not is_id(binding_id):
         raise Omitted("it has no key, or its ID is invalid")

@@ -51,7 +51,7 @@ def _read_cluster(fields: JSONFields) -> ClusterURLs:
     return ClusterURLs(
         path=urls["path"].rstrip("/"),
         aia_path=urls["aia_path"].rstrip("/"),
-        as_written={name: url for name, url in urls.items() if url.endswith("/")},
+        urls_with_trailing_slash={name: url for name, url in urls.items() if url.endswith("/")},
     )
 
 

@@ -18,7 +18,7 @@ from strongroom_node.engines.pki.crl_publisher import (
     publish_crl,
 )
 from strongroom_node.engines.pki.engine import PKIEngine
-from strongroom_node.engines.pki.records import CRLHead, DeltaCRL
+from strongroom_node.engines.pki.records import CRLManifest, DeltaCRL
 from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.takeover.context import SourceMount
@@ -93,7 +93,7 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
     listed_keys = _iter_pending_keys(mount, ca_id, complete_crl.parsed) if complete_crl else ()
     # The next CRL number is derived from the stored CRLs, so copy them only if one has the last number used.
     if complete_crl and highest_number >= last_number and all(len(crl.der) <= DER_BYTES_MAX for crl in old_crls):
-        head = CRLHead(
+        head = CRLManifest(
             number=complete_crl.number,
             this_update=complete_crl.this_update,
             next_update=complete_crl.next_update,
@@ -111,12 +111,12 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
             with mount.view.transaction() as tx:
                 tx.put(f"{CRL_PREFIX}{ca_id}/delta", records.encode(delta_record))
         for crl in old_crls:
-            mount.store.set_outcome(crl.record.number, Outcome.CARRIED)
+            mount.store.set_outcome(crl.record.number, Outcome.CONVERTED)
         return
     import_crl(
         engine,
         ca_id,
-        CRLHead(number=max(highest_number, last_number), this_update=0, next_update=0, header=b"", trailer=b""),
+        CRLManifest(number=max(highest_number, last_number), this_update=0, next_update=0, header=b"", trailer=b""),
         listed_keys,
     )
     revocation_signer = find_revocation_signer(engine, ca_id)

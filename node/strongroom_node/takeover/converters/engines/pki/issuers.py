@@ -86,17 +86,17 @@ def _convert_keys_or_issuers(
 ) -> None:
     """Convert all keys or all issuers. If the default one cannot be converted, the mount has no default."""
     default = ""
-    follows_latest = False
+    default_follows_latest_issuer = False
     names = dict[str, str]()
     if config := mount.get(path):
         with mount.item(path, is_essential=True) as item:
             fields = item.read_json(config)
             default = fields.text("default")
-            follows_latest = fields.boolean("default_follows_latest_issuer")
+            default_follows_latest_issuer = fields.boolean("default_follows_latest_issuer")
     for record in mount.scan(f"config/{kind}/"):
         with mount.item(f"{kind}/{record.name}", f"{kind}s") as item:
             fields = item.read_json(record)
-            fields.ignore_default("id", record.name)
+            fields.ignore_if_default("id", record.name)
             if record.name != default and len(names.keys() | {default} - {""}) >= ISSUERS_MAX:
                 raise Omitted(f"a mount can have at most {ISSUERS_MAX} {kind}s")
             with omit_on_error("its name is invalid"):
@@ -104,7 +104,11 @@ def _convert_keys_or_issuers(
             convert_entry(item, record.name, fields)
         if item.is_converted:
             names[record.name] = name
-    directory = NameDirectory(names=names, default=default if default in names else "", follows_latest=follows_latest)
+    directory = NameDirectory(
+        names=names,
+        default=default if default in names else "",
+        default_follows_latest_issuer=default_follows_latest_issuer,
+    )
     with mount.view.transaction() as tx:
         tx.put(path, records.encode(directory))
 

@@ -20,7 +20,7 @@ def build_name(account):
     return {"Project": PROJECT, "EmailOrId": account.email}
 
 
-async def test_carried_accounts_issue_secrets_and_their_deletion_removes_what_vault_created(gcp, tmp_path):
+async def test_converted_accounts_issue_secrets_and_their_deletion_removes_what_vault_created(gcp, tmp_path):
     root = gcp.iam.add_account("vault", ["*"])
     tokens, keys, static = (gcp.iam.add_account(name) for name in ("vaulttokens-1", "vaultkeys-1", "static"))
     members = [account.member for account in (tokens, keys, static)]

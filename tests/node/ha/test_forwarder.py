@@ -1,4 +1,4 @@
-"""The gateway chooses the node that handles a request, and runs the request at most once across leadership changes."""
+"""The forwarder chooses the node for a request, and runs the request at most once across leadership changes."""
 
 import asyncio
 
@@ -8,8 +8,8 @@ from multidict import CIMultiDict, CIMultiDictProxy
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_cluster.write_tracker import CURRENT_WRITES, record_side_effect
-from strongroom_node.ha import gateway as module
-from strongroom_node.ha.gateway import Gateway, GatewayHooks
+from strongroom_node.ha import forwarder as module
+from strongroom_node.ha.forwarder import ForwarderHooks, RequestForwarder
 from strongroom_node.ha.index_header import INCONSISTENT_HEADER, INDEX_HEADER, format_index_header
 from strongroom_node.ha.wire import decode_request
 from strongroom_node.http.error_response import build_exception_response
@@ -23,35 +23,35 @@ from strongroom_storage.write_future import WriteFuture
 OK_RESPONSE = ForwardedResponse({"status": "200", "type": "application/json", "index": "7", "X-More": "1"}, b"{}")
 
 
-async def reject_foreign_index(foreign, _catch_up):
+async def reject_other_cluster_index(foreign, _catch_up):
     raise foreign
 
 
-class GatewayHarness:
-    """A gateway whose log, pipeline and active node the test controls."""
+class ForwarderHarness:
+    """A forwarder whose log, pipeline and active node the test controls."""
 
     def __init__(self, *, is_active: bool = False) -> None:
         self.active_term = 3 if is_active else 0
-        self.traceable_term = 0
+        self.term_if_leader_tags_writes = 0
         self.applied_index = 5
         self.is_cut_off = False
         self.is_blocked_by_full_disk = False
         self.is_behind = False
-        self.era = 0
+        self.store_generation = 0
         self.events: list[str] = []
         self.where = Where.DEFAULT
         self.run = self.respond
         self.forward_results: list[object] = []
         self.address = "http://active:8200"
         self.on_pause = lambda: None
-        hooks = GatewayHooks(
+        hooks = ForwarderHooks(
             run=self._run,
             select_node=lambda _request: self.where,
             is_replayable=lambda _request: False,
             cluster_id=lambda: "c",
-            wait_for_foreign_index=reject_foreign_index,
+            wait_for_other_cluster_index=reject_other_cluster_index,
         )
-        self.gateway = Gateway(self, hooks, self._forward, lambda: self.address)
+        self.forwarder = RequestForwarder(self, hooks, self._forward, lambda: self.address)
 
     async def read_index(self) -> int:
         self.events.append("read index")
@@ -91,7 +91,7 @@ class GatewayHarness:
     async def request(self, operation: str = "read", /, *, wrap: float = 0.0, **headers: str):
         header_map = CIMultiDictProxy(CIMultiDict({name.replace("_", "-"): value for name, value in headers.items()}))
         self.last_request = Request(Operation(operation), "secret/x", id="r", headers=header_map, wrap_ttl=wrap)
-        return await self.gateway.handle(self.last_request)
+        return await self.forwarder.handle(self.last_request)
 
 
 def build_committing_handler(index: int, result=None, error: Exception | None = None):
@@ -124,14 +124,14 @@ def _shorten_leader_timeout(monkeypatch):
 
 
 async def test_read_runs_concurrently_with_the_leadership_confirmation() -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
     await harness.request()
     assert harness.events == ["prove", "run"]
     assert harness.last_request.index == 0
 
 
 async def test_read_waits_for_the_read_index_if_the_active_node_is_behind() -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
     harness.is_behind = True
     await harness.request()
     assert harness.events == ["read index", "run"]
@@ -141,7 +141,7 @@ async def test_read_waits_for_the_read_index_if_the_active_node_is_behind() -> N
 
 async def test_full_disk_error_is_returned_without_a_leadership_confirmation() -> None:
     """The active node cannot confirm its leadership while it has no space to apply committed entries."""
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
     harness.run = build_raising_handler(LogFull("40 MiB must be free"))
     with pytest.raises(LogFull):
         await harness.request("update")
@@ -149,7 +149,7 @@ async def test_full_disk_error_is_returned_without_a_leadership_confirmation() -
 
 
 async def test_single_node_needs_no_leadership_confirmation() -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
     harness.confirm_leadership = lambda _term: None
     assert (await harness.request()).data == {"path": "secret/x"}
     await harness.request("update")
@@ -157,7 +157,7 @@ async def test_single_node_needs_no_leadership_confirmation() -> None:
 
 
 async def test_committed_write_needs_no_leadership_confirmation() -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
     harness.run = build_committing_handler(9)
     await harness.request("update")
     assert harness.events == ["run"]
@@ -167,7 +167,7 @@ async def test_committed_write_needs_no_leadership_confirmation() -> None:
 
 @pytest.mark.parametrize("error", [None, BadRequest("no")])
 async def test_update_that_wrote_nothing_needs_a_leadership_confirmation(error) -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
     if error is not None:
         harness.run = build_raising_handler(error)
         with pytest.raises(BadRequest):
@@ -180,7 +180,7 @@ async def test_update_that_wrote_nothing_needs_a_leadership_confirmation(error) 
 @pytest.mark.integration
 @pytest.mark.parametrize("error", [None, BadRequest("no")])
 async def test_deposed_node_returns_no_stale_response(error) -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
     harness.is_cut_off = True
     harness.run = harness.respond if error is None else build_raising_handler(error)
     with pytest.raises(Unavailable, match="majority"):
@@ -193,7 +193,7 @@ async def test_deposed_node_returns_no_stale_response(error) -> None:
 @pytest.mark.parametrize("error", [None, BadRequest("no")])
 async def test_response_computed_before_a_failover_is_discarded(operation, error) -> None:
     """This holds even if the node has caught up as a standby by then, because the response came from the older state."""
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
 
     async def run(request):
         if not harness.active_term:
@@ -217,7 +217,7 @@ async def test_response_computed_before_a_failover_is_discarded(operation, error
 
 
 async def test_single_node_can_be_sealed_during_a_request() -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
     harness.confirm_leadership = lambda _term: None
 
     async def run(request):
@@ -231,7 +231,7 @@ async def test_single_node_can_be_sealed_during_a_request() -> None:
 
 
 async def test_step_down_is_not_repeated_on_the_new_active_node() -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
 
     async def step_down(request):
         record_side_effect()
@@ -243,7 +243,7 @@ async def test_step_down_is_not_repeated_on_the_new_active_node() -> None:
 
 
 async def test_rejected_write_is_forwarded_to_the_next_active_node() -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
 
     async def run(request):
         write_future = WriteFuture()
@@ -261,7 +261,7 @@ async def test_rejected_write_is_forwarded_to_the_next_active_node() -> None:
 
 @pytest.mark.parametrize("write_state", ["committed", "uncertain", "pending"])
 async def test_write_that_may_have_committed_is_never_forwarded(write_state) -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
 
     async def run(request):
         write_future = WriteFuture()
@@ -283,7 +283,7 @@ async def test_write_that_may_have_committed_is_never_forwarded(write_state) -> 
 
 
 async def test_standby_serves_reads_locally() -> None:
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
     for operation in ("read", "list", "scan", "help"):
         harness.events.clear()
         assert (await harness.request(operation)).data == {"path": "secret/x"}
@@ -292,7 +292,7 @@ async def test_standby_serves_reads_locally() -> None:
 
 async def test_standby_forwards_each_write_once() -> None:
     for operation in ("update", "create", "patch", "delete"):
-        harness = GatewayHarness()
+        harness = ForwarderHarness()
         response = await harness.request(operation)
         assert harness.events == ["forward"]
         assert (response.raw.status, response.raw.content_type, response.raw.headers) == (
@@ -301,11 +301,11 @@ async def test_standby_forwards_each_write_once() -> None:
             {"X-More": "1"},
         )
         assert harness.last_request.index == 7
-    assert harness.gateway.forwarded_count == 1
+    assert harness.forwarder.forwarded_count == 1
 
 
 async def test_path_declaration_selects_the_handling_node() -> None:
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
     harness.where = Where.ANY
     await harness.request("update")
     assert harness.events == ["read index", "run"]
@@ -327,7 +327,7 @@ async def test_path_declaration_selects_the_handling_node() -> None:
 
 
 async def test_node_local_request_needs_no_leadership_confirmation() -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
 
     async def run(request):
         request.declaration = Path("seal", where=Where.LOCAL)
@@ -339,7 +339,7 @@ async def test_node_local_request_needs_no_leadership_confirmation() -> None:
 
 
 async def test_read_that_needs_to_write_is_forwarded() -> None:
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
     harness.run = build_raising_handler(NotActive("standby"))
     await harness.request("read")
     assert harness.events == ["read index", "run", "forward"]
@@ -348,20 +348,20 @@ async def test_read_that_needs_to_write_is_forwarded() -> None:
 
 async def test_wrapped_reads_and_reads_with_the_forward_header_are_forwarded() -> None:
     for options in ({"wrap": 60.0}, {"X_Vault_Forward": "active-node"}):
-        harness = GatewayHarness()
+        harness = ForwarderHarness()
         await harness.request(**options)
         assert harness.events == ["forward"]
 
 
 async def test_rejected_forward_is_retried() -> None:
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
     harness.forward_results = [ForwardRejected("not active"), ForwardRejected("not active")]
     await harness.request("update")
     assert harness.events == ["forward"] * 3
 
 
 async def test_request_runs_locally_if_the_node_becomes_active_during_a_retry() -> None:
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
     harness.forward_results = [ForwardRejected("nobody is")]
     harness.run = build_committing_handler(4)
 
@@ -374,17 +374,17 @@ async def test_request_runs_locally_if_the_node_becomes_active_during_a_retry() 
 
 
 async def test_unknown_forward_outcome_is_reported_and_not_retried() -> None:
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
     harness.forward_results = [ForwardOutcomeUnknown("lost")]
     with pytest.raises(CommitUnknown):
         await harness.request("update")
     assert harness.events == ["forward"]
-    assert harness.gateway.unknown_outcomes == 1
+    assert harness.forwarder.unknown_outcomes == 1
 
 
 @pytest.mark.integration
 async def test_client_is_redirected_if_the_active_node_is_unreachable() -> None:
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
     harness.forward_results = [ForwardRejected("cannot be reached")] * 1_000_000
     with pytest.raises(RedirectToActive) as raised:
         await harness.request("update")
@@ -395,7 +395,7 @@ async def test_client_is_redirected_if_the_active_node_is_unreachable() -> None:
 
 
 async def test_with_x_vault_no_request_forwarding_writes_are_redirected_and_reads_are_served() -> None:
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
     with pytest.raises(RedirectToActive):
         await harness.request("update", X_Vault_No_Request_Forwarding="1")
     assert not harness.events
@@ -410,7 +410,7 @@ async def test_with_x_vault_no_request_forwarding_writes_are_redirected_and_read
 
 
 async def test_standby_with_a_full_disk_forwards_reads() -> None:
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
     harness.is_blocked_by_full_disk = True
     assert (await harness.request("read")).raw.body == b"{}"
     assert harness.events == ["forward"]
@@ -419,7 +419,7 @@ async def test_standby_with_a_full_disk_forwards_reads() -> None:
 
 
 async def test_request_ahead_of_the_applied_index_fails_its_precondition_unless_it_asks_for_forwarding() -> None:
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
     harness.applied_index = 5
     await harness.request(**{INDEX_HEADER: format_index_header("c", 5)})
     await harness.request(**{INDEX_HEADER: format_index_header("c", 5), INCONSISTENT_HEADER: "forward-active-node"})
@@ -436,30 +436,30 @@ async def test_request_ahead_of_the_applied_index_fails_its_precondition_unless_
 
 
 async def test_forwarded_request_is_handled_locally_or_rejected() -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
     harness.run = build_committing_handler(8, Response(data={}))
     request = Request(Operation.UPDATE, "x")
-    assert (await harness.gateway.handle_forwarded(request)).data == {}
+    assert (await harness.forwarder.handle_forwarded(request)).data == {}
     assert request.index == 8
     harness.run = build_raising_handler(NotActive("lost"))
     with pytest.raises(ForwardRejected):
-        await harness.gateway.handle_forwarded(request)
+        await harness.forwarder.handle_forwarded(request)
     harness.run = build_committing_handler(9, error=NotActive("lost half-way"))
     with pytest.raises(CommitUnknown):
-        await harness.gateway.handle_forwarded(request)
+        await harness.forwarder.handle_forwarded(request)
     harness.active_term = 0
     with pytest.raises(ForwardRejected):
-        await harness.gateway.handle_forwarded(request)
+        await harness.forwarder.handle_forwarded(request)
     assert "forward" not in harness.events  # a request is never forwarded twice
 
 
 async def test_forwarded_request_writes_only_in_the_term_that_its_sender_specified() -> None:
     """By a later term of this node, the sender may have resent the request to another node."""
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
     request = Request(Operation.UPDATE, "x", id="r")
     request.lead = harness.active_term - 1
     with pytest.raises(ForwardRejected):
-        await harness.gateway.handle_forwarded(request)
+        await harness.forwarder.handle_forwarded(request)
     assert not harness.events
     request.lead = harness.active_term + 1
 
@@ -473,19 +473,19 @@ async def test_forwarded_request_writes_only_in_the_term_that_its_sender_specifi
     resolved.resolve(1)
     harness.run = run
     with pytest.raises(ForwardRejected):
-        await harness.gateway.handle_forwarded(request)
+        await harness.forwarder.handle_forwarded(request)
     assert harness.events == ["run"]
 
 
 async def test_malformed_forwarded_response_raises_unavailable() -> None:
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
     harness.forward_results = [ForwardedResponse({}, b"")]
     with pytest.raises(Unavailable):
         await harness.request("update")
 
 
 async def test_internal_message_is_retried_until_the_active_node_accepts_it() -> None:
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
 
     async def forward(header, payload, seconds):
         harness.events.append(header["kind"])
@@ -493,8 +493,8 @@ async def test_internal_message_is_retried_until_the_active_node_accepts_it() ->
             raise ForwardRejected("wait")
         return ForwardedResponse({"status": "204", "type": ""}, b"")
 
-    harness.gateway._forward = forward
-    assert (await harness.gateway.send({"kind": "echo"}, b"")).status == 204
+    harness.forwarder._forward = forward
+    assert (await harness.forwarder.send({"kind": "echo"}, b"")).status == 204
     assert harness.events == ["echo"] * 3
 
 
@@ -513,7 +513,7 @@ async def test_internal_message_is_retried_until_the_active_node_accepts_it() ->
     ],
 )
 async def test_outcome_header_reports_rejected_only_if_the_request_had_no_effect(is_active, changes, outcome):
-    harness = GatewayHarness(is_active=is_active)
+    harness = ForwarderHarness(is_active=is_active)
     vars(harness).update(changes)
     (error,) = await asyncio.gather(harness.request("update"), return_exceptions=True)
     response = build_exception_response(error, has_effect=harness.last_request.has_effect)
@@ -523,7 +523,7 @@ async def test_outcome_header_reports_rejected_only_if_the_request_had_no_effect
 @pytest.mark.parametrize("operation", ["read", "header", "list", "scan", "help", "update"])
 async def test_standby_without_a_read_index_serves_no_request(monkeypatch, operation) -> None:
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 0.0)
-    harness = GatewayHarness()
+    harness = ForwarderHarness()
     harness.where, harness.is_cut_off = Where.ANY, True
     with pytest.raises(Unavailable, match="majority"):
         await harness.request(operation)
@@ -533,11 +533,11 @@ async def test_standby_without_a_read_index_serves_no_request(monkeypatch, opera
 @pytest.mark.parametrize("is_active", [False, True])
 @pytest.mark.parametrize("where", [Where.DEFAULT, Where.ANY, Where.ACTIVE, Where.LOCAL])
 async def test_read_that_spans_a_restore_is_rejected_unless_it_is_node_local(is_active, where) -> None:
-    harness = GatewayHarness(is_active=is_active)
+    harness = ForwarderHarness(is_active=is_active)
 
     async def restore(request):
         request.declaration = Path("x", where=where)
-        harness.era += 1
+        harness.store_generation += 1
 
     harness.run = restore
     (result,) = await asyncio.gather(harness.request(), return_exceptions=True)
@@ -547,7 +547,7 @@ async def test_read_that_spans_a_restore_is_rejected_unless_it_is_node_local(is_
 @pytest.mark.parametrize("where", [Where.DEFAULT, Where.ANY, Where.ACTIVE])
 async def test_update_on_a_deposed_node_is_retried_only_if_its_path_can_run_on_any_node(monkeypatch, where) -> None:
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 60.0)
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
     harness.where = where
 
     async def depose(request):
@@ -561,7 +561,7 @@ async def test_update_on_a_deposed_node_is_retried_only_if_its_path_can_run_on_a
 
 
 async def test_response_is_discarded_if_the_node_was_elected_again_during_the_request() -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
 
     async def win_later_term(request):
         harness.active_term += 2
@@ -573,7 +573,7 @@ async def test_response_is_discarded_if_the_node_was_elected_again_during_the_re
 
 @pytest.mark.parametrize("error", [None, BadRequest("already exists")])
 async def test_result_that_depends_on_a_lost_write_is_discarded_even_without_a_leadership_check(error) -> None:
-    harness = GatewayHarness(is_active=True)
+    harness = ForwarderHarness(is_active=True)
     harness.confirm_leadership = lambda _term: None
 
     async def read_lost_write(request):
@@ -585,15 +585,17 @@ async def test_result_that_depends_on_a_lost_write_is_discarded_even_without_a_l
 
     harness.run = read_lost_write
     with pytest.raises(ForwardRejected):
-        await harness.gateway.handle_forwarded(Request(Operation.READ, "x"))
+        await harness.forwarder.handle_forwarded(Request(Operation.READ, "x"))
 
 
 async def test_forwarded_request_runs_in_the_term_that_its_sender_specified_and_never_on_a_standby() -> None:
-    assert await GatewayHarness(is_active=True).gateway.handle_forwarded(Request(Operation.READ, "x", id="r", lead=3))
+    assert await ForwarderHarness(is_active=True).forwarder.handle_forwarded(
+        Request(Operation.READ, "x", id="r", lead=3)
+    )
     with pytest.raises(ForwardRejected):
-        await GatewayHarness().gateway.handle_forwarded(Request(Operation.READ, "x"))
+        await ForwarderHarness().forwarder.handle_forwarded(Request(Operation.READ, "x"))
 
 
 async def test_required_index_also_applies_on_the_active_node() -> None:
     with pytest.raises(PreconditionFailed):
-        await GatewayHarness(is_active=True).request(**{INDEX_HEADER: format_index_header("c", 6)})
+        await ForwarderHarness(is_active=True).request(**{INDEX_HEADER: format_index_header("c", 6)})

@@ -1,6 +1,6 @@
 import pytest
 
-from strongroom_node.ha.join.founder import ElectionDecision, FounderElection, NodeReport, NodeState
+from strongroom_node.ha.join.bootstrap_election import BootstrapElection, ElectionDecision, NodeReport, NodeState
 
 EMPTY, CLAIMED, MEMBER = NodeState.EMPTY, NodeState.CLAIMED, NodeState.MEMBER
 
@@ -17,7 +17,7 @@ def build_poll_results(**reports):
 
 
 def create_election(name="a", **options):
-    return FounderElection(name, f"{name}1", **options)
+    return BootstrapElection(name, f"{name}1", **options)
 
 
 def decide_twice(election, poll_results, storage=EMPTY):
@@ -25,16 +25,16 @@ def decide_twice(election, poll_results, storage=EMPTY):
     return election.decide(storage, poll_results)
 
 
-def test_node_with_the_lowest_id_becomes_founder_after_two_polls_of_its_peers():
+def test_node_with_the_lowest_id_becomes_the_bootstrap_node_after_two_polls_of_its_peers():
     election = create_election()
     assert election.decide(EMPTY, build_poll_results()) == ElectionDecision()
     assert election.build_report(EMPTY) == build_report("a", state=CLAIMED)
-    assert election.decide(EMPTY, build_poll_results(a=election.build_report(EMPTY))).is_founder
+    assert election.decide(EMPTY, build_poll_results(a=election.build_report(EMPTY))).is_bootstrap_node
     assert election.build_report(EMPTY).state is CLAIMED
 
 
-def test_node_without_retry_join_is_founder():
-    assert decide_twice(create_election(), {}).is_founder
+def test_node_without_retry_join_is_the_bootstrap_node():
+    assert decide_twice(create_election(), {}).is_bootstrap_node
 
 
 @pytest.mark.parametrize(
@@ -48,11 +48,11 @@ def test_node_without_retry_join_is_founder():
         (build_report("b"), "resolve to the same node"),
     ],
 )
-def test_founder_claim_is_withdrawn_unless_every_node_is_known_to_be_uninitialized(report, reason):
+def test_bootstrap_claim_is_withdrawn_unless_every_node_is_known_to_be_uninitialized(report, reason):
     election = create_election()
     election.decide(EMPTY, build_poll_results())
     decision = election.decide(EMPTY, build_poll_results(c=report))
-    assert not decision.is_founder
+    assert not decision.is_bootstrap_node
     assert reason in decision.reason
     assert election.build_report(EMPTY).state is EMPTY
 
@@ -62,24 +62,26 @@ def test_peer_restart_between_two_polls_requires_another_poll():
     election.decide(EMPTY, build_poll_results())
     restarted = build_poll_results(c=build_report("c", incarnation="c2"))
     assert election.decide(EMPTY, restarted) == ElectionDecision()
-    assert election.decide(EMPTY, restarted).is_founder
+    assert election.decide(EMPTY, restarted).is_bootstrap_node
 
 
-def test_node_that_has_started_to_join_is_never_founder():
+def test_node_that_has_started_to_join_is_never_the_bootstrap_node():
     assert "started to join" in decide_twice(create_election(), build_poll_results(), MEMBER).reason
 
 
 def test_node_with_a_higher_id_does_not_initialize_the_cluster_unless_its_own_log_has_entries():
     assert "node a has the lowest ID" in decide_twice(create_election("b"), build_poll_results()).reason
-    assert decide_twice(create_election("b"), build_poll_results(), CLAIMED).is_founder
+    assert decide_twice(create_election("b"), build_poll_results(), CLAIMED).is_bootstrap_node
 
 
-def test_non_voter_is_not_founder():
+def test_non_voter_is_not_the_bootstrap_node():
     assert "node b has the lowest ID" in decide_twice(create_election(is_non_voter=True), build_poll_results()).reason
-    assert decide_twice(create_election("b"), build_poll_results(a=build_report("a", is_non_voter=True))).is_founder
+    assert decide_twice(
+        create_election("b"), build_poll_results(a=build_report("a", is_non_voter=True))
+    ).is_bootstrap_node
 
 
 @pytest.mark.parametrize("report", [build_report("a", peers=("a",)), build_report("b", peers=("a", "b"))])
-def test_single_join_address_blocks_the_founder_election_because_it_may_be_a_load_balancer(report):
+def test_single_join_address_blocks_the_bootstrap_election_because_it_may_be_a_load_balancer(report):
     address = f"http://{report.node_id}"
     assert "may be a load balancer" in decide_twice(create_election(), {address: report}).reason

@@ -1,6 +1,6 @@
-"""The mirror: a read-only memory map of a node's store, used by the node's worker processes.
+"""A read-only memory map of a node's store, used by the node's worker processes.
 
-The writer, which is the process that writes the store, confirms that the mirror is up to date.
+The writer, which is the process that writes the store, confirms that the mapped store is up to date.
 """
 
 import asyncio
@@ -17,21 +17,21 @@ from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
 
 APPLIED_POLL_SECONDS: Final = 0.01
-"""How often a mirror polls while a caller waits for an index to be applied."""
+"""How often the store is polled while a caller waits for an index to be applied."""
 
 
-class MirrorLog:
+class ReadOnlyLog:
     """The `OrderedLog` of a read-only process. It is never active, and is as fresh as the writing process.
 
-    The *era* counts how often the writer's whole store was replaced. `request_writer_era` returns the writer's era
+    The store generation counts how often the writer's whole store was replaced. `request_writer_generation` returns it
     once the writer has obtained a read index, or raises ProposalRejected. That call is unnecessary while no other node
-    can acknowledge writes. `get_standalone_era` returns the writer's era in that case, and -1 otherwise. An era is
-    trusted only if `request_writer_era` has confirmed it since the store file was opened, because an unconfirmed era
-    may belong to another file.
+    can acknowledge writes. `get_single_node_store_generation` returns the generation in that case, and -1 otherwise.
+    A generation is trusted only if `request_writer_generation` has confirmed it since the store file was opened,
+    because an unconfirmed generation may belong to another file.
     """
 
     is_active = False
-    active_term = traceable_term = 0
+    active_term = term_if_leader_tags_writes = 0
     is_full = False
     is_blocked_by_full_disk = False
     is_behind = False
@@ -39,18 +39,18 @@ class MirrorLog:
     def __init__(
         self,
         backend: LMDBBackend,
-        request_writer_era: Callable[[], Awaitable[int]],
-        get_standalone_era: Callable[[], int],
+        request_writer_generation: Callable[[], Awaitable[int]],
+        get_single_node_store_generation: Callable[[], int],
     ) -> None:
-        self.era = -1
+        self.store_generation = -1
         self.on_applied: list[Callable[[], None]] = []
         self.on_replaced: list[Callable[[], None]] = []
         self._backend = backend
         self._machine = StateMachine(backend)
         self._epoch = backend.epoch
         self._reopen_lock = asyncio.Lock()
-        self._request_writer_era = request_writer_era
-        self._get_standalone_era = get_standalone_era
+        self._request_writer_generation = request_writer_generation
+        self._get_single_node_store_generation = get_single_node_store_generation
 
     @property
     def applied_index(self) -> int:
@@ -59,29 +59,29 @@ class MirrorLog:
 
     async def read_index(self) -> int:
         """Catch up with all acknowledged writes. Raises ProposalRejected if the writer has no read index."""
-        if self._get_standalone_era() != self.era or self.era < 0:
-            await self._confirm_era()
+        if self._get_single_node_store_generation() != self.store_generation or self.store_generation < 0:
+            await self._confirm_generation()
         self.poll_changes()
         return self._machine.applied_index
 
     def confirm_leadership(self, term: int) -> None:
         """Do nothing, because this process never leads."""
 
-    async def _confirm_era(self) -> None:
-        """Confirm freshness with the writer, and reopen the file if the era has changed.
+    async def _confirm_generation(self) -> None:
+        """Confirm freshness with the writer, and reopen the file if the store generation has changed.
 
-        A reopened file is trusted only if the writer reports the same era before and after it was opened.
+        A reopened file is trusted only if the writer reports the same generation before and after it was opened.
         """
-        writer_era = await self._request_writer_era()
-        if writer_era == self.era:
+        writer_generation = await self._request_writer_generation()
+        if writer_generation == self.store_generation:
             return
         async with self._reopen_lock:
-            while writer_era != self.era:
-                self.era = -1  # because requests in flight may read from both the old and the new file
+            while writer_generation != self.store_generation:
+                self.store_generation = -1  # because requests in flight may read from both the old and the new file
                 self._backend.reopen()
-                previous_era, writer_era = writer_era, await self._request_writer_era()
-                if writer_era == previous_era:
-                    self.era = writer_era
+                previous_generation, writer_generation = writer_generation, await self._request_writer_generation()
+                if writer_generation == previous_generation:
+                    self.store_generation = writer_generation
                     self.poll_changes()
                     for listener in self.on_replaced:
                         listener()
@@ -127,19 +127,19 @@ class MirrorLog:
         """Do nothing."""
 
 
-class MirrorStore:
-    """The storage and cluster layers of a read-only process; see `MirrorLog`."""
+class ReadOnlyStore:
+    """The storage and cluster layers of a read-only process; see `ReadOnlyLog`."""
 
     def __init__(
         self,
         directory: Path,
-        request_writer_era: Callable[[], Awaitable[int]],
-        get_standalone_era: Callable[[], int],
+        request_writer_generation: Callable[[], Awaitable[int]],
+        get_single_node_store_generation: Callable[[], int],
         clock: Callable[[], float] = time.time,
     ) -> None:
         """Map the live store in `directory`. Raises StoreCorrupt."""
         self.backend = LMDBBackend(directory, read_only=True)
-        self.log = MirrorLog(self.backend, request_writer_era, get_standalone_era)
+        self.log = ReadOnlyLog(self.backend, request_writer_generation, get_single_node_store_generation)
         self.barrier = Barrier(self.backend, GroupCommit(self.log), clock)
 
     @property

@@ -2,8 +2,8 @@
 
 Each uninitialized node repeatedly polls all nodes in `retry_join`. If all are empty, the one with the lowest ID
 publishes a claim, which announces that it intends to initialize the cluster, and polls again. If the same processes
-respond, and all are still empty and have no claim, that node is the founder and initializes the cluster.
-ADR 0064 explains why there is at most one founder, and none while a cluster exists.
+respond, and all are still empty and have no claim, that node is the bootstrap node and initializes the cluster.
+ADR 0064 explains why there is at most one bootstrap node, and none while a cluster exists.
 """
 
 from collections.abc import Mapping
@@ -40,13 +40,13 @@ PollResults = Mapping[str, NodeReport | str]
 
 
 class ElectionDecision(NamedTuple):
-    """The result of a poll. Without `is_founder` or a `reason` to wait, the next poll should follow at once."""
+    """The result of a poll. Without `is_bootstrap_node` or a `reason` to wait, the next poll should follow at once."""
 
-    is_founder: bool = False
+    is_bootstrap_node: bool = False
     reason: str = ""
 
 
-class FounderElection:
+class BootstrapElection:
     """One process's part in the election. A poll must start after the previous one was passed to `decide`."""
 
     def __init__(self, node_id: str, incarnation: str, *, is_non_voter: bool = False) -> None:
@@ -62,7 +62,7 @@ class FounderElection:
         )
 
     def decide(self, storage_state: NodeState, poll_results: PollResults) -> ElectionDecision:
-        """Evaluate a poll, and publish or withdraw this node's claim. A founder keeps its claim until it exits."""
+        """Evaluate a poll, and publish or withdraw this node's claim. The winner keeps its claim until it exits."""
         claim_incarnations, self._claim_incarnations = self._claim_incarnations, None
         if storage_state is NodeState.MEMBER:
             return ElectionDecision(reason="this node has started to join a cluster")
@@ -74,7 +74,7 @@ class FounderElection:
         if reason := self._find_ambiguity(reports) or self._find_reason_to_defer(storage_state, others):
             return ElectionDecision(reason=reason)
         self._claim_incarnations = frozenset(report.incarnation for report in others)
-        return ElectionDecision(is_founder=claim_incarnations == self._claim_incarnations)
+        return ElectionDecision(is_bootstrap_node=claim_incarnations == self._claim_incarnations)
 
     def _find_ambiguity(self, reports: Mapping[str, NodeReport]) -> str:
         """Return why the polled nodes may not be all of the cluster's nodes, or ""."""

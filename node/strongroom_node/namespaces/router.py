@@ -12,7 +12,7 @@ from strongroom_node.core.mounts.router import Route
 from strongroom_node.core.pipeline import read_body
 from strongroom_node.namespaces.ledger import CURRENT_REQUEST
 from strongroom_node.namespaces.names import parse_namespace_suffix
-from strongroom_node.namespaces.store import ROOT_LINEAGE, Lineage
+from strongroom_node.namespaces.store import ROOT_LINEAGE, NamespaceLineage
 from strongroom_node.sdk.errors import NotFound, RequestError, Sealed
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID, Namespace
 from strongroom_node.sdk.path import Where
@@ -37,7 +37,7 @@ _FIELD_BY_SOURCE: Final = {
 }
 
 
-class Boundary:
+class NamespaceRouter:
     """Passes each request to the pipeline of one namespace, and selects the node that should handle a request."""
 
     def __init__(self, tree: "NamespaceTree") -> None:
@@ -65,7 +65,7 @@ class Boundary:
             return False
         if route is None:
             return True
-        declaration = self._tree.root.components.router.find_built_in(request.path, request.operation)
+        declaration = self._tree.root.components.router.find_built_in_declaration(request.path, request.operation)
         source = None if declaration is None else declaration.namespace_from
         if source is NamespaceFrom.CALLER or source is NamespaceFrom.MOUNT_PATH:
             return request.token.count(".") > 1
@@ -83,7 +83,7 @@ class Boundary:
         """
         lineage, path = self._store.resolve(request.namespace, request.path)
         request.namespace, request.path, request.mount, request.declaration = lineage.header, path, None, None
-        declaration = self._tree.root.components.router.find_built_in(path, request.operation)
+        declaration = self._tree.root.components.router.find_built_in_declaration(path, request.operation)
         if declaration is not None and declaration.namespace_from is NamespaceFrom.MOUNT_PATH:
             endpoint = "sys/" + declaration.pattern.partition("{")[0]
             if (token_lineage := self._find_preflight_namespace(request, endpoint, lineage)) is not None:
@@ -109,7 +109,9 @@ class Boundary:
             CURRENT_NAMESPACE_ID.reset(namespace_context_token)
             runtime.release()
 
-    def _find_preflight_namespace(self, request: Request, endpoint: str, addressed: Lineage) -> Lineage | None:
+    def _find_preflight_namespace(
+        self, request: Request, endpoint: str, addressed: NamespaceLineage
+    ) -> NamespaceLineage | None:
         """Return the namespace for a preflight request, in which a client looks up the mount of a path; or None.
 
         The result is the namespace that issued the caller's token, if it is below `addressed` and contains the path.
@@ -125,7 +127,7 @@ class Boundary:
         )
 
     async def _handle_preflight(
-        self, request: Request, endpoint: str, addressed: Lineage, token_lineage: Lineage
+        self, request: Request, endpoint: str, addressed: NamespaceLineage, token_lineage: NamespaceLineage
     ) -> Response | None:
         """Look up a mount in the token's namespace, and return the mount's path relative to the addressed namespace."""
         path = request.path
@@ -140,7 +142,7 @@ class Boundary:
             response.data["path"] = prefix + response.data["path"]
         return response
 
-    async def _select_namespace(self, request: Request, source: NamespaceFrom) -> Lineage:
+    async def _select_namespace(self, request: Request, source: NamespaceFrom) -> NamespaceLineage:
         """Return the namespace for a request that concerns the caller's token, or names a token or a lease."""
         field = _FIELD_BY_SOURCE.get(source)
         if field is not None:
@@ -196,6 +198,6 @@ class Boundary:
         return route is not None and route.is_replayable(path, request.operation)
 
 
-def _is_within_chroot(request: Request, lineage: Lineage) -> bool:
+def _is_within_chroot(request: Request, lineage: NamespaceLineage) -> bool:
     chroot = request.headers.get(CHROOT_HEADER)
     return not chroot or lineage.namespace.path.startswith(chroot + "/")

@@ -15,9 +15,9 @@ from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_cluster.traces import RequestTraces
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
-from strongroom_node.ha.index_header import ForeignIndex, RequiredIndex, parse_required_index
-from strongroom_node.ha.log import GatewayLog
-from strongroom_node.ha.wire import WireInvalid, encode_request, unpack_response
+from strongroom_node.ha.index_header import OtherClusterIndex, RequiredIndex, parse_required_index
+from strongroom_node.ha.log import ForwarderLog
+from strongroom_node.ha.wire import ForwardedMessageInvalid, encode_request, unpack_response
 from strongroom_node.sdk.errors import (
     BadRequest,
     NoActiveNode,
@@ -70,13 +70,13 @@ The process that received the client's request builds the URL, because only that
 
 ForwardFunction = Callable[[Mapping[str, str], bytes, float], Awaitable[ForwardedResponse]]
 RequestRunner = Callable[[Request], Awaitable[Response | None]]
-ForeignIndexWaiter = Callable[[ForeignIndex, Callable[[], Awaitable[int]]], Awaitable[None]]
+OtherClusterIndexWaiter = Callable[[OtherClusterIndex, Callable[[], Awaitable[int]]], Awaitable[None]]
 """Waits until this node has applied a write from another site. The second argument obtains a read index."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GatewayHooks:
-    """What a gateway needs from the layers above it."""
+class ForwarderHooks:
+    """What a forwarder needs from the layers above it."""
 
     run: RequestRunner
     """Handles a request on this node."""
@@ -86,7 +86,7 @@ class GatewayHooks:
     """Returns whether a request's response can be rebuilt from what it has written to the log."""
     cluster_id: Callable[[], str]
     """Returns the cluster's ID, or an empty string if it is unknown."""
-    wait_for_foreign_index: ForeignIndexWaiter
+    wait_for_other_cluster_index: OtherClusterIndexWaiter
     require_forwardable: Callable[[Request], None] | None = None
     """Raises RequestError for a request that an older active node would misread."""
 
@@ -95,7 +95,7 @@ class _NothingWritten(ForwardRejected):
     """The active node was lost, a new leader is elected, and the log has no write from the forwarded request."""
 
 
-class Gateway:
+class RequestForwarder:
     """Handles requests from clients (`handle`) and from other nodes (`handle_forwarded`).
 
     `forward` sends to the active node. `active_address` returns an empty string if that is unknown. `traces` records
@@ -104,8 +104,8 @@ class Gateway:
 
     def __init__(
         self,
-        log: GatewayLog,
-        hooks: GatewayHooks,
+        log: ForwarderLog,
+        hooks: ForwarderHooks,
         forward: ForwardFunction,
         active_address: Callable[[], str],
         traces: RequestTraces | None = None,
@@ -115,7 +115,7 @@ class Gateway:
         self._run = hooks.run
         self._select_node = hooks.select_node
         self._is_replayable = hooks.is_replayable
-        self._wait_for_foreign_index = hooks.wait_for_foreign_index
+        self._wait_for_other_cluster_index = hooks.wait_for_other_cluster_index
         self._require_forwardable = hooks.require_forwardable
         self._forward = forward
         self._active_address = active_address
@@ -135,8 +135,8 @@ class Gateway:
         """
         try:
             required_index = parse_required_index(request.headers, self._cluster_id)
-        except ForeignIndex as foreign_index:
-            await self._wait_for_foreign_index(foreign_index, self.obtain_read_index)
+        except OtherClusterIndex as other_cluster_index:
+            await self._wait_for_other_cluster_index(other_cluster_index, self.obtain_read_index)
             required_index = RequiredIndex()
         active_term = self._log.active_term
         should_forward = not active_term and self._should_forward(request, required_index)
@@ -216,7 +216,9 @@ class Gateway:
             active_term = 0
         if required_index.index and required_index.index > self._log.applied_index:
             await self._wait_for_index(required_index.index)
-        request_writes = self._create_tagged_request_writes(request) if request.lead else RequestWrites(self._log.era)
+        request_writes = (
+            self._create_tagged_request_writes(request) if request.lead else RequestWrites(self._log.store_generation)
+        )
         context_token = CURRENT_WRITES.set(request_writes)
         try:
             response = await self._run(request)
@@ -234,8 +236,10 @@ class Gateway:
             request.has_effect = request.has_effect or not request_writes.has_no_effect
         if active_term or request_writes.last_seen_write is not None:
             await self._confirm_response(request, request_writes, active_term, confirmation, deadline)
-        if self._log.era != request_writes.era and not _can_skip_leadership_check(request, request_writes):
-            # The era counts replacements of the store: the request was authorized against one state and read another.
+        if self._log.store_generation != request_writes.store_generation and not _can_skip_leadership_check(
+            request, request_writes
+        ):
+            # The whole store was replaced, so the request was authorized against one state and read another.
             raise Unavailable("a snapshot was restored during this request; retry it")
         request.index = request_writes.index
         return response
@@ -244,7 +248,9 @@ class Gateway:
         """Create a write tracker that tags writes with the request ID, so that the forwarding node can find them."""
         active_term = request.lead
         return RequestWrites(
-            self._log.era, request=request.id, has_lost_leadership=lambda: self._log.active_term != active_term
+            self._log.store_generation,
+            request=request.id,
+            has_lost_leadership=lambda: self._log.active_term != active_term,
         )
 
     async def _confirm_response(
@@ -317,10 +323,10 @@ class Gateway:
             request.data = await request.unread.read_forwarded_fields()
         try:
             payload = encode_request(request)
-        except WireInvalid as error:
+        except ForwardedMessageInvalid as error:
             raise BadRequest(str(error)) from error
         request.is_forwarded = True
-        active_term = self._log.traceable_term
+        active_term = self._log.term_if_leader_tags_writes
         if not (active_term and self._is_replayable(request)):
             response, request.index = await self._forward_or_raise_unknown(REQUEST, payload)
             return Response(raw=response)
@@ -374,7 +380,7 @@ class Gateway:
             raise RedirectToActive(reply.header[REDIRECT_FIELD])
         try:
             return unpack_response(reply)
-        except WireInvalid as error:
+        except ForwardedMessageInvalid as error:
             raise Unavailable("the active node's response is malformed") from error
 
     def _build_redirect(self) -> RequestError:

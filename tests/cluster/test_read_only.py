@@ -1,4 +1,4 @@
-"""`MirrorStore`: a read-only view of a store that another process writes."""
+"""`ReadOnlyStore`: a read-only view of a store that another process writes."""
 
 import subprocess
 import sys
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.mirror import MirrorStore
+from strongroom_cluster.read_only import ReadOnlyStore
 from strongroom_storage.errors import NotActive
 
 pytestmark = pytest.mark.integration
@@ -46,13 +46,13 @@ for line in sys.stdin:
 
 
 class Writer:
-    """The writing process, with the era that it reports to the mirror."""
+    """The writing process, with the store generation that it reports to the read-only process."""
 
     def __init__(self, folder: Path) -> None:
         self._process = subprocess.Popen(
             [sys.executable, "-c", WRITER, folder], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
-        self.era, self.standing, self.request_count = 0, -1, 0
+        self.store_generation, self.single_node_store_generation, self.request_count = 0, -1, 0
         assert self._process.stdout is not None
         assert self._process.stdout.readline() == "ready\n"
 
@@ -64,9 +64,9 @@ class Writer:
 
     async def request(self) -> int:
         self.request_count += 1
-        if self.era < 0:
+        if self.store_generation < 0:
             raise ProposalRejected("nobody knows")
-        return self.era
+        return self.store_generation
 
     def close(self) -> None:
         with self._process:
@@ -82,46 +82,54 @@ def writer(tmp_path: Path) -> Iterator[Writer]:
 
 async def test_read_index_queries_the_core_process_except_on_a_single_node(tmp_path: Path, writer: Writer) -> None:
     writer.do("put 1")
-    mirror = MirrorStore(tmp_path, writer.request, lambda: writer.standing)
-    await mirror.start()
-    assert (mirror.applied_index, mirror.backend.get(b"k"), writer.request_count) == (1, b"\0" * 7 + b"\x01\x001", 2)
+    read_only_store = ReadOnlyStore(tmp_path, writer.request, lambda: writer.single_node_store_generation)
+    await read_only_store.start()
+    assert (read_only_store.applied_index, read_only_store.backend.get(b"k"), writer.request_count) == (
+        1,
+        b"\0" * 7 + b"\x01\x001",
+        2,
+    )
     writer.do("put 2")
-    assert await mirror.log.read_index() == 2
+    assert await read_only_store.log.read_index() == 2
     assert writer.request_count == 3
-    writer.standing = 0  # no other node can have acknowledged a write
+    writer.single_node_store_generation = 0  # no other node can have acknowledged a write
     writer.do("put 3")
-    assert await mirror.log.read_index() == 3
+    assert await read_only_store.log.read_index() == 3
     assert writer.request_count == 3
-    writer.standing, writer.era = -1, -1
+    writer.single_node_store_generation, writer.store_generation = -1, -1
     with pytest.raises(ProposalRejected):
-        await mirror.log.read_index()
-    await mirror.close()
+        await read_only_store.log.read_index()
+    await read_only_store.close()
 
 
 async def test_replaced_store_is_reopened(tmp_path: Path, writer: Writer) -> None:
     writer.do("grow")  # beyond this process's initial map size
     writer.do("put 1")
-    mirror = MirrorStore(tmp_path, writer.request, lambda: writer.standing)
-    await mirror.start()
-    replaced_indexes, epoch = [], mirror.backend.epoch
-    mirror.log.on_replaced.append(lambda: replaced_indexes.append(mirror.applied_index))
+    read_only_store = ReadOnlyStore(tmp_path, writer.request, lambda: writer.single_node_store_generation)
+    await read_only_store.start()
+    replaced_indexes, epoch = [], read_only_store.backend.epoch
+    read_only_store.log.on_replaced.append(lambda: replaced_indexes.append(read_only_store.applied_index))
     writer.do("adopt")
-    writer.standing = writer.era = 1
-    assert (await mirror.log.read_index(), replaced_indexes, mirror.log.era) == (1, [1], 1)
-    assert mirror.backend.get(b"k")[9:] == b"restored"
-    assert mirror.backend.epoch > epoch
+    writer.single_node_store_generation = writer.store_generation = 1
+    assert (await read_only_store.log.read_index(), replaced_indexes, read_only_store.log.store_generation) == (
+        1,
+        [1],
+        1,
+    )
+    assert read_only_store.backend.get(b"k")[9:] == b"restored"
+    assert read_only_store.backend.epoch > epoch
     writer.do("put 2")
-    assert await mirror.log.read_index() == 2
-    await mirror.close()
+    assert await read_only_store.log.read_index() == 2
+    await read_only_store.close()
 
 
-async def test_mirror_rejects_writes(tmp_path: Path, writer: Writer) -> None:
-    mirror = MirrorStore(tmp_path, writer.request, lambda: 0)
+async def test_read_only_store_rejects_writes(tmp_path: Path, writer: Writer) -> None:
+    read_only_store = ReadOnlyStore(tmp_path, writer.request, lambda: 0)
     with pytest.raises(ProposalRejected):
-        await mirror.log.propose(b"")
+        await read_only_store.log.propose(b"")
     with pytest.raises(NotActive):
-        await mirror.barrier.put_plain({"core/seal-x": b"x"})
-    assert not await mirror.log.wait_until_applied(1, 0.02)
+        await read_only_store.barrier.put_plain({"core/seal-x": b"x"})
+    assert not await read_only_store.log.wait_until_applied(1, 0.02)
     writer.do("put 1")
-    assert await mirror.log.wait_until_applied(1, 5)
-    await mirror.close()
+    assert await read_only_store.log.wait_until_applied(1, 5)
+    await read_only_store.close()

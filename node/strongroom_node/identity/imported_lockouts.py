@@ -1,6 +1,6 @@
-"""The user lockouts that `operator takeover` carried over from a Vault or OpenBao backup.
+"""The user lockouts that `operator takeover` imported from a Vault or OpenBao backup.
 
-Other lockouts exist only in memory. Carried lockouts are stored, because no node of this cluster saw the failed logins.
+Other lockouts exist only in memory. Imported lockouts are stored, because no node here saw the failed logins.
 """
 
 import hashlib
@@ -16,7 +16,7 @@ _PREFIX: Final = "core/takeover/lockouts/"
 _PAGE_SIZE: Final = 256
 
 
-class CarriedLockout(msgspec.Struct, frozen=True):
+class ImportedLockout(msgspec.Struct, frozen=True):
     """A user's lockout, which expires at `locked_until`, in Unix seconds."""
 
     namespace_id: str
@@ -25,17 +25,17 @@ class CarriedLockout(msgspec.Struct, frozen=True):
     locked_until: float = msgspec.field(name="until")
 
 
-_decode_lockout: Final = msgspec.msgpack.Decoder(CarriedLockout).decode
+_decode_lockout: Final = msgspec.msgpack.Decoder(ImportedLockout).decode
 
 
-class CarriedLockouts:
+class ImportedLockouts:
     """The stored lockouts of all namespaces."""
 
     def __init__(self, barrier: Barrier) -> None:
         self._view = barrier.view(_PREFIX)
-        self._loaded_lockouts: list[CarriedLockout] = []
+        self._loaded_lockouts: list[ImportedLockout] = []
 
-    def put(self, tx: Transaction, lockout: CarriedLockout) -> None:
+    def put(self, tx: Transaction, lockout: ImportedLockout) -> None:
         """Store a lockout, unless a longer one is stored for the same user under another spelling of the alias."""
         key = _build_key(lockout.namespace_id, build_user_key(lockout.accessor, lockout.alias))
         stored = tx.at(self._view).get(key)

@@ -93,7 +93,7 @@ def build_own_record(api_address: str, cluster_address: str, version: str) -> No
     )
 
 
-class Roster:
+class NodeRecordStore:
     """The records of all nodes. `monotonic` returns monotonic seconds."""
 
     def __init__(self, barrier: Barrier, monotonic: Callable[[], float]) -> None:
