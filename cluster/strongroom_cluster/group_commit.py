@@ -102,8 +102,8 @@ class GroupCommit:
         request_writes = CURRENT_WRITES.get()
         if request_writes is not None:
             request_writes.track_write(future)
-            if request_writes.request:
-                operations = [*operations, build_request_tag(request_writes.request, len(operations))]
+            if request_writes.request_id:
+                operations = [*operations, build_request_tag(request_writes.request_id, len(operations))]
         if self._failure is not None:
             future.fail(LogFailed("the log has failed; this node accepts no more writes"))
             return future

@@ -28,28 +28,31 @@ class RequestWrites(msgspec.Struct):
 
     store_generation: int = msgspec.field(name="era", default=0)
     index: int = 0
-    pending: int = 0
+    pending_count: int = msgspec.field(name="pending", default=0)
     has_unknown_outcome: bool = msgspec.field(name="is_uncertain", default=False)
     has_side_effect: bool = msgspec.field(name="has_acted", default=False)
     last_seen_write: WriteFuture | None = msgspec.field(name="basis", default=None)
     """The latest write that was in flight when this request opened a transaction."""
-    request: str = ""
+    request_id: str = msgspec.field(name="request", default="")
     """The request ID with which the writes are tagged, so that the forwarding node can find them in the log.
 
     It is empty if the writes are not tagged. See `traces.py`.
     """
     has_lost_leadership: Callable[[], bool] = msgspec.field(name="is_over", default=bool)
-    """Returns whether this node has lost leadership, even briefly, since the request arrived. Set with `request`."""
+    """Returns whether this node has lost leadership, even briefly, since the request arrived.
+
+    It is set together with `request_id`.
+    """
 
     @property
     def has_no_effect(self) -> bool:
         """Return whether the request certainly had no effect and will have none, so that a retry is safe."""
-        return not (self.index or self.pending or self.has_unknown_outcome or self.has_side_effect)
+        return not (self.index or self.pending_count or self.has_unknown_outcome or self.has_side_effect)
 
     def track_write(self, future: WriteFuture) -> None:
         """Track a write. Clear `last_seen_write`, because this write commits only if the writes that it saw do."""
         self.last_seen_write = None
-        self.pending += 1
+        self.pending_count += 1
         future.add_done_callback(partial(self._record_outcome, future))
 
     def record_visible_writes(self, last_write: WriteFuture) -> None:
@@ -61,7 +64,7 @@ class RequestWrites(msgspec.Struct):
         """
         if self.last_seen_write is not None and self.last_seen_write.error is not None:
             raise NotActive("a write that this request read was not committed")
-        if self.request and self.has_lost_leadership():
+        if self.request_id and self.has_lost_leadership():
             raise NotActive("the node that forwarded this request has since switched to another leader")
         if not last_write.is_settled:
             self.last_seen_write = last_write
@@ -84,7 +87,7 @@ class RequestWrites(msgspec.Struct):
             raise NotActive("a write that this response depends on was rejected or lost") from error
 
     def _record_outcome(self, future: WriteFuture) -> None:
-        self.pending -= 1
+        self.pending_count -= 1
         if future.error is None:
             self.index = max(self.index, future.result())
         else:

@@ -15,6 +15,16 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
+def _create_field_alias(name: str, successor: str) -> property:
+    """Return a read-only property for the released name of a field, which raises a deprecation warning."""
+
+    def get_successor(instance: object) -> object:
+        warnings.warn(f"{name} is deprecated: use {successor}", DeprecationWarning, stacklevel=2)
+        return getattr(instance, successor)
+
+    return property(get_successor)
+
+
 class DecodedRecord(NamedTuple, Generic[T]):
     """A decoded value with the index of its last change, `modify_index`.
 
@@ -26,6 +36,10 @@ class DecodedRecord(NamedTuple, Generic[T]):
     modify_index: int
     value: T
 
+    if not TYPE_CHECKING:  # so that mypy rejects these deprecated aliases
+        store = _create_field_alias("DecodedRecord.store", "store_replacement_count")
+        changed = _create_field_alias("DecodedRecord.changed", "modify_index")
+
 
 class PrefixState(NamedTuple):
     """The keys under a prefix at one time, for `StorageView.list_changes`.
@@ -35,6 +49,9 @@ class PrefixState(NamedTuple):
 
     store_replacement_count: int
     indexes: Mapping[bytes, bytes]
+
+    if not TYPE_CHECKING:
+        store = _create_field_alias("PrefixState.store", "store_replacement_count")
 
 
 class StorageView:

@@ -48,7 +48,7 @@ async def test_forwarded_write_is_tagged_with_its_request_id_and_writes_are_reje
     """The forwarding node looks for the tag in the log, and may have resent the request to the new leader."""
     log, has_ended = SlowLog(), False
     commit = GroupCommit(log, FakeClock(1.0))
-    token = CURRENT_WRITES.set(RequestWrites(request="r", has_lost_leadership=lambda: has_ended))
+    token = CURRENT_WRITES.set(RequestWrites(request_id="r", has_lost_leadership=lambda: has_ended))
     try:
         commit.admit()
         commit.submit([(b"k", b"v"), (b"l", None)])

@@ -8,7 +8,7 @@ from strongroom_cluster.write_tracker import RequestWrites
 from strongroom_storage.errors import CommitUnknown, LogFull, NotActive
 from strongroom_storage.write_future import WriteFuture
 
-EFFECTS = [{"index": 1}, {"pending": 1}, {"has_unknown_outcome": True}, {"has_side_effect": True}]
+EFFECTS = [{"index": 1}, {"pending_count": 1}, {"has_unknown_outcome": True}, {"has_side_effect": True}]
 
 
 def build_failed_write(error):
@@ -47,4 +47,4 @@ async def test_write_with_an_unknown_outcome_still_counts_as_a_side_effect_after
 
 async def test_traced_request_opens_no_transaction_after_leadership_was_interrupted():
     with pytest.raises(NotActive, match="another leader"):
-        RequestWrites(request="r", has_lost_leadership=lambda: True).record_visible_writes(WriteFuture())
+        RequestWrites(request_id="r", has_lost_leadership=lambda: True).record_visible_writes(WriteFuture())

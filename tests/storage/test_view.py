@@ -11,7 +11,7 @@ from strongroom_cluster.command import encode_write
 from strongroom_storage import codec
 from strongroom_storage.errors import BarrierSealed, CodecInvalid, InputRefused, KeyTooLong
 from strongroom_storage.record_cache import RecordCache
-from strongroom_storage.view import StorageView
+from strongroom_storage.view import DecodedRecord, PrefixState, StorageView
 
 
 async def put(view: StorageView, path: str, value: bytes | None) -> int:
@@ -283,3 +283,16 @@ async def test_deprecated_name_of_evict_works_with_a_warning(vault):
     with pytest.warns(DeprecationWarning, match="use evict$"):
         view.forget(path="k")
     assert "k" not in vault.barrier.record_cache.entries
+
+
+@pytest.mark.parametrize(
+    ("record", "name", "value"),
+    [
+        (DecodedRecord(1, 2, b""), "store", 1),
+        (DecodedRecord(1, 2, b""), "changed", 2),
+        (PrefixState(3, {}), "store", 3),
+    ],
+)
+def test_deprecated_field_name_is_readable_with_a_warning(record, name, value):
+    with pytest.warns(DeprecationWarning, match=f"{name} is deprecated"):
+        assert getattr(record, name) == value

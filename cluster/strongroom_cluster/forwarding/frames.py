@@ -48,7 +48,7 @@ class RequestFrame(formats.WireMessage, frozen=True, tag=1):
 class ResponseFrame(formats.WireMessage, frozen=True, tag=2):
     """The response to a request."""
 
-    number: Number
+    request_number: Number = msgspec.field(name="number")
     header: Header
     payload: Payload
 
@@ -56,21 +56,21 @@ class ResponseFrame(formats.WireMessage, frozen=True, tag=2):
 class RejectFrame(formats.WireMessage, frozen=True, tag=3):
     """A rejection: the request was not started and never will be."""
 
-    number: Number
+    request_number: Number = msgspec.field(name="number")
     reason: Text
 
 
 class OutcomeUnknownFrame(formats.WireMessage, frozen=True, tag=4):
     """A notice that the request was started, but its outcome is unknown."""
 
-    number: Number
+    request_number: Number = msgspec.field(name="number")
     reason: Text
 
 
 class CancelFrame(formats.WireMessage, frozen=True, tag=5):
     """A notice that the sender no longer waits for the response."""
 
-    number: Number
+    request_number: Number = msgspec.field(name="number")
 
 
 class ShutdownFrame(formats.WireMessage, frozen=True, tag=6):

@@ -19,12 +19,15 @@ from strongroom_cluster.mysql.address import MySQLSettingInvalid
 NAME_LENGTH_MAX: Final = 64
 PREFIX_LENGTH_MAX: Final = NAME_LENGTH_MAX - len("_states")
 
+_LEADER_TABLE_SUFFIX: Final = "lead"
+"""The name suffix of the table whose single row identifies the leader."""
+
 _COLUMNS: Final = {
     "log": "log_index bigint PRIMARY KEY, term bigint NOT NULL, size int NOT NULL, data longblob NOT NULL",
     "states": "id bigint PRIMARY KEY, log_index bigint NOT NULL, term bigint NOT NULL, parts int NOT NULL",
     "state": "id bigint, part int, data longblob NOT NULL, PRIMARY KEY (id, part)",
     "nodes": "node char(32) PRIMARY KEY, format int NOT NULL, host varchar(255) NOT NULL, commits bigint NOT NULL",
-    "lead": (
+    _LEADER_TABLE_SUFFIX: (
         "id tinyint PRIMARY KEY, term bigint NOT NULL, holder varchar(512) NOT NULL, address varchar(512) NOT NULL,"
         " renewed datetime(6) NOT NULL, history char(32) NOT NULL, format int NOT NULL"
     ),
@@ -57,7 +60,9 @@ class Tables:
             raise TablePrefixInvalid(f"table must be a valid MySQL name of 1 to {PREFIX_LENGTH_MAX} characters")
         self._database = database
         self._prefix = prefix
-        self.leader, self.log, self.nodes = self._qualify("lead"), self._qualify("log"), self._qualify("nodes")
+        self.leader = self._qualify(_LEADER_TABLE_SUFFIX)
+        self.log = self._qualify("log")
+        self.nodes = self._qualify("nodes")
         self.snapshots = self._qualify("states")
         self.snapshot_parts = self._qualify("state")
 

@@ -52,7 +52,8 @@ class DiskMonitor:
             progress.restart(progress.match_index + 1 if progress.match_index else progress.next_index)
         if disk_status is DiskStatus.PLENTY:
             self._delay_transfer()  # this node's disk may have recovered too, but not been checked yet
-        self._context.events.log(RaftEvent.PEER_DISK_STATUS, peer=peer, space=disk_status.name.lower())
+        free_space = "none" if disk_status is DiskStatus.FULL else disk_status.name.lower()
+        self._context.events.log(RaftEvent.PEER_DISK_STATUS, peer=peer, space=free_space)
         self._configuration.update_cluster_disk_status()
 
     def should_transfer_leadership(self, current_time: float) -> bool:

@@ -105,11 +105,11 @@ class TimeoutNow(_RaftMessage, frozen=True, tag=6):
 
 
 class SnapshotPart(_RaftMessage, frozen=True, tag=7):
-    """InstallSnapshot: a chunk of the state at (`state_index`, `state_term`), sent instead of compacted log entries."""
+    """InstallSnapshot: a chunk of a snapshot, sent instead of compacted log entries."""
 
     term: Number
-    state_index: Number
-    state_term: Number
+    last_included_index: Number = msgspec.field(name="state_index")
+    last_included_term: Number = msgspec.field(name="state_term")
     offset: Number
     data: bytes
     is_last: bool
@@ -117,10 +117,10 @@ class SnapshotPart(_RaftMessage, frozen=True, tag=7):
 
 
 class SnapshotAck(_RaftMessage, frozen=True, tag=8):
-    """The InstallSnapshot response: the next expected offset of the snapshot at `state_index`."""
+    """The InstallSnapshot response: the next expected offset of the snapshot at `last_included_index`."""
 
     term: Number
-    state_index: Number
+    last_included_index: Number = msgspec.field(name="state_index")
     offset: Number
     round: Number
     disk_status: Number = msgspec.field(name="room", default=0)  # disk status, see `space.DiskStatus`
@@ -166,7 +166,7 @@ class ReadReply(_RaftMessage, frozen=True, tag=10):
     """The read index, or 0 if the leader cannot provide one. All entries up to it are committed."""
 
     term: Number
-    number: Number  # the follower's sequence number of the request
+    request_number: Number = msgspec.field(name="number")  # the follower's sequence number of the request
     read_index: Number
 
 

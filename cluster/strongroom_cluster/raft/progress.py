@@ -100,7 +100,7 @@ class FollowerProgress:
     @property
     def is_full(self) -> bool:
         """Return whether the follower's disk is full, so that it accepts no entries."""
-        return self.disk_status is DiskStatus.NONE
+        return self.disk_status is DiskStatus.FULL
 
     def record_sent(self, last_index: int, size: int) -> None:
         """Record an in-flight AppendEntries message."""

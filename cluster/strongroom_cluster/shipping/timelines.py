@@ -52,14 +52,14 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
 class Timeline(msgspec.Struct, frozen=True, array_like=True):
     """A period with one primary, whose writes follow `start` in its own log.
 
-    `fork` is the last entry of the previous primary that this timeline includes. `is_exact` means that no write was
+    `fork` is the last entry of the previous primary that this timeline includes. `is_lossless` means that no write was
     lost: the previous primary had been demoted and wrote nothing after `fork`.
     """
 
     number: int
     start: Position
     fork: Position = Position()
-    is_exact: bool = True
+    is_lossless: bool = msgspec.field(name="is_exact", default=True)
 
     @property
     def site(self) -> str:
@@ -80,7 +80,7 @@ def build_position(site: str, entry: CommittedEntry, last_write: CommittedEntry 
 
 def is_switchover(local: Sequence[Timeline], remote: Sequence[Timeline]) -> bool:
     """Return whether the other site took over directly from this site's latest timeline, with all its writes."""
-    return len(remote) > 1 and remote[-2] == local[-1] and remote[-1].is_exact
+    return len(remote) > 1 and remote[-2] == local[-1] and remote[-1].is_lossless
 
 
 def find_surviving_position(

@@ -49,10 +49,10 @@ class _RequestAuditState(msgspec.Struct):
     error: str = ""
     response_entry: tuple[str, str, Response | None] | None = None
     """The timestamp, error text and response for the response entry."""
-    shared: dict[str, SharedPart] = {}
+    shared_parts: dict[str, SharedPart] = msgspec.field(name="shared", default_factory=dict)
     """For each device, the fields that the request entry and the response entry have in common."""
     future: WriteFuture | None = None
-    is_lost: bool = False
+    has_build_failed: bool = msgspec.field(name="is_lost", default=False)
     """Whether building an entry failed, so that the request must fail too."""
 
     def __repr__(self) -> str:
@@ -167,7 +167,7 @@ class AuditBroker:
             try:
                 self._add_entries(records, audit_state, request)
             except Exception as error:  # noqa: BLE001  -- the other requests of the batch must not hang
-                audit_state.is_lost = True
+                audit_state.has_build_failed = True
                 _log.error("cannot build an audit entry; rejecting the request", error=type(error).__name__)
         write = self.writer.record(records)
         write.add_done_callback(lambda: future.resolve(0) if write.error is None else future.fail(write.error))
@@ -178,9 +178,11 @@ class AuditBroker:
         if response_entry is not None and _is_device_request(request):
             audit_state.builders = {**audit_state.builders, **self._load_builders()}
         for device, builder in audit_state.builders.items():
-            shared = audit_state.shared.get(device)
+            shared = audit_state.shared_parts.get(device)
             if shared is None:
-                shared = audit_state.shared[device] = builder.build_shared_part(request, self._get_audited_headers())
+                shared = audit_state.shared_parts[device] = builder.build_shared_part(
+                    request, self._get_audited_headers()
+                )
                 records.append((device, builder.build_request_entry(shared, audit_state.time, audit_state.error)))
             if response_entry is not None:
                 time, error, response = response_entry
@@ -230,7 +232,7 @@ async def _wait_until_durable(audit_state: _RequestAuditState, future: WriteFutu
     if audit_state.future is not None and audit_state.future is not future:
         await audit_state.future
     await future
-    if audit_state.is_lost:
+    if audit_state.has_build_failed:
         raise AuditWriteFailed("failed to build the audit entry")
 
 

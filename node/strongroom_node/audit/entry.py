@@ -70,7 +70,7 @@ class _CachedData(NamedTuple):
 class SharedPart(msgspec.Struct):
     """The part that a request entry and its response entry share. `request` is their encoded `request` object."""
 
-    common: _CallerMountPart
+    caller_mount_part: _CallerMountPart = msgspec.field(name="common")
     request: bytes
 
 
@@ -103,36 +103,42 @@ class EntryBuilder:
         # client sent, so that hash is the cache key.
         token_id = caller and (self.hasher.hash_text(request.token) if caller.has_signed_form else caller.key)
         key = (token_id, mount.uuid if mount else request.namespace, request.granting_policies)
-        common = self._caller_mount_parts.get(key)
+        caller_mount_part = self._caller_mount_parts.get(key)
         if (
-            common is None
-            or common.caller is not caller
-            or common.mount is not mount
-            or common.identity_policies != request.identity_policies
-            or common.granting_namespaces != request.granting_namespaces
+            caller_mount_part is None
+            or caller_mount_part.caller is not caller
+            or caller_mount_part.mount is not mount
+            or caller_mount_part.identity_policies != request.identity_policies
+            or caller_mount_part.granting_namespaces != request.granting_namespaces
             or not request.is_allowed
         ):
-            common = self._build_caller_mount_part(key, request)
+            caller_mount_part = self._build_caller_mount_part(key, request)
         members = _encode(
             _RequestMembers(request.id, request.operation, request.path, request.remote_address, request.remote_port)
         )
-        encoded_members = b",".join((members[:-1], common.request))
-        return SharedPart(common, _complete_json_object(encoded_members, self._format_request(request, headers)))
+        encoded_members = b",".join((members[:-1], caller_mount_part.request))
+        return SharedPart(
+            caller_mount_part, _complete_json_object(encoded_members, self._format_request(request, headers))
+        )
 
     def build_request_entry(self, shared: SharedPart, time: str, error: str) -> bytes:
         """Build a request entry. `time` is in RFC 3339 format."""
         start = f'{{"time":"{time}","type":"request","auth":'.encode()
-        return b"".join((start, shared.common.auth, b',"request":', shared.request, _encode_error(error), b"}"))
+        return b"".join(
+            (start, shared.caller_mount_part.auth, b',"request":', shared.request, _encode_error(error), b"}")
+        )
 
     def build_response_entry(
         self, shared: SharedPart, request: Request, response: Response | None, time: str, error: str
     ) -> bytes:
         """Build the response entry for a response or an error."""
-        auth = shared.common.auth
+        auth = shared.caller_mount_part.auth
         if request.auth is None and response is not None and response.auth is not None:
             auth = _encode(self._format_issued_token(response.auth))  # a login: the caller is known only now
         start = f'{{"time":"{time}","type":"response","auth":'.encode()
-        response_json = _complete_json_object(shared.common.response, self._format_response(request, response, error))
+        response_json = _complete_json_object(
+            shared.caller_mount_part.response, self._format_response(request, response, error)
+        )
         return b"".join(
             (start, auth, b',"request":', shared.request, b',"response":', response_json, _encode_error(error), b"}")
         )
@@ -184,7 +190,7 @@ class EntryBuilder:
         if request.is_allowed is not None:
             granting_policies = _format_granting_policies(request)
             auth["policy_results"] = {"allowed": request.is_allowed, **_omit_empty(granting_policies=granting_policies)}
-        common = _CallerMountPart(
+        caller_mount_part = _CallerMountPart(
             caller,
             request.identity_policies,
             request.granting_namespaces,
@@ -196,8 +202,8 @@ class EntryBuilder:
         if request.is_allowed:
             if len(self._caller_mount_parts) >= CALLER_MOUNT_CACHE_SIZE:
                 del self._caller_mount_parts[next(iter(self._caller_mount_parts))]
-            self._caller_mount_parts[key] = common
-        return common
+            self._caller_mount_parts[key] = caller_mount_part
+        return caller_mount_part
 
     def _format_request(self, request: Request, headers: dict[str, Any]) -> dict[str, Any]:
         members: dict[str, Any] = {}

@@ -20,7 +20,7 @@ ESTIMATE_AFTER_SECONDS: Final = 1.0
 LONG_WAIT_THRESHOLD_SECONDS: Final = 2.0
 """How long an ordinary request may take before a terminal shows that the command is waiting."""
 
-_is_progress_shown: Final = ContextVar("is_showing", default=False)
+_is_progress_shown: Final = ContextVar("is_progress_shown", default=False)
 _BYTES_UNIT: Final = "bytes"
 _BAR_WIDTH: Final = 12
 _COLUMNS_DEFAULT: Final = 80

@@ -13,7 +13,7 @@ import structlog
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, count_keys
 from strongroom_node.expiration.revocation import OUTAGE_ERRORS, LeaseRevoker, Results
 from strongroom_node.expiration.schedule import SystemQueue
-from strongroom_node.lease_index.index import LeaseIndex, build_external_system_key
+from strongroom_node.lease_index.index import POSTPONED_INDEX, LeaseIndex, build_external_system_key
 from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_storage.errors import StorageError
@@ -99,7 +99,7 @@ class RevocationQueues:
         return held_count + (0 if queue is None else len(queue.queued))
 
     async def _count_held(self, key: str) -> int:
-        return await count_keys(self._index.view, f"held/{key}", FOREGROUND_DELAY_FACTOR)
+        return await count_keys(self._index.view, f"{POSTPONED_INDEX}/{key}", FOREGROUND_DELAY_FACTOR)
 
     async def hold_leases(self, leases: Iterable[Lease]) -> None:
         """Hold leases in the store until their system has capacity for them."""
@@ -109,7 +109,7 @@ class RevocationQueues:
 
     def start_workers(self, *, include_held: bool = True) -> None:
         """Start a task for every system that has none yet and has queued leases or, with `include_held`, held ones."""
-        for name in self._index.view.list_page("held") if include_held else ():
+        for name in self._index.view.list_page(POSTPONED_INDEX) if include_held else ():
             self._queues.setdefault(name.rstrip("/"), SystemQueue())
         for key, queue in self._queues.items():
             self._start_worker(key, queue)
@@ -185,7 +185,7 @@ class RevocationQueues:
     async def _refill_queue(self, key: str, queue: SystemQueue) -> None:
         """Load held leases from the store into the queue. Unreadable leases are left to the scan for due leases."""
         limit = queue.get_batch_size(self._now())
-        prefix, view = f"held/{key}", self._index.view
+        prefix, view = f"{POSTPONED_INDEX}/{key}", self._index.view
         names = view.walk(prefix, queue.cursor, limit) or view.walk(prefix, "", limit)
         queue.cursor = names[-1] if names else ""
         stale_keys = []

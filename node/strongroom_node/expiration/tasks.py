@@ -25,6 +25,10 @@ from strongroom_node.sdk.tasks import Task
 from strongroom_storage.errors import StorageError
 from strongroom_storage.transaction import Transaction
 
+TASK_DUE_INDEX: Final = "when"
+"""The storage directory below `lease/` that indexes tasks by due time."""
+
+
 PAGE_SIZE: Final = 256
 
 CONCURRENT_TASKS_MAX: Final = 8
@@ -77,12 +81,12 @@ class TaskStore:
         task_tx = tx.at(self.view)
         old_record = task_tx.get("task/" + key)
         if old_record is not None:
-            task_tx.delete("when/" + build_due_key(decode_task(old_record).at, key))
+            task_tx.delete(f"{TASK_DUE_INDEX}/{build_due_key(decode_task(old_record).at, key)}")
         if task is None:
             task_tx.delete("task/" + key)
             return
         task_tx.put("task/" + key, encode_task(task))
-        task_tx.put("when/" + build_due_key(task.at, key), encode_write_time(self._now()))
+        task_tx.put(f"{TASK_DUE_INDEX}/{build_due_key(task.at, key)}", encode_write_time(self._now()))
         self._index.notify_due(task.at)
 
     def notify_if_scheduled(self, key: str) -> None:
@@ -126,7 +130,7 @@ class TaskRunner:
 
     def find_next_due(self, tx: Transaction) -> float:
         """Return when the first task may start, including uncommitted writes; infinity if there is none."""
-        first_keys = tx.at(self._tasks.view).walk("when", limit=1)
+        first_keys = tx.at(self._tasks.view).walk(TASK_DUE_INDEX, limit=1)
         earliest_start = self._now() + HOLD_RECHECK_SECONDS if self._is_on_hold() else self._find_failover_delay_end()
         return max(earliest_start, parse_due_key(first_keys[0])[0]) if first_keys else math.inf
 
@@ -140,7 +144,7 @@ class TaskRunner:
         if delay_end := self._find_failover_delay_end():
             return delay_end
         with self._tasks.view.transaction() as tx:
-            has_unapplied_writes = bool(tx.unapplied("when"))
+            has_unapplied_writes = bool(tx.unapplied(TASK_DUE_INDEX))
         next_due_time = await self._start_committed_due_tasks()
         # The worker is not notified when those writes are applied, so it must check again immediately.
         return self._now() if has_unapplied_writes else next_due_time
@@ -148,7 +152,7 @@ class TaskRunner:
     async def _correct_due_times(self) -> None:
         """Reschedule the tasks that were written while the clock was ahead, so that each keeps its intended delay."""
         view, count = self._tasks.view, 0
-        async for entry, seconds_ahead in iter_future_dated_entries(view, "when/", self._now()):
+        async for entry, seconds_ahead in iter_future_dated_entries(view, f"{TASK_DUE_INDEX}/", self._now()):
             key = parse_due_key(entry)[1]
             with view.transaction() as tx, suppress(*DECODE_ERRORS):  # a corrupt record is reported when it is due
                 task = tx.get_checked("task/" + key, decode_task)
@@ -161,7 +165,7 @@ class TaskRunner:
 
     async def _start_committed_due_tasks(self) -> float | None:
         after = ""
-        while entries := self._tasks.view.walk("when", after, PAGE_SIZE):
+        while entries := self._tasks.view.walk(TASK_DUE_INDEX, after, PAGE_SIZE):
             rescheduled: dict[str, Task | None] = {}
             for entry in entries:
                 due_time, key = parse_due_key(entry)
@@ -198,7 +202,7 @@ class TaskRunner:
         with self._tasks.view.transaction() as tx:
             for entry, task in rescheduled.items():
                 if task is None:
-                    tx.delete("when/" + entry)
+                    tx.delete(f"{TASK_DUE_INDEX}/{entry}")
                 else:
                     self._tasks.put(tx, parse_due_key(entry)[1], task)
         await tx.commit()

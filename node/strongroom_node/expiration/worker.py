@@ -14,9 +14,9 @@ from strongroom_node.expiration.revocation_queues import RevocationQueues
 from strongroom_node.expiration.schedule import plan_revocations
 from strongroom_node.expiration.tasks import HOLD_RECHECK_SECONDS, TaskRunner
 from strongroom_node.expiration.tidy import LeaseTidy
-from strongroom_node.lease_index.index import DueEntry, LeaseIndex, build_due_key, parse_due_key
+from strongroom_node.lease_index.index import POSTPONED_INDEX, DueEntry, LeaseIndex, build_due_key, parse_due_key
 from strongroom_node.lease_index.lease import DECODE_ERRORS
-from strongroom_node.tokens.record import build_expiration_index_name
+from strongroom_node.tokens.record import ORPHAN_CHILDREN, build_expiration_index_name
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.errors import StorageError
 from strongroom_storage.transaction import Transaction
@@ -121,7 +121,7 @@ class ExpirationWorker:
     def find_next_due(self, tx: Transaction, *, with_tasks: bool = True) -> float:
         """Return the next due time of any work, including uncommitted writes; infinity for never."""
         first_keys = tx.at(self._index.view).walk("due", limit=1)
-        has_held_leases = self._leases.secrets.is_on_hold() and tx.at(self._index.view).walk("held", limit=1)
+        has_held_leases = self._leases.secrets.is_on_hold() and tx.at(self._index.view).walk(POSTPONED_INDEX, limit=1)
         return min(
             self._now() + HOLD_RECHECK_SECONDS if has_held_leases else math.inf,
             parse_due_key(first_keys[0])[0] if first_keys else math.inf,
@@ -199,7 +199,7 @@ class ExpirationWorker:
                 or build_due_key(entry.due, build_expiration_index_name(entry)) != due_entry.key
             ):
                 stale_entries.append(due_entry)
-            elif entry.revoked == "spare":  # an interrupted `revoke-orphan`, which keeps the children
+            elif entry.revoked == ORPHAN_CHILDREN:  # resume an interrupted `revoke-orphan`
                 await self._tokens.revoke_orphan(due_entry.token)
             else:
                 expired_entries.append(due_entry)

@@ -137,7 +137,11 @@ class DrillManager:
             await self._remove_mount()
             mount = create_mount()
             record = DrillRecord(
-                id=mount.accessor, kind=kind, seconds=duration_seconds, node_id=self.node_id, start_time=self._now()
+                id=mount.accessor,
+                kind=kind,
+                fault_duration_seconds=duration_seconds,
+                node_id=self.node_id,
+                start_time=self._now(),
             )
             # Store the record before enabling the mount, so that a crash in between leaves no orphaned mount.
             with self._view.transaction() as tx:
@@ -244,10 +248,10 @@ class DrillManager:
             except Unavailable as error:
                 return str(error)
             return ""
-        _log.warning("node suspends cluster traffic for a drill", seconds=record.seconds)
+        _log.warning("node suspends cluster traffic for a drill", seconds=record.fault_duration_seconds)
         self._cluster.store.set_isolated(is_isolated=True)
         try:
-            return await self._watch_standbys(standbys, record.seconds)
+            return await self._watch_standbys(standbys, record.fault_duration_seconds)
         finally:
             self._cluster.store.set_isolated(is_isolated=False)
 

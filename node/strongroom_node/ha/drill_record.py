@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 MOUNT_PATH: Final = "strongroom-drill/"
 """Path of the temporary KV mount. It is fixed, so that a policy can name it."""
@@ -29,14 +29,11 @@ DrillState = Literal["running", "completed", "aborted"]
 
 
 class DrillRecord(Struct, frozen=True, kw_only=True):
-    """One drill. Its `id` is the accessor of its temporary mount, and `start_time` is in Unix seconds.
-
-    `seconds` is the duration of the fault.
-    """
+    """One drill. Its `id` is the accessor of its temporary mount, and `start_time` is in Unix seconds."""
 
     id: str
     kind: DrillKind
-    seconds: int
+    fault_duration_seconds: int = field(name="seconds")
     node_id: str
     start_time: float
     state: DrillState = "running"
@@ -46,7 +43,7 @@ class DrillRecord(Struct, frozen=True, kw_only=True):
     @property
     def expire_time(self) -> float:
         """Return the time at which the cooldown ends and the temporary mount is removed."""
-        return self.start_time + WARMUP_SECONDS + self.seconds + COOLDOWN_SECONDS
+        return self.start_time + WARMUP_SECONDS + self.fault_duration_seconds + COOLDOWN_SECONDS
 
     def is_expired(self, now: float) -> bool:
         """Return whether the cooldown is over.

@@ -249,7 +249,7 @@ class RequestForwarder:
         active_term = request.lead
         return RequestWrites(
             self._log.store_generation,
-            request=request.id,
+            request_id=request.id,
             has_lost_leadership=lambda: self._log.active_term != active_term,
         )
 

@@ -27,6 +27,9 @@ from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 
+POSTPONED_INDEX: Final = "held"
+"""The index of leases whose revocation is postponed because their external system is unreachable or overloaded."""
+
 DUE_IMMEDIATELY: Final = 1.0
 """A due time that is always in the past, so the worker revokes the lease on its next scan."""
 
@@ -71,7 +74,8 @@ def list_storage_keys(lease: Lease) -> list[str]:
         keys.append("irrevocable/" + lease.id)
     if lease.is_revocation_postponed:
         keys.append(
-            f"held/{build_external_system_key(lease.mount_accessor, lease.system)}/{shorten_lease_id(lease.id)}"
+            f"{POSTPONED_INDEX}/{build_external_system_key(lease.mount_accessor, lease.system)}"
+            f"/{shorten_lease_id(lease.id)}"
         )
     return keys
 
@@ -80,7 +84,7 @@ def build_records(lease: Lease) -> dict[str, bytes]:
     """Return all records of a secret's lease by key. Entries below `token/` and `held/` hold the lease ID."""
     lease_key, *index_keys = list_storage_keys(lease)
     return {lease_key: encode_lease(lease)} | {
-        key: lease.id.encode() if key.startswith(("token/", "held/")) else b"" for key in index_keys
+        key: lease.id.encode() if key.startswith(("token/", f"{POSTPONED_INDEX}/")) else b"" for key in index_keys
     }
 
 

@@ -6,12 +6,13 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from strongroom_node.expiration.tasks import TASK_DUE_INDEX
 from strongroom_node.lease_index.index import parse_due_key
 from strongroom_node.namespaces.store import NamespaceLimits
 from strongroom_storage.scope import CHANGE_MARKER_PREFIX
 
 _LEASE_PREFIX: Final = "lease/id/"
-_DUE_INDEX_PREFIXES: Final = ("lease/due/", "lease/when/")
+_DUE_INDEX_PREFIXES: Final = ("lease/due/", f"lease/{TASK_DUE_INDEX}/")
 _MOUNT_PREFIXES: Final = ("core/mounts/", "core/auth/")
 
 _SERVER_RECORD_PREFIXES: Final = (CHANGE_MARKER_PREFIX, "counters/")

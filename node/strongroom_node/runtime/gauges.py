@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from strongroom_node.core.mounts.connections import STATE_REJECTED, STATE_UNREACHABLE
 from strongroom_node.expiration.key_scan import count_keys, iter_key_pages
-from strongroom_node.lease_index.index import build_external_system_key
+from strongroom_node.lease_index.index import POSTPONED_INDEX, build_external_system_key
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import INTERVAL_SECONDS, Labels
 from strongroom_storage.errors import StorageError
@@ -68,7 +69,7 @@ def _collect_connection_readings(components: "Components") -> Iterator[MetricRea
         if connection.system.state != "unused":
             yield MetricReading(
                 "connections.up",
-                0.0 if connection.system.state in {"away", "refused"} else 1.0,
+                0.0 if connection.system.state in {STATE_UNREACHABLE, STATE_REJECTED} else 1.0,
                 _build_connection_labels(connection),
             )
 
@@ -133,7 +134,8 @@ class UsageCollector:
             await components.router.open_routes()
             for connection in components.connections.list_configured_systems(components.router):
                 waiting_lease_count = await count_keys(
-                    leases, "held/" + build_external_system_key(connection.mount.accessor, connection.name)
+                    leases,
+                    f"{POSTPONED_INDEX}/" + build_external_system_key(connection.mount.accessor, connection.name),
                 )
                 yield MetricReading(
                     "connections.held_leases", waiting_lease_count, _build_connection_labels(connection)

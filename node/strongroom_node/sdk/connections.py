@@ -5,12 +5,12 @@
                                                     # while the system is unreachable
     with connection.track_waiting():                # around queueing; raises Unavailable if the queue is full
         await lock.acquire()
-    with connection.track_call("make"):             # around each call; "login", "make", "remove" are timed separately
+    with connection.track_call(OPERATION_CREATE):   # around each call; each operation is timed separately
         async with asyncio.timeout(5):              # inside, so that a timeout is recorded
             await session.execute(statement)
 
 Use the same system name as in the `system` argument of `engine.system.intend` and `engine.system.schedule`. The
-operation "make" creates a credential, and "remove" revokes one.
+operation is a metrics label, such as "login", `OPERATION_CREATE` or `OPERATION_REVOKE`.
 
 The outcome of the `track_call` block sets the system's health. OSError (including ConnectionError and TimeoutError) and
 SystemUnreachable mean that the system is unreachable. The engine's message needs only the reason: `track_call` adds the
@@ -27,9 +27,15 @@ this health state when it stops being active. `retry_removals` lets the next req
 """
 
 from contextlib import AbstractContextManager
-from typing import Protocol
+from typing import Final, Protocol
 
 from strongroom_node.sdk.deprecation import renamed_members
+
+OPERATION_CREATE: Final = "make"
+"""The `operation` metrics label of the calls that an engine sends to create a credential or an account."""
+
+OPERATION_REVOKE: Final = "remove"
+"""The `operation` metrics label of the calls that an engine sends to revoke a credential or delete an account."""
 
 
 @renamed_members(asking="track_call", waiting="track_waiting")

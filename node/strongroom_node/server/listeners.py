@@ -26,14 +26,19 @@ _log = structlog.get_logger("server")
 
 _NO_LIMIT: Final = 1 << 62
 
+_NOT_BEFORE_METRIC: Final = "listener.certificate.begins"
+_NOT_AFTER_METRIC: Final = "listener.certificate.ends"
+"""The gauges that report a listener certificate's `not_before` and `not_after`, in Unix seconds."""
+
 
 def collect_certificate_metrics(listeners: Iterable[Listener]) -> Iterator[MetricReading]:
     """Yield metrics for the start and end of each listener certificate's validity."""
     for listener in listeners:
         if isinstance(listener.tls_context, ServerContext) and listener.tls_context.validity is not None:
             labels = (("listener", listener.settings.label),)
-            for name, timestamp in zip(("begins", "ends"), listener.tls_context.validity, strict=True):
-                yield MetricReading(f"listener.certificate.{name}", timestamp, labels)
+            not_before, not_after = listener.tls_context.validity
+            yield MetricReading(_NOT_BEFORE_METRIC, not_before, labels)
+            yield MetricReading(_NOT_AFTER_METRIC, not_after, labels)
 
 
 def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None:

@@ -161,11 +161,11 @@ def _require_secondary(state: SiteState) -> None:
         raise BadRequest(f"only a secondary can follow another primary; this cluster's mode is {state.mode}")
 
 
-def _create_link(context: SiteContext, link_id: str, own_id: str, access: PeerAccess) -> Link:
+def _create_link(context: SiteContext, link_id: str, id_at_peer: str, access: PeerAccess) -> Link:
     private_keys = random_bytes(LINK_KEYS_BYTES)
     return Link(
         id=link_id,
-        own_id=own_id,
+        id_at_peer=id_at_peer,
         private_keys=private_keys,
         public_keys=context.load_keys(private_keys).public,
         address=access.address,

@@ -93,12 +93,14 @@ class Announcer:
             _, site_status = await self._client.call(link, Announce(), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
             await apply_peer_status(self._context, link, site_status)
             state = self._store.state
-            if state.phase is Phase.RUNNING and site_status.report:
-                if site_status.report != state.merged_loss_report_id:
+            if state.phase is Phase.RUNNING and site_status.offered_loss_report_id:
+                if site_status.offered_loss_report_id != state.merged_loss_report_id:
                     await self._merge_loss_report(link)
                 # Acknowledge the report, so that it is no longer offered. Otherwise a later primary would merge it
                 # again, and the reports of two sites would replace each other forever.
-                await self._client.call(link, Announce(site_status.report), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS)
+                await self._client.call(
+                    link, Announce(site_status.offered_loss_report_id), Acknowledgment, ANNOUNCE_TIMEOUT_SECONDS
+                )
         except LinkFailed:
             return  # the link client has recorded the error for the replication status
         except (RequestError, StorageError) as error:

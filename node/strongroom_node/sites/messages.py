@@ -44,7 +44,7 @@ class SiteStatus(SiteMessage, frozen=True):
     timelines: tuple[Timeline, ...]
     addresses: tuple[str, ...]
     format: int
-    report: str = ""
+    offered_loss_report_id: str = msgspec.field(default="", name="report")
     """The ID of the loss report that the site offers, if any."""
 
 
@@ -67,13 +67,13 @@ class Announce(SiteMessage, frozen=True, tag="announce"):
 class Pull(SiteMessage, frozen=True, tag="pull"):
     """A request for the commands after a position.
 
-    `keyring_hash` identifies the secondary's keys, and `encryptions` counts its encryptions since the last pull.
+    `keyring_hash` identifies the secondary's keys, and `encryption_count` counts its encryptions since the last pull.
     """
 
     position: Position
     keyring_hash: bytes
     may_wait: bool = False
-    encryptions: int = 0
+    encryption_count: int = msgspec.field(name="encryptions", default=0)
 
 
 class CopyRequest(SiteMessage, frozen=True, tag="copy"):

@@ -33,9 +33,12 @@ _PATHS: Final = {
 
 _ASSOCIATIONS: Final = "sync/associations/"
 
+_USAGE_START_TIME_KEY: Final = "core/usage-began"
+"""The storage key of the time at which usage counting started."""
+
 _OMITTED_PREFIXES: Final = (
     *("token/", "lease/", "cubbyhole/", "core/wrapping-key"),
-    *("counters/", "core/usage-began", CHANGE_MARKER_PREFIX),
+    *("counters/", _USAGE_START_TIME_KEY, CHANGE_MARKER_PREFIX),
     *(NAMESPACES_PREFIX + index for index in ("name/", "ledger/", "due/", CHANGE_MARKER_PREFIX)),
     *(f"identity/entity/{index}/" for index in ("name", "merged", "group", "joined")),
     *(f"identity/group/{index}/" for index in ("name", "member", "size", "child", "parent")),

@@ -81,7 +81,7 @@ class LogSender:
             return PullResponse("truncated", phase=phase)
         self._require_may_serve(link)
         keyring = context.get_keyring()
-        context.barrier.keys.ciphers_by_term[keyring.active.term].encryptions += max(pull.encryptions, 0)
+        context.barrier.keys.ciphers_by_term[keyring.active.term].encryptions += max(pull.encryption_count, 0)
         new_position = position.advance(entries)
         return PullResponse(
             "commands",

@@ -45,8 +45,8 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
     """The connection to one other site. Until that site has used its activation token, `peer_keys` is empty."""
 
     id: str
-    own_id: str
-    """The other site's name for this one."""
+    id_at_peer: str = msgspec.field(name="own_id")
+    """The ID by which the other site identifies this site."""
     private_keys: bytes
     public_keys: bytes
     peer_keys: bytes = b""

@@ -47,7 +47,7 @@ def build_status(context: SiteContext) -> dict[str, Any]:
         status["state"] = "revoked"
     return status | {
         "last_remote_wal": context.store.read_progress().position.index,
-        "secondary_id": "" if upstream is None else upstream.own_id,
+        "secondary_id": "" if upstream is None else upstream.id_at_peer,
         "primaries": [] if upstream is None else [_describe_link(context, upstream)],
         "lag_seconds": round(lag, 3) if math.isfinite(lag) else None,
         "last_error": DIVERGED_MESSAGE if state.phase is Phase.DIVERGED else context.last_error,

@@ -69,7 +69,7 @@ class Association(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     mount_path: str
     template: str
     granularity: str
-    names: dict[str, str] = {}
+    remote_names: dict[str, str] = msgspec.field(name="names", default_factory=dict)
     """Maps each claimed remote name to the secret's key that is synced there; "" means the whole secret."""
     status: SyncStatus = SyncStatus.PENDING
     error: str = ""

@@ -144,7 +144,7 @@ class SyncStore:
         elif before is not None:
             tx.delete(f"associations/{key}/{secret_id}")
             self._index_secret(tx, secret_id, before.path, key, is_associated=False)
-            for name in before.names:
+            for name in before.remote_names:
                 self.put_remote_secret(tx, key, name, None)
 
     def get_secret(self, secret_id: str, tx: Transaction | None = None) -> SyncedSecret | None:

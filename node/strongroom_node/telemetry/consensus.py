@@ -103,7 +103,7 @@ def collect_snapshot_metrics(schedules: AutoSnapshots) -> Iterable[MetricReading
         status = schedules.get_status(name)
         if status.finished_at:
             yield MetricReading("autosnapshots.last.success.time", int(status.finished_at), labels)
-            yield MetricReading("autosnapshots.last.verified.time", int(status.passed_at), labels)
+            yield MetricReading("autosnapshots.last.verified.time", int(status.verification_passed_at), labels)
         if name not in schedules.usage:
             continue
         count, size = schedules.usage[name]

@@ -10,6 +10,12 @@ _DECODER = msgspec.msgpack.Decoder(TokenEntry)
 LAST_USE = -1
 """Value of `num_uses` while the last use is in progress. No other request may use the token."""
 
+REVOKE_CHILDREN = "tree"
+"""Stored value of `TokenEntry.revoked` while a token is being revoked together with its children."""
+
+ORPHAN_CHILDREN = "spare"
+"""Stored value of `TokenEntry.revoked` during `revoke-orphan`, which turns the token's children into orphans."""
+
 
 class AccessorEntry(msgspec.Struct, frozen=True):
     """An entry of the accessor index: the accessor itself, for listing, and the salted ID of its token."""

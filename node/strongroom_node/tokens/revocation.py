@@ -19,7 +19,14 @@ from strongroom_node.lease_index.index import DUE_IMMEDIATELY, LeaseIndex
 from strongroom_node.lease_index.lease import DECODE_ERRORS
 from strongroom_node.lease_index.time_slices import CommitPipeline
 from strongroom_node.tokens import ids
-from strongroom_node.tokens.record import build_expiration_index_name, decode_accessor, decode_entry, encode_entry
+from strongroom_node.tokens.record import (
+    ORPHAN_CHILDREN,
+    REVOKE_CHILDREN,
+    build_expiration_index_name,
+    decode_accessor,
+    decode_entry,
+    encode_entry,
+)
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 
@@ -74,7 +81,7 @@ class TokenTree:
         _, key, index_key, parent_tree = stack[-1]
         children = tx.list_page(f"parent/{key}", limit=budget)
         if children:
-            cost = self._mark_revoked(tx, key, "tree", is_tree_root=parent_tree is None)
+            cost = self._mark_revoked(tx, key, REVOKE_CHILDREN, is_tree_root=parent_tree is None)
             for child in children:
                 child_key, _, namespace_id = child.partition(".")
                 tree = self._find_tree(namespace_id) if namespace_id else self
@@ -102,11 +109,11 @@ class TokenTree:
                     if child not in shadows:
                         self._orphan_child(tx, key, child)
                 if shadows or len(children) == TRANSACTION_COST_MAX:
-                    self._mark_revoked(tx, key, "spare", is_tree_root=True)
+                    self._mark_revoked(tx, key, ORPHAN_CHILDREN, is_tree_root=True)
                 else:
                     _, is_deleted = self._delete_token(tx, key, TRANSACTION_COST_MAX)
                     if not is_deleted:
-                        self._mark_revoked(tx, key, "spare", is_tree_root=True)
+                        self._mark_revoked(tx, key, ORPHAN_CHILDREN, is_tree_root=True)
             await tx.commit()
             for shadow in shadows:
                 await self._revoke_orphan_shadow(key, shadow)
@@ -132,8 +139,8 @@ class TokenTree:
     def _mark_revoked(self, tx: Transaction, key: str, mode: str, *, is_tree_root: bool) -> int:
         """Mark a token as revoked, so that it is rejected from now on. Return the cost.
 
-        `mode` is "tree" to revoke its children too, or "spare" to orphan them. Only the root of a revocation is
-        scheduled in the expiration index, because its descendants are reachable from it.
+        `mode` is `REVOKE_CHILDREN` or `ORPHAN_CHILDREN`. Only the root of a revocation is scheduled in the expiration
+        index, because its descendants are reachable from it.
         """
         packed = tx.get("id/" + key)
         entry = None if packed is None else decode_entry(packed)
@@ -154,13 +161,13 @@ class TokenTree:
         """
         cost = self._index.expire_token_leases(tx, key, self._now(), budget)
         if cost >= budget:
-            self._mark_revoked(tx, key, "tree", is_tree_root=True)
+            self._mark_revoked(tx, key, REVOKE_CHILDREN, is_tree_root=True)
             return cost, False
         remaining_budget = budget - cost
         cubbyhole_key_count = tx.at(self._cubbyholes).delete_tree(key, remaining_budget)
         cost += cubbyhole_key_count + 1
         if cubbyhole_key_count >= remaining_budget:
-            self._mark_revoked(tx, key, "tree", is_tree_root=True)
+            self._mark_revoked(tx, key, REVOKE_CHILDREN, is_tree_root=True)
             return cost, False
         packed = tx.get("id/" + key)
         if packed is None:

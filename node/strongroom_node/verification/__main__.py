@@ -37,7 +37,7 @@ def _request_root_key(channel: BufferedRWPair, scratch: Path, stored_root_key: S
     response = msgspec.json.decode(channel.readline(), type=KeyResponse)
     if response.reason is not None:
         raise VerificationFailed(response.reason, response.error)
-    if response.is_assumed:  # the node sent its own root key, which may not be the snapshot's
+    if response.is_current_root_key:  # the node sent its own root key, which may not be the snapshot's
         try:
             stored_root_key.barrier.unseal(response.root_key)
         except RootKeyInvalid as error:
@@ -55,7 +55,7 @@ def main(scratch: Path, free_bytes_min: int) -> None:
         os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # a log line must not end up among the messages
         unwrap = partial(_request_root_key, channel, scratch)
         options = VerificationOptions(scratch=scratch, free_bytes_min=free_bytes_min, unwrap=unwrap)
-        query = msgspec.json.decode(channel.readline(), type=VerifierTask).export
+        query = msgspec.json.decode(channel.readline(), type=VerifierTask).export_query
         if query is None:
             verdict = verify_snapshot(sys.stdin.buffer, options)
         else:

@@ -155,7 +155,7 @@ class WorkerHandlers:
         """Add a worker's report to the node's metrics and in-flight requests."""
         report = msgpack.decode(payload, type=WorkerReport)
         process.missed_reports, process.in_flight = 0, report.in_flight
-        for mount, operation, is_login, durations in report.handled:
+        for mount, operation, is_login, durations in report.request_durations:
             for seconds in durations:
                 self._core.components.metrics.record_request(seconds, mount, operation, is_login)
         for milliseconds in report.stalls:

@@ -71,17 +71,17 @@ class WorkerSettings(msgspec.Struct, frozen=True):
 
 
 class StartupSettings(msgspec.Struct, frozen=True):
-    """A worker's startup settings. `store` is the directory of the live store."""
+    """A worker's startup settings. `store_directory` is the directory of the live store."""
 
     root_key: bytes
-    store: str
+    store_directory: str = msgspec.field(name="store")
     core: CoreConfig
     settings: WorkerSettings
     locks_memory: bool
 
     def __repr__(self) -> str:
         """Omit the root key."""
-        return f"<StartupSettings for {self.store}>"
+        return f"<StartupSettings for {self.store_directory}>"
 
 
 class WorkerLogMessage(msgspec.Struct, array_like=True):
@@ -96,10 +96,10 @@ class WorkerLogMessage(msgspec.Struct, array_like=True):
 class WorkerReport(msgspec.Struct, array_like=True):
     """A worker's requests since its last report, and those in flight (in the format of `Traffic.in_flight`).
 
-    `handled` holds durations in seconds, grouped by mount, operation and whether the request was a login.
+    `request_durations` are in seconds, and are grouped by mount, operation and whether the request was a login.
     """
 
-    handled: list[tuple[str, str, bool, list[float]]]
+    request_durations: list[tuple[str, str, bool, list[float]]] = msgspec.field(name="handled")
     in_flight: dict[str, dict[str, Any]]
     usage: list[tuple[str, bytes]] = []
     """Encoded usage counters, with their namespace IDs."""

@@ -116,9 +116,11 @@ class WorkerMetrics(Metrics):
 
     def take_report(self, in_flight: dict[str, Any]) -> WorkerReport:
         """Return and reset the metrics collected since the last report."""
-        handled, self._durations_by_request_kind = self._durations_by_request_kind, {}
+        durations_by_kind, self._durations_by_request_kind = self._durations_by_request_kind, {}
         stalls, self._stalls = self._stalls, []
-        return WorkerReport([(*key, durations) for key, durations in handled.items()], in_flight, stalls=stalls)
+        return WorkerReport(
+            [(*key, durations) for key, durations in durations_by_kind.items()], in_flight, stalls=stalls
+        )
 
 
 class WorkerPipeline(NamedTuple):

@@ -99,9 +99,9 @@ class WorkerService:
             return False
         startup = msgpack.decode(response.payload, type=StartupSettings)
         if startup.locks_memory:
-            self._lock_memory(Path(startup.store))
+            self._lock_memory(Path(startup.store_directory))
         read_only_store = ReadOnlyStore(
-            Path(startup.store),
+            Path(startup.store_directory),
             self._read_index.request_read_index,
             lambda: self._shared_memory.single_node_store_generation,
         )

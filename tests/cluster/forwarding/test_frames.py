@@ -49,7 +49,7 @@ def test_frame_round_trips(frame) -> None:
 
 @given(st.binary(max_size=60))
 @settings(max_examples=200)
-def test_arbitrary_bytes_decode_or_raise_frame_invalid(data: bytes) -> None:
+def test_arbitrary_bytes_decode_or_raise_forward_frame_invalid(data: bytes) -> None:
     with contextlib.suppress(ForwardFrameInvalid):
         decode(data)
 

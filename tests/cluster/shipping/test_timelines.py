@@ -14,7 +14,7 @@ from strongroom_cluster.shipping.timelines import (
 )
 
 FIRST = Timeline(1, Position("a", 5))
-FORCED = Timeline(2, Position("b", 70), Position("a", 40), is_exact=False)
+FORCED = Timeline(2, Position("b", 70), Position("a", 40), is_lossless=False)
 PLANNED = Timeline(2, Position("b", 70), Position("a", 40))
 
 timelines = st.builds(Timeline, st.integers(1, 3), st.builds(Position, st.sampled_from("abc")))
@@ -52,7 +52,7 @@ def test_only_a_lossless_promotion_from_the_latest_timeline_is_a_switchover():
 
 def test_last_surviving_log_position_of_a_site_precedes_its_first_entry_lost_in_a_promotion():
     assert find_surviving_position("a", [FIRST], [FIRST, FORCED]) == Position("a", 40)
-    rival = Timeline(2, Position("a", 45), Position("a", 45), is_exact=False)
+    rival = Timeline(2, Position("a", 45), Position("a", 45), is_lossless=False)
     assert find_surviving_position("a", [FIRST, rival], [FIRST, FORCED]) == Position("a", 40)
     assert find_surviving_position("b", [FIRST, FORCED], [FIRST, rival]) == Position("b", 70)
     assert find_surviving_position("c", [FIRST], [FIRST, FORCED]) is None

@@ -4,7 +4,7 @@ from strongroom_node.ha.drill_record import DrillRecord, Standbys, find_cooldown
 
 
 def build_record(state="completed"):
-    return DrillRecord(id="kv_1", kind="silence", seconds=8, node_id="n0", start_time=1000, state=state)
+    return DrillRecord(id="kv_1", kind="silence", fault_duration_seconds=8, node_id="n0", start_time=1000, state=state)
 
 
 @pytest.mark.parametrize(

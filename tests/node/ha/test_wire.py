@@ -153,7 +153,7 @@ def test_repr_hides_secrets() -> None:
 @pytest.mark.integration
 @given(st.binary(max_size=80))
 @settings(max_examples=200)
-def test_arbitrary_bytes_decode_or_raise_wire_invalid(data: bytes) -> None:
+def test_arbitrary_bytes_decode_or_raise_forwarded_message_invalid(data: bytes) -> None:
     with contextlib.suppress(ForwardedMessageInvalid):
         decode_request(data)
 

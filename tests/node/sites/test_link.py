@@ -37,7 +37,7 @@ class Peer:
         private_keys = os.urandom(LINK_KEYS_BYTES)
         self.link = Link(
             id="east",
-            own_id=token.secondary_id,
+            id_at_peer=token.secondary_id,
             private_keys=private_keys,
             public_keys=LinkKeys(private_keys).public,
             peer_keys=token.public_keys,

@@ -43,7 +43,7 @@ class Peer:
         self.keys = LinkKeys(private_keys)
         self.link = Link(
             id="east",
-            own_id=token.secondary_id,
+            id_at_peer=token.secondary_id,
             private_keys=private_keys,
             public_keys=self.keys.public,
             peer_keys=token.public_keys,
@@ -209,7 +209,7 @@ async def test_demotion_fencing_and_sealing_end_the_session(pair, peer, event):
     if event == "demotion":
         await east.dr("primary/demote")
     elif event == "fencing":
-        peer.site_status = replace(peer.site_status, timelines=(Timeline(2, Position("west"), is_exact=False),))
+        peer.site_status = replace(peer.site_status, timelines=(Timeline(2, Position("west"), is_lossless=False),))
         await peer.send(Announce(), session)
         assert east.phase == "fenced"
     else:

@@ -85,7 +85,7 @@ async def test_merged_loss_report_stays_readable_on_both_sites_and_is_not_resent
     await west.dr("secondary/promote")
     pair.is_partitioned = False
     await pair.until(lambda: west.core.replication.store.state.merged_loss_report_id)
-    await pair.until(lambda: not east.core.replication.context.build_site_status().report)
+    await pair.until(lambda: not east.core.replication.context.build_site_status().offered_loss_report_id)
     for site in pair.sites:
         report = await site.read("sys/replication/dr/lost")
         assert report["changes"] == [{"path": "kv/old", "operation": "written"}]

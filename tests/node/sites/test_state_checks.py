@@ -22,7 +22,7 @@ from strongroom_node.sites.state import Link, Phase, ReplicationProgress, SiteSt
 NOW = 1000.0
 FIRST = Timeline(1, Position("east"))
 SECOND = Timeline(2, Position("west"))
-LINK = Link(id="west", own_id="east", private_keys=b"private", public_keys=b"public", peer_keys=b"peer")
+LINK = Link(id="west", id_at_peer="east", private_keys=b"private", public_keys=b"public", peer_keys=b"peer")
 PENDING = replace(LINK, peer_keys=b"", secret_hash=hashlib.sha256(b"secret").digest(), secret_expire_time=NOW + 1)
 
 
@@ -97,7 +97,7 @@ def test_only_a_running_or_demoted_primary_is_superseded_and_only_by_a_later_tim
         (Phase.DEMOTED, SECOND, Phase.STREAMING),
         (Phase.RUNNING, SECOND, Phase.FENCED),
         (Phase.DEMOTED, Timeline(2, Position("north")), Phase.FENCED),
-        (Phase.DEMOTED, replace(SECOND, is_exact=False), Phase.FENCED),
+        (Phase.DEMOTED, replace(SECOND, is_lossless=False), Phase.FENCED),
     ],
 )
 async def test_former_primary_becomes_a_secondary_without_a_full_copy_only_after_a_switchover_to_that_peer(

@@ -24,7 +24,7 @@ async def test_large_records_are_split_across_messages() -> None:
 
 
 @pytest.mark.parametrize("error", [AuditWriteFailed("full"), ForwardOutcomeUnknown("lost")])
-async def test_batch_split_into_messages_raises_record_lost_if_a_later_message_is_not_stored(error) -> None:
+async def test_split_batch_raises_audit_write_failed_if_a_later_message_is_not_stored(error) -> None:
     outcomes = [None, error]
 
     async def send(_message: bytes) -> None:

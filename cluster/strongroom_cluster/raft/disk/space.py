@@ -49,12 +49,12 @@ class DiskStatus(IntEnum):
 
     PLENTY = 0  # at least the reserve is free
     LOW = 1  # less than the reserve is free; the node still accepts in-flight entries
-    NONE = 2  # no free space, so the node accepts no entries
+    FULL = 2  # no free space, so the node accepts no entries
 
     @classmethod
     def from_wire(cls, value: int) -> "DiskStatus":
         """Convert the value in a message. An unknown value from a newer version means no space."""
-        return cls(min(value, cls.NONE))
+        return cls(min(value, cls.FULL))
 
 
 @dataclass(slots=True)
@@ -80,7 +80,7 @@ class DiskSpace:
     def disk_status(self) -> DiskStatus:
         """Return the disk status."""
         if self._retry_at:
-            return DiskStatus.NONE
+            return DiskStatus.FULL
         return DiskStatus.LOW if self.is_low else DiskStatus.PLENTY
 
     def may_attempt_write(self, consumer: DiskConsumer, now: float) -> bool:

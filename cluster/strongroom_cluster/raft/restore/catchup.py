@@ -121,7 +121,7 @@ class SnapshotCatchup:
         """Handle a follower's acknowledgment of a chunk."""
         progress = self._configuration.progress.get(peer)
         outgoing = progress.snapshot if progress is not None else None
-        if outgoing is None or message.state_index != outgoing.reader.index:
+        if outgoing is None or message.last_included_index != outgoing.reader.index:
             return
         if outgoing.acknowledge(message.offset):
             timer = self._outgoing_timers[peer]
@@ -153,7 +153,7 @@ class SnapshotCatchup:
         if self._ack_if_in_log(peer, part):
             return
         incoming = self._incoming
-        if incoming is None or incoming.index != part.state_index:
+        if incoming is None or incoming.index != part.last_included_index:
             if self._is_finishing:
                 self._request_offset(peer, part, 0)
                 return
@@ -163,7 +163,7 @@ class SnapshotCatchup:
             if self._disk_full_until > now() or not (part.data or part.is_last):
                 self._request_offset(peer, part, 0)
                 return
-            incoming = self._incoming = self._machine.begin_snapshot(part.state_index, part.state_term)
+            incoming = self._incoming = self._machine.begin_snapshot(part.last_included_index, part.last_included_term)
             self._incoming_from = peer
             self._incoming_timer = _ProgressTimer(now())
         if self._is_finishing:
@@ -191,8 +191,10 @@ class SnapshotCatchup:
 
     def _request_offset(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:
         """Send the leader the next expected offset and this node's disk status."""
-        disk_status = self._context.space.disk_status if self._disk_full_until <= now() else DiskStatus.NONE
-        self._send_response(peer, wire.SnapshotAck(part.term, part.state_index, offset, part.round, disk_status))
+        disk_status = self._context.space.disk_status if self._disk_full_until <= now() else DiskStatus.FULL
+        self._send_response(
+            peer, wire.SnapshotAck(part.term, part.last_included_index, offset, part.round, disk_status)
+        )
 
     def _abandon_snapshot(
         self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter, error: BaseException
@@ -203,7 +205,7 @@ class SnapshotCatchup:
         if isinstance(error, JournalFull) or is_disk_full_error(error):
             self._disk_full_until = now() + DISK_FULL_RETRY_SECONDS
         reason = str(error) or repr(error)
-        self._context.events.log(RaftEvent.SNAPSHOT_UNUSABLE, peer=peer, index=part.state_index, reason=reason)
+        self._context.events.log(RaftEvent.SNAPSHOT_UNUSABLE, peer=peer, index=part.last_included_index, reason=reason)
         self._request_offset(peer, part, 0)
 
     def _ack_if_in_log(self, peer: str, part: wire.SnapshotPart) -> bool:
@@ -212,9 +214,9 @@ class SnapshotCatchup:
         The log is then retained, including later entries. They may have been acknowledged, so they must not be
         discarded.
         """
-        index = part.state_index
+        index = part.last_included_index
         if index > self._raft.commit_index:
-            if self._context.journal.term_at(index) != part.state_term:
+            if self._context.journal.term_at(index) != part.last_included_term:
                 return False
             self._raft.advance_commit_index(index)
             self._node.wake()
@@ -246,7 +248,7 @@ class SnapshotCatchup:
             return
         try:
             incoming.install()
-            self._node.on_snapshot_installed(part.state_index, part.state_term)
+            self._node.on_snapshot_installed(part.last_included_index, part.last_included_term)
         except StoreFull as error:
             self._abandon_snapshot(peer, part, incoming, error)
             return
@@ -257,9 +259,9 @@ class SnapshotCatchup:
         self._context.stats.snapshots_received += 1
         self._context.stats.snapshot_receive_seconds.observe(self._incoming_timer.compute_elapsed_seconds(now()))
         fields = self._incoming_timer.build_log_fields(incoming.offset, now())
-        self._context.events.log(RaftEvent.SNAPSHOT_INSTALLED, peer=peer, index=part.state_index, **fields)
+        self._context.events.log(RaftEvent.SNAPSHOT_INSTALLED, peer=peer, index=part.last_included_index, **fields)
         if part.term == self._raft.term:
-            self._send_response(peer, wire.AppendResponse(part.term, part.state_index + 1, True, part.round))
+            self._send_response(peer, wire.AppendResponse(part.term, part.last_included_index + 1, True, part.round))
         self._node.wake()
 
     def on_disconnected(self, peer: str) -> None:

@@ -27,6 +27,9 @@ TAG_SAFETY_BUFFER_SECONDS: Final = 180 * 24 * 3600.0
 """How long the periodic tidy keeps a denied role tag after it expires, by default and as in Vault."""
 PAGE_SIZE: Final = 256
 
+EXPIRY_INDEX: Final = "due/"
+"""The storage prefix of the index that orders the entries of each list by expiry time."""
+
 ACCESS_LIST: Final = "identity-accesslist"
 DENY_LIST: Final = "roletag-denylist"
 _OLD_NAMES: Final = {ACCESS_LIST: "identity-whitelist", DENY_LIST: "roletag-blacklist"}
@@ -94,7 +97,7 @@ async def run_periodic_tidy(engine: AWSAuthEngine) -> float:
         settings = _get_tidy_settings(engine, list_name)
         if not settings.disable_periodic_tidy:
             await _remove_expired(engine, list_name, settings.safety_buffer)
-            for earliest_key in engine.view.walk(f"due/{list_name}/", limit=1):
+            for earliest_key in engine.view.walk(f"{EXPIRY_INDEX}{list_name}/", limit=1):
                 next_tidy_at = min(next_tidy_at, int(earliest_key[:16], 16) / MICROSECONDS + settings.safety_buffer)
     return next_tidy_at
 
@@ -102,12 +105,14 @@ async def run_periodic_tidy(engine: AWSAuthEngine) -> float:
 async def _remove_expired(engine: AWSAuthEngine, list_name: str, buffer_seconds: float) -> None:
     cutoff_hex = f"{micros(max(0.0, engine.system.now() - buffer_seconds)):016x}"
     while True:
-        expired = [key for key in engine.view.walk(f"due/{list_name}/", limit=PAGE_SIZE) if key[:16] <= cutoff_hex]
+        expired = [
+            key for key in engine.view.walk(f"{EXPIRY_INDEX}{list_name}/", limit=PAGE_SIZE) if key[:16] <= cutoff_hex
+        ]
         if not expired:
             return
         with engine.view.transaction() as tx:
             for expiry_key in expired:
-                tx.delete(f"due/{list_name}/{expiry_key}")
+                tx.delete(f"{EXPIRY_INDEX}{list_name}/{expiry_key}")
                 name = decode_base64url(expiry_key[17:]).decode()
                 entry = load_entry(tx, list_name, name)  # a write in flight may have extended it
                 if entry is not None and _build_expiry_key(list_name, entry.expires, name).endswith(expiry_key):
@@ -128,7 +133,7 @@ def _build_entry_key(list_name: str, name: str) -> str:
 
 
 def _build_expiry_key(list_name: str, expires_at: float, name: str) -> str:
-    return f"due/{list_name}/{micros(expires_at):016x}/{encode_base64url(name.encode())}"
+    return f"{EXPIRY_INDEX}{list_name}/{micros(expires_at):016x}/{encode_base64url(name.encode())}"
 
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -52,7 +52,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 class StoredCRL(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A stored CRL. `issuer` is the CA's name in DER, and serial numbers are big-endian.
 
-    `issuer_text` is the issuer's normalized name, and `this_update` is the CRL's thisUpdate. Records from
+    `normalized_issuer` is the issuer's normalized name, and `this_update` is the CRL's thisUpdate. Records from
     earlier releases have neither. `is_unverified` means that no role trusted the CA, so the signature is unchecked.
 
     Vault does not store the issuer. A CRL migrated from Vault therefore has an empty `issuer`, and applies to every CA.
@@ -62,7 +62,7 @@ class StoredCRL(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     serials: frozenset[bytes]
     url: str = ""
     next_update: float = 0.0
-    issuer_text: str = ""
+    normalized_issuer: str = msgspec.field(name="issuer_text", default="")
     this_update: float = msgspec.field(name="made_at", default=0.0)
     is_unverified: bool = False
 
@@ -73,7 +73,7 @@ class StoredCRL(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return (
             not self.issuer
             or certificate.issuer.public_bytes() == self.issuer
-            or normalize_distinguished_name(certificate.issuer) == self.issuer_text
+            or normalize_distinguished_name(certificate.issuer) == self.normalized_issuer
         )
 
 
@@ -90,7 +90,7 @@ def encode_serial(number: int) -> bytes:
 def _invalidate_pending_logins(tx: Transaction, _key: str, before: StoredCRL | None, after: StoredCRL | None) -> None:
     """Invalidate logins that are waiting for MFA, unless the new CRL revokes no additional certificates."""
     if after is not None and (
-        before is None or before.issuer_text != after.issuer_text or not after.serials <= before.serials
+        before is None or before.normalized_issuer != after.normalized_issuer or not after.serials <= before.serials
     ):
         tx.put(REVOCATION_MARKER, b"")
 

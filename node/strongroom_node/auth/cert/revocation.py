@@ -103,7 +103,7 @@ def _reject_older_or_different_issuer(crl: StoredCRL, stored_crl: StoredCRL) -> 
     """
     if stored_crl.is_unverified and not crl.is_unverified:
         return
-    if stored_crl.issuer != crl.issuer and stored_crl.issuer_text != crl.issuer_text:
+    if stored_crl.issuer != crl.issuer and stored_crl.normalized_issuer != crl.normalized_issuer:
         raise BadRequest("the CRL has a different issuer than the stored one")
     if crl.this_update < stored_crl.this_update:
         raise BadRequest("the CRL is older than the stored one")
@@ -137,11 +137,11 @@ def parse_crl(data: bytes, url: str, ca_certificates: list[x509.Certificate]) ->
         raise BadRequest(f"a CRL must have at most {CRL_BYTES_MAX} bytes")
     try:
         crl = (x509.load_pem_x509_crl if _PEM_PREFIX in data else x509.load_der_x509_crl)(data)
-        issuer_text = normalize_distinguished_name(crl.issuer)
+        normalized_issuer = normalize_distinguished_name(crl.issuer)
         issuers = [
             certificate
             for certificate in ca_certificates
-            if normalize_distinguished_name(certificate.subject) == issuer_text
+            if normalize_distinguished_name(certificate.subject) == normalized_issuer
         ]
         if issuers and not any(crl.is_signature_valid(certificate.public_key()) for certificate in issuers):  # type: ignore[arg-type]
             raise BadRequest("the CRL is not signed by its issuer")
@@ -153,7 +153,7 @@ def parse_crl(data: bytes, url: str, ca_certificates: list[x509.Certificate]) ->
             serials=serials,
             url=url,
             next_update=0.0 if next_update is None else next_update.timestamp(),
-            issuer_text=issuer_text,
+            normalized_issuer=normalized_issuer,
             this_update=crl.last_update_utc.timestamp(),
             is_unverified=not issuers,
         )

@@ -18,6 +18,9 @@ from strongroom_node.cli.progress import ProgressLine
 _ERROR_PREFIX: Final = "Error verifying the audit log"
 _PARTIAL_LINE_WAIT_SECONDS: Final = 0.5
 
+_LAST_ANCHORED_FIELD: Final = "known_to"
+"""The output field that holds the number of a chain's last record for which the cluster stores a hash (an anchor)."""
+
 
 def _wait_for_line_end(partial_line: bytes, file: IO[bytes]) -> bytes:
     """Wait for the rest of an unterminated line. A reader of a live log can see part of a write in progress."""
@@ -80,7 +83,7 @@ def _verify_log(context: Context) -> int:
             "device": latest_links[chain]["device"],
             "first": chain_range.first,
             "last": chain_range.last.number,
-            "known_to": chain_range.last_anchored,
+            _LAST_ANCHORED_FIELD: chain_range.last_anchored,
         }
         for chain, chain_range in report.ranges.items()
     ]

@@ -21,11 +21,14 @@ _OMISSION_RANK_PATTERNS: Final = (
 """Patterns that sort omissions by their reason: conditions in policies, other restrictions, keys, other secrets."""
 
 _VERSION_NUMBERS: Final = re.compile(r" \([\d, ]+\)")
-_COLUMNS: Final = ("total", "created", "updated", "deleted", "equal", "pending", "kept", "problems", "omitted")
+_TARGET_CHANGED: Final = Status.TARGET_CHANGED.value
+"""The column and section for items that changed only on the target, which the import does not overwrite."""
+
+_COLUMNS: Final = ("total", "created", "updated", "deleted", "equal", "pending", _TARGET_CHANGED, "problems", "omitted")
 _SECTIONS: Final = {
     "pending": "Pending changes",
     "problems": "Problems (nothing was overwritten)",
-    "kept": "Left unchanged on the target",
+    _TARGET_CHANGED: "Left unchanged on the target",
     "warnings": "Warnings from the target",
     "omitted": "Cannot be imported",
 }

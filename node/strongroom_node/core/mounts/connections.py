@@ -27,6 +27,12 @@ SLOW_RESPONSE_SECONDS: Final = 1.0
 PROBE_TIMEOUT_SECONDS: Final = 10.0
 """How long other requests are rejected while one request probes an unreachable system."""
 
+STATE_UNREACHABLE: Final = "away"
+"""The state that `sys/connections` reports for a system that is unreachable."""
+
+STATE_REJECTED: Final = "refused"
+"""The state that `sys/connections` reports for a system that rejects the engine's credentials or configuration."""
+
 ERROR_CHARACTERS_MAX: Final = 512
 _MILLISECONDS_PER_SECOND: Final = 1000.0
 
@@ -35,7 +41,7 @@ _MILLISECONDS_PER_SECOND: Final = 1000.0
 class ExternalSystem:
     """The health tracker of one external system. Implements `sdk.connections.Connection`.
 
-    `state` is "unused", "ok", "slow", "refused" (the credentials are rejected) or "away" (unreachable).
+    `state` is "unused", "ok", "slow", `STATE_REJECTED` or `STATE_UNREACHABLE`.
     `state_changed_at` is when the state was entered, in Unix seconds. `error` gives the reason for a failure state.
     """
 
@@ -98,10 +104,10 @@ class ExternalSystem:
         except (OSError, SystemUnreachable) as error:
             reason = _describe_error(error)
             self._reachability.record_unreachable(self._now())
-            self._set_state("away", reason)
+            self._set_state(STATE_UNREACHABLE, reason)
             raise SystemUnreachable(f"{self._display_name} is unreachable ({reason})") from None
         except SystemRejected as error:
-            self._record_response("refused", _describe_error(error))
+            self._record_response(STATE_REJECTED, _describe_error(error))
             raise
         except Exception:
             self._record_response("ok")

@@ -11,6 +11,7 @@ from strongroom_node.engines.aws.engine import IAM, STS, AWSSecretsEngine, Role,
 from strongroom_node.engines.aws.roles import ASSUMED_ROLE, FEDERATION_TOKEN, compact_policy
 from strongroom_node.engines.aws.users import encode_tags
 from strongroom_node.sdk.cloud.aws.client import AWSErrorResponse, parse_temporary_credentials
+from strongroom_node.sdk.connections import OPERATION_CREATE
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request
@@ -41,7 +42,7 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
             action, parameters = "GetFederationToken", {"Name": user} | await _collect_policies(engine, role)
         else:
             action, parameters = "GetSessionToken", _build_mfa_parameters(request, role)
-        sts_response = await engine.call_sts("make", action, DurationSeconds=duration_seconds, **parameters)
+        sts_response = await engine.call_sts(OPERATION_CREATE, action, DurationSeconds=duration_seconds, **parameters)
     except AWSErrorResponse as error:
         raise translate_rejection(error) from None
     keys, arn = parse_temporary_credentials(sts_response), sts_response.findtext(".//{*}Arn", "")
@@ -99,10 +100,14 @@ async def _collect_policies(engine: AWSSecretsEngine, role: Role) -> dict[str, s
     documents = [role.policy_document] if role.policy_document else []
     arns = list(role.policy_arns)
     for group in role.iam_groups:
-        attached_policies = await engine.call_iam_paginated("make", "ListAttachedGroupPolicies", GroupName=group)
+        attached_policies = await engine.call_iam_paginated(
+            OPERATION_CREATE, "ListAttachedGroupPolicies", GroupName=group
+        )
         arns += [policy.findtext("{*}PolicyArn", "") for policy in attached_policies]
-        for policy in await engine.call_iam_paginated("make", "ListGroupPolicies", GroupName=group):
-            inline = await engine.call_iam("make", "GetGroupPolicy", GroupName=group, PolicyName=policy.text or "")
+        for policy in await engine.call_iam_paginated(OPERATION_CREATE, "ListGroupPolicies", GroupName=group):
+            inline = await engine.call_iam(
+                OPERATION_CREATE, "GetGroupPolicy", GroupName=group, PolicyName=policy.text or ""
+            )
             documents.append(unquote(inline.findtext(".//{*}PolicyDocument", "")))
     if role.iam_groups and not documents and not arns:
         raise BadRequest("the role's iam_groups have no policies to restrict the session; attach a policy to a group")

@@ -39,7 +39,7 @@ _CROSS_ACCOUNT_UNSUPPORTED: Final = (
 
 
 class StaticIAMRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An IAM user and its latest access key. `previous_key` is the ID of the key before the latest."""
+    """An IAM user and its latest access key. `previous_key_id` is the ID of the key before the latest."""
 
     username: str
     rotation_period: float
@@ -47,7 +47,7 @@ class StaticIAMRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     """Maximum number of access keys that the user has at a time."""
     access_key: str = ""
     secret_key: str = ""
-    previous_key: str = ""
+    previous_key_id: str = msgspec.field(name="previous_key", default="")
     changed_at: float = 0.0
 
     def __repr__(self) -> str:
@@ -163,7 +163,7 @@ async def _replace_key(engine: AWSSecretsEngine, name: str, role: StaticIAMRole)
         )
         if stored is not None and is_role_unchanged:
             changed = msgspec.structs.replace(
-                stored, access_key=access_key, secret_key=secret_key, previous_key=stored.access_key, changed_at=now
+                stored, access_key=access_key, secret_key=secret_key, previous_key_id=stored.access_key, changed_at=now
             )
             STATIC_ROLES.put(tx, name, stored, changed)
             engine.system.schedule(tx, TASK.name, name, now + stored.rotation_period)
@@ -177,7 +177,7 @@ async def _delete_role_and_keys(engine: AWSSecretsEngine, request: Request) -> R
     async with engine.rotation_lock:  # a concurrent rotation would leave its new key in AWS
         role = STATIC_ROLES.find(engine, request)
         if role is not None:
-            for key in filter(None, (role.access_key, role.previous_key)):
+            for key in filter(None, (role.access_key, role.previous_key_id)):
                 await _delete_key(engine, role.username, key)
             await _delete_record(engine, STATIC_ROLES.key(request))
     return None

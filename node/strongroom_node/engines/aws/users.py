@@ -23,6 +23,7 @@ from strongroom_node.engines.aws.engine import (
     translate_rejection,
 )
 from strongroom_node.sdk.cloud.aws.client import NO_SUCH_ENTITY, AWSErrorResponse, describe_aws_error
+from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable, UpstreamFailed
 from strongroom_node.sdk.intents import REJECTIONS, Creation
@@ -42,6 +43,9 @@ PROPAGATION_BACKOFF: Final = Backoff(0.25)
 PROPAGATION_RETRIES_MAX: Final = 5
 """Maximum number of retries while a new user is not yet visible; about eight seconds in total."""
 
+CREATED_AT_KEY: Final = "made_at"
+"""The key in a lease's internal data that holds the IAM user's creation time, in Unix seconds."""
+
 _IAMCall = tuple[str, dict[str, str]]
 
 
@@ -58,7 +62,7 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
         USER.name,
         ttl=lease_config.lease,
         max_ttl=lease_config.lease_max,
-        internal={"username": user, "made_at": created_at},
+        internal={"username": user, CREATED_AT_KEY: created_at},
     )
     intent = engine.system.intend(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
@@ -81,7 +85,7 @@ async def _send_creation_call(
     engine: AWSSecretsEngine, creation: Creation, action: str, parameters: dict[str, str]
 ) -> ET.Element:
     """Send one creation call, retrying for a few seconds while the new user is not yet visible."""
-    call = partial(engine.call_iam, "make", action, **parameters)
+    call = partial(engine.call_iam, OPERATION_CREATE, action, **parameters)
     for failures in range(1, PROPAGATION_RETRIES_MAX + 1):
         try:
             return await creation.send(call)
@@ -173,7 +177,7 @@ async def _delete_self_created_credentials(engine: AWSSecretsEngine, user: str) 
 async def _remove_attachments(engine: AWSSecretsEngine, user: str, attachment: _Attachment) -> None:
     list_action, id_path, remove_action, parameter = attachment
     try:
-        members = await engine.call_iam_paginated("remove", list_action, UserName=user)
+        members = await engine.call_iam_paginated(OPERATION_REVOKE, list_action, UserName=user)
     except AWSErrorResponse as error:
         if error.code != NO_SUCH_ENTITY:
             raise
@@ -185,7 +189,7 @@ async def _remove_attachments(engine: AWSSecretsEngine, user: str, attachment: _
 async def _delete_if_exists(engine: AWSSecretsEngine, action: str, **parameters: str) -> bool:
     """Send a deletion call, and return whether its target existed."""
     try:
-        await engine.call_iam("remove", action, **parameters)
+        await engine.call_iam(OPERATION_REVOKE, action, **parameters)
     except AWSErrorResponse as error:
         if error.code != NO_SUCH_ENTITY:
             raise
@@ -195,7 +199,7 @@ async def _delete_if_exists(engine: AWSSecretsEngine, action: str, **parameters:
 
 async def _revoke(engine: AWSSecretsEngine, request: Request) -> Response | None:
     try:
-        await _delete_user(engine, request.secret_data["username"], request.secret_data["made_at"])
+        await _delete_user(engine, request.secret_data["username"], request.secret_data[CREATED_AT_KEY])
     except AWSErrorResponse as error:
         raise UpstreamFailed(describe_aws_error(error)) from None
     return None

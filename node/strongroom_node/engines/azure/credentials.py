@@ -12,6 +12,7 @@ from strongroom_node.engines.azure.engine import ROLES, Application, AzureSecret
 from strongroom_node.sdk.cloud.azure import passwords as azure_passwords
 from strongroom_node.sdk.cloud.azure.client import AzureClient
 from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.fields import Name, Text
@@ -98,7 +99,7 @@ async def _create_objects(
     """Create the lease's Azure objects. Return the lease with Azure's IDs, and the password."""
     application, expires_at = lease.application, lease.created_at + lease.max_ttl + EXPIRY_MARGIN_SECONDS
     async with Creation(intent, rejections=_REJECTIONS) as creation:
-        with engine.system.connection().track_call("make"):
+        with engine.system.connection().track_call(OPERATION_CREATE):
             if application is not None:
                 application = await applications.create_application(client, creation.send, application, role)
                 application = await applications.add_grants(client, creation.send, application, role)
@@ -147,7 +148,7 @@ async def _revoke_lease(engine: AzureSecretsEngine, request: Request) -> Respons
     else:
         client = engine.get_client()
         async with engine.get_password_lock(lease.object_id):
-            with engine.system.connection().track_call("remove"):
+            with engine.system.connection().track_call(OPERATION_REVOKE):
                 did_exist = await azure_passwords.remove_password(
                     client, lease.object_id, lease.password_name, lease.key_id
                 )

@@ -15,6 +15,7 @@ from strongroom_node.engines.azure import applications, cleanup
 from strongroom_node.engines.azure.engine import APPLICATIONS, CONFIG, ROLES, Application, AzureSecretsEngine, Role
 from strongroom_node.engines.azure.lookups import resolve_role
 from strongroom_node.engines.azure.role_fields import FIELDS, describe_role, update_role
+from strongroom_node.sdk.connections import OPERATION_CREATE
 from strongroom_node.sdk.errors import RequestError, UpstreamFailed
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -35,7 +36,7 @@ async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response 
             engine.get_client(),
             engine.require_setting(CONFIG.get(engine.view), "subscription_id"),
         )
-        with engine.system.connection().track_call("make"):
+        with engine.system.connection().track_call(OPERATION_CREATE):
             role = await resolve_role(client, subscription_id, role)
         application = await _provision_application(engine, name, before, role) if role.persist_app else None
         with engine.view.transaction() as tx:
@@ -69,7 +70,7 @@ async def _provision_application(engine: AzureSecretsEngine, name: str, before: 
     else:
         application = replace(applications.plan_grants(stored, role), changed_at=now)
     await cleanup.commit_scheduled_cleanup(engine, application)
-    with engine.system.connection().track_call("make"):
+    with engine.system.connection().track_call(OPERATION_CREATE):
         if stored is None:
             application = await applications.create_application(client, send, application, role)
         elif before is None or (before.tags, before.sign_in_audience) != (role.tags, role.sign_in_audience):

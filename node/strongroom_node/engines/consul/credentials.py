@@ -25,6 +25,7 @@ from strongroom_node.sdk.api import (
     WebResponse,
     Where,
 )
+from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
 from strongroom_node.sdk.web import RESPONSE_TIMEOUT_SECONDS
 from strongroom_storage.crypto.entropy import random_uuid
 
@@ -79,7 +80,7 @@ async def _create_token(
     engine: ConsulEngine, config: Config, internal: Mapping[str, Any], body: dict[str, Any]
 ) -> dict[str, Any]:
     """Create a token and return Consul's object. After a BadRequest other than TokenRejected, the token may exist."""
-    with engine.system.connection().track_call("make"):
+    with engine.system.connection().track_call(OPERATION_CREATE):
         response = await engine.send_request(config, "PUT", "acl/token", _build_namespace_query(internal), body)
         if response.status not in {200, 400, 500}:
             raise build_rejection_error(response, config)
@@ -106,7 +107,7 @@ def _decode_object(response: WebResponse) -> dict[str, Any]:
 async def _revoke_token(engine: ConsulEngine, request: Request) -> Response | None:
     """Delete a token. The status alone does not prove success, because the response may not come from Consul."""
     config, internal = engine.get_config(), request.secret_data
-    with engine.system.connection().track_call("remove"):
+    with engine.system.connection().track_call(OPERATION_REVOKE):
         path = f"acl/token/{internal['accessor']}"
         response = await engine.send_request(config, "DELETE", path, _build_namespace_query(internal))
         if response.status == 200 and response.body.strip() == b"true":

@@ -21,6 +21,7 @@ from strongroom_node.engines.database.records import CONFIGS, ROLES, Role, build
 from strongroom_node.engines.database.roles import require_allowed, require_credential_type
 from strongroom_node.engines.database.statements import Statement, parse_statements
 from strongroom_node.engines.database.usernames import generate_username
+from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, format_multierror
 from strongroom_node.sdk.fields import Text
@@ -33,6 +34,9 @@ from strongroom_storage.view import StorageView
 
 EXPIRY_GRACE_SECONDS: Final = 5.0
 """Grace period between a lease's expiry and the user's expiry in the database, in case the database clock is ahead."""
+
+PREPARE_USER_OPERATION: Final = "draft"
+"""The `operation` metrics label for `prepare_user`, the uncommitted first phase of creating a user."""
 
 EXTRA_STATEMENT_TIMEOUTS: Final = 2
 """Statement timeouts added for the idle time before the first creation statement, and for COMMIT.
@@ -49,6 +53,12 @@ If the role has more statements, the user is revoked a second time after a delay
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """Delay before a second revocation, for servers that may complete a change after it should have timed out."""
+
+_OWNERSHIP_MARK_KEY: Final = "mark"
+"""The key in a lease's internal data for the user's ownership mark, a text that names the mount and the lease.
+
+The key is set only if the username is not random, and is removed once the user has been created.
+"""
 
 
 def format_expiration(expires_at: float) -> str:
@@ -102,7 +112,8 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     )
     mark = engine.mark_prefix + intent.lease_id
     if not is_username_random:
-        secret.internal["mark"] = mark  # identifies this lease's user, because another may have the same name
+        # The mark identifies this lease's user, because another user may have the same name.
+        secret.internal[_OWNERSHIP_MARK_KEY] = mark
         secret.internal["lease"] = intent.lease_id
     values = {"name": username, "password": password, "expiration": format_expiration(intent.expire_time)}
     key = build_user_key(role.db_name, username)
@@ -126,7 +137,7 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     )
     build_change = partial(_build_creation_change, engine, database, role, values, verifier)
     await _create_user(database, creation, build_change, mark)
-    secret.internal.pop("mark", None)
+    secret.internal.pop(_OWNERSHIP_MARK_KEY, None)
     response = await intent.settle(
         {"password": password, "username": username}, lambda tx: emit_events(engine, tx, role_name, "creds-create")
     )
@@ -154,8 +165,8 @@ async def _create_user(
     try:
         async with creation, database.open_change() as execute:
             change = await build()
-            await execute("draft", lambda session: session.prepare_user(change, mark))
-            await creation.send(lambda: execute("make", lambda session: session.create_user(change, mark)))
+            await execute(PREPARE_USER_OPERATION, lambda session: session.prepare_user(change, mark))
+            await creation.send(lambda: execute(OPERATION_CREATE, lambda session: session.create_user(change, mark)))
     except StatementRejected as error:
         raise BadRequest(format_multierror(f"failed to execute query: {'; '.join(error.messages)}")) from None
 
@@ -240,14 +251,15 @@ async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> 
     for connection, users in by_connection.items():
         if engine.get_config(connection, include_deleted=True).is_external:
             for user in users:
-                if not user.get("mark"):  # an external plugin cannot check an unfinished user's ownership mark
+                # Skip a user whose creation did not finish, because an external plugin cannot check its ownership mark.
+                if not user.get(_OWNERSHIP_MARK_KEY):
                     statements = _get_revocation_statements(engine, user)
                     await external_users.revoke_user(engine, connection, user["username"], statements)
             continue
         database = engine.get_database(connection, include_deleted=True)
         batch = []
         for user in users:
-            if not (user.get("mark") or _is_owned_by_lease(engine.view, connection, user)):
+            if not (user.get(_OWNERSHIP_MARK_KEY) or _is_owned_by_lease(engine.view, connection, user)):
                 continue
             removal = await _build_removal(engine, database, user)
             if database.plugin.can_share_session(removal.change) and not _is_on_other_server(database, user):
@@ -276,7 +288,7 @@ async def _remove_batch(
                     f"{','.join(database.hosts)}: restore the old "
                     f"connection_url to revoke it, or write moved_from={hosts} if that server is no longer in use"
                 )
-        await execute("remove", lambda session: session.delete_users([removal for _, removal in batch]))
+        await execute(OPERATION_REVOKE, lambda session: session.delete_users([removal for _, removal in batch]))
     with engine.view.transaction() as tx:
         delete_user_entries(
             tx, connection, [user["username"] for user, _ in batch if _is_owned_by_lease(tx, connection, user)]
@@ -308,7 +320,9 @@ async def _build_removal(engine: DatabaseEngine, database: Database, user: dict[
     change = await engine.render_statements(database, statements, {"name": user["username"]})
     config = database.config
     reassign_to = user["reassign_to"] or config.reassign_to
-    return UserRemoval(change, user.get("mark", ""), reassign_to, config.end_sessions, user.get("database", ""))
+    return UserRemoval(
+        change, user.get(_OWNERSHIP_MARK_KEY, ""), reassign_to, config.end_sessions, user.get("database", "")
+    )
 
 
 USER_SECRET: Final = SecretType(

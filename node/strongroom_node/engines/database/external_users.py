@@ -26,6 +26,7 @@ from strongroom_node.engines.database.records import (
     delete_user_entries,
 )
 from strongroom_node.engines.database.usernames import sanitize_display_name
+from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
 from strongroom_node.sdk.errors import BadRequest, Internal, RequestError
 from strongroom_node.sdk.intents import Intent
 from strongroom_node.sdk.parsing.protobuf_messages import Empty, Timestamp
@@ -91,7 +92,9 @@ async def _create_user(
 ) -> Response:
     """Create the user and store its lease. If the lease cannot be stored, delete the user."""
     connection = secret.internal["db_name"]
-    username = (await database.call("make", "NewUser", message, messages.NewUserResponse, [message.password])).username
+    username = (
+        await database.call(OPERATION_CREATE, "NewUser", message, messages.NewUserResponse, [message.password])
+    ).username
     if not username:
         raise Internal("the database plugin returned no username")
     secret.internal["username"] = username
@@ -137,4 +140,4 @@ async def revoke_user(engine: DatabaseEngine, connection: str, username: str, st
 
 async def _delete_user(database: ExternalDatabase, username: str, statements: Sequence[str]) -> None:
     request = messages.DeleteUser(username, messages.Statements(list(statements)))
-    await database.call("remove", "DeleteUser", request, Empty)
+    await database.call(OPERATION_REVOKE, "DeleteUser", request, Empty)

@@ -8,6 +8,7 @@ from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins.port import UserChange, UserRemoval
 from strongroom_node.engines.database.records import build_user_key, delete_user_entries
 from strongroom_node.engines.database.usernames import generate_username
+from strongroom_node.sdk.connections import OPERATION_REVOKE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Text
 from strongroom_node.sdk.path import Path, Where
@@ -67,7 +68,7 @@ async def _remove_unleased_user(engine: DatabaseEngine, request: Request) -> Res
             mark_prefix=engine.mark_prefix,
         )
         async with database.open_change() as execute:
-            await execute("remove", lambda session: session.delete_users([removal]))
+            await execute(OPERATION_REVOKE, lambda session: session.delete_users([removal]))
     elif not _has_orphaned_entry(engine, connection, name):
         raise BadRequest(f"{name} was not created by this mount, or still has a lease")
     with engine.view.transaction() as tx:

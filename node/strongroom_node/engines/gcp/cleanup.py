@@ -28,6 +28,7 @@ from strongroom_node.engines.gcp.resources import parse_resource
 from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
 from strongroom_node.sdk.cloud.gcp.iam import AccountName, KeyResource, is_not_found
 from strongroom_node.sdk.cloud.rest import CloudError
+from strongroom_node.sdk.connections import OPERATION_REVOKE
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.rotation import root as root_rotation
 from strongroom_node.sdk.tasks import TaskType
@@ -299,7 +300,7 @@ async def clean_up_mount(engine: GCPSecretsEngine) -> None:
 
 async def _run_task(engine: GCPSecretsEngine, email: str) -> float | None:
     async with engine.lock(email):
-        with engine.system.connection().track_call("remove"):
+        with engine.system.connection().track_call(OPERATION_REVOKE):
             return None if await clean_up(engine, email) else engine.system.now() + POLL_INTERVAL_SECONDS
 
 

@@ -17,6 +17,7 @@ from strongroom_node.engines.gcp.records import IMPERSONATED_ACCOUNTS, Config, I
 from strongroom_node.engines.gcp.tokens import build_token_response, declare_token_path
 from strongroom_node.sdk.cloud.gcp.client import convert_response
 from strongroom_node.sdk.cloud.gcp.iam import ANY_PROJECT, AccountName
+from strongroom_node.sdk.connections import OPERATION_CREATE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Duration, Text
 from strongroom_node.sdk.path import Path
@@ -41,7 +42,7 @@ async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response
         email, scopes = read_email(request, before.email), read_scopes(request, before.token_scopes)
         if (ttl := request.get("ttl", before.ttl)) > TTL_SECONDS_MAX:
             raise BadRequest("ttl cannot exceed 12 hours, which is GCP's limit")
-        with engine.track_request("make"):
+        with engine.track_request(OPERATION_CREATE):
             existing = await fetch_existing_account(engine, email, before.project)
         account = ImpersonatedAccount(project=existing.project_id, email=existing.email, token_scopes=scopes, ttl=ttl)
         await IMPERSONATED_ACCOUNTS.change(engine, request, lambda _before, _request: account)

@@ -29,6 +29,7 @@ from strongroom_node.engines.gcp.records import ACCOUNT_KEY, ROLESETS, STATIC_AC
 from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
 from strongroom_node.sdk.cloud.gcp.iam import KEY_ALGORITHM, KEY_TYPE, KEYS_MAX, AccountName, KeyResource
 from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled
+from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.fields import Duration, Text
@@ -47,7 +48,7 @@ _CHOICES: Final = {
 class KeyLease(msgspec.Struct, frozen=True, kw_only=True):
     """The internal data of a key's lease. `key_id` is empty in the intent."""
 
-    record: str
+    account_storage_key: str = msgspec.field(name="record")
     """The storage key of the roleset or static account."""
     project: str
     email: str
@@ -104,7 +105,7 @@ async def _issue_key(records: Records[ManagedAccount], engine: GCPSecretsEngine,
         if (request.get(field) or choices[0]) not in choices:
             raise BadRequest(f"{field} must be one of {', '.join(choices)}")
     account = require_account(records, engine, request, ACCOUNT_KEY)
-    with engine.track_request("make"):
+    with engine.track_request(OPERATION_CREATE):
         async with engine.lock(account.email):  # cleanup must not see the key before its lease is stored
             if require_account(records, engine, request, ACCOUNT_KEY) != account:
                 raise Unavailable("the account was changed concurrently; retry the request")
@@ -116,7 +117,7 @@ async def _create_leased_key(
 ) -> Response:
     config = engine.get_config()
     lease = KeyLease(
-        record=storage_key,
+        account_storage_key=storage_key,
         project=account.project,
         email=account.email,
         bindings_digest=compute_bindings_digest(account),
@@ -162,7 +163,7 @@ async def _delete_leased_key(engine: GCPSecretsEngine, lease: KeyLease) -> None:
         )
 
     if lease.key_id:
-        with engine.system.connection().track_call("remove"):
+        with engine.system.connection().track_call(OPERATION_REVOKE):
             if (
                 await gcp_iam.delete_key(engine.gcp, lease.account, lease.key_id)
                 or engine.system.now() >= consistent_at
@@ -181,10 +182,11 @@ async def _revoke_key(engine: GCPSecretsEngine, request: Request) -> Response | 
 
 async def _renew_key(engine: GCPSecretsEngine, request: Request) -> Response:
     lease, config = msgspec.convert(request.secret_data, KeyLease), engine.get_config()
-    account = engine.view.get_checked(lease.record, ROLESETS.decode)
+    account = engine.view.get_checked(lease.account_storage_key, ROLESETS.decode)
     if account is None or account.email != lease.email or compute_bindings_digest(account) != lease.bindings_digest:
         raise BadRequest(
-            f"{lease.record} was deleted or rotated, or its bindings have changed, since the key was issued"
+            f"{lease.account_storage_key} was deleted or rotated, or its bindings have changed,"
+            " since the key was issued"
         )
     if engine.system.now() >= lease.requested_at + REQUEST_DURATION_SECONDS_MAX:  # a newer key may still be propagating
         with engine.track_request("renew"):

@@ -22,6 +22,7 @@ from strongroom_node.engines.gcp.fields import (
 from strongroom_node.engines.gcp.provisioning import change_account, delete_record, release_account, rotate_token_key
 from strongroom_node.engines.gcp.records import ROLESETS, ManagedAccount
 from strongroom_node.sdk.cloud.gcp.iam import ACCOUNT_DOMAIN
+from strongroom_node.sdk.connections import OPERATION_CREATE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Text
 from strongroom_node.sdk.path import Path, Where
@@ -76,7 +77,7 @@ async def _rotate_account(engine: GCPSecretsEngine, request: Request) -> Respons
 async def _replace_account(engine: GCPSecretsEngine, name: str, roleset: ManagedAccount) -> list[str]:
     """Store a roleset with a new account, and delete its previous one. Return any warnings."""
     account = replace(roleset, email=generate_email(name, roleset.project), changed_at=engine.system.now())
-    with engine.track_request("make"):
+    with engine.track_request(OPERATION_CREATE):
         async with change_account(engine, ROLESETS, name, account) as change:
             await change.create_account()
             await change.grant_roles()

@@ -18,6 +18,7 @@ from strongroom_node.engines.gcp.fields import (
 )
 from strongroom_node.engines.gcp.provisioning import change_account, delete_record, rotate_token_key
 from strongroom_node.engines.gcp.records import STATIC_ACCOUNTS, ManagedAccount
+from strongroom_node.sdk.connections import OPERATION_CREATE
 from strongroom_node.sdk.fields import PAGE_FIELDS, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -31,7 +32,7 @@ async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response
         before = STATIC_ACCOUNTS.get(engine.view, name) or blank_account
         email = read_email(request, before.email)
         account, warnings = await apply_managed_account_fields(engine, request, before)
-        with engine.track_request("make"):
+        with engine.track_request(OPERATION_CREATE):
             deadline = engine.gcp.rest.compute_deadline()
             existing = await fetch_existing_account(engine, email, before.project)
             account = replace(account, project=existing.project_id, email=existing.email)

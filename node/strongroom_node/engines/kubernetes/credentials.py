@@ -26,6 +26,7 @@ from strongroom_node.engines.kubernetes.objects import (
 )
 from strongroom_node.engines.kubernetes.roles import AUDIENCES_MAX, TOKEN_TTL_SECONDS_MIN
 from strongroom_node.sdk import web
+from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
 from strongroom_node.sdk.fields import Bool, Duration, Name, StringList, Text
@@ -140,7 +141,7 @@ async def _create_object(
 ) -> str:
     """Create an object and return its UID."""
     try:
-        created = await engine.call(client, "make", "POST", manifest.collection, manifest.body)
+        created = await engine.call(client, OPERATION_CREATE, "POST", manifest.collection, manifest.body)
     except CallRejected as error:
         if error.status == _CONFLICT:
             await reservation.release_name(engine, manifest.path)
@@ -153,7 +154,7 @@ async def _request_token(
 ) -> tuple[str, int]:
     """Return a new token and its lifetime in seconds, which the API may have shortened."""
     body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec}
-    response = await engine.call(client, "make", "POST", f"{account_path}/token", body)
+    response = await engine.call(client, OPERATION_CREATE, "POST", f"{account_path}/token", body)
     try:
         return response["status"]["token"], int(response["spec"]["expirationSeconds"])
     except (KeyError, TypeError, ValueError):
@@ -170,7 +171,7 @@ async def _delete_objects(engine: KubernetesSecretsEngine, reservation: Reservat
         if reservation.holds(engine, path):
             options = {"preconditions": {"uid": uids[path]}} if uids.get(path) else None
             try:
-                await engine.call(engine.build_client(), "remove", "DELETE", path, options)
+                await engine.call(engine.build_client(), OPERATION_REVOKE, "DELETE", path, options)
             except CallRejected as error:
                 if error.status not in {_NOT_FOUND, _CONFLICT}:  # a conflict means that the UID differs
                     errors += error.messages

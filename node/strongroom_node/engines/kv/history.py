@@ -97,7 +97,7 @@ def build_record(
         ),
         "custom_metadata": history.custom_metadata or None,
     }
-    return SecretMetadata(id=old_metadata.id, arrived_at=old_metadata.arrived_at, **fields), bodies
+    return SecretMetadata(id=old_metadata.id, at_path_since=old_metadata.at_path_since, **fields), bodies
 
 
 async def replace_history(engine: KVEngine, path: str, history: ImportedHistory, cas: str) -> None:
@@ -108,7 +108,7 @@ async def replace_history(engine: KVEngine, path: str, history: ImportedHistory,
         stored = load_secret(tx, path)
         if digest_metadata(stored) != cas:
             raise BadRequest("check-and-set parameter did not match the current metadata")
-        old_metadata = stored or msgspec.structs.replace(new_secret(engine.now()), arrived_at=engine.now())
+        old_metadata = stored or msgspec.structs.replace(new_secret(engine.now()), at_path_since=engine.now())
         new_metadata, bodies = build_record(history, old_metadata)
         erased_keys = set(list_data_keys(old_metadata)).difference(list_data_keys(new_metadata))
         store_secret(engine, tx, path, new_metadata, bodies=bodies, erased_keys=sorted(erased_keys))

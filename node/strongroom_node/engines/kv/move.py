@@ -12,7 +12,7 @@ from strongroom_node.engines.kv.store import list_data_keys, load_version_data, 
 from strongroom_storage.transaction import Transaction
 
 _RECORD_GROWTH_BYTES: Final = 16
-"""Upper bound for the bytes that a metadata record grows by when it gets `arrived_at`, the time of the move or copy."""
+"""Upper bound for the bytes that a metadata record grows by when a move or copy sets its `at_path_since` time."""
 
 
 class MountTransaction(NamedTuple):
@@ -66,12 +66,12 @@ class SecretMover:
         now = self.target.now()
         if self.is_rename:
             store_secret(self.source, source.tx, name, None, config=source.config)
-            renamed = msgspec.structs.replace(secret, arrived_at=now)
+            renamed = msgspec.structs.replace(secret, at_path_since=now)
             store_secret(self.target, target.tx, target_name, renamed, config=target.config)
             return
         numbers = secret.list_stored_versions()
         bodies = ((number, load_version_data(source.tx, name, secret, number)) for number in numbers)
-        copy = msgspec.structs.replace(secret, id=generate_secret_id(), arrived_at=now)
+        copy = msgspec.structs.replace(secret, id=generate_secret_id(), at_path_since=now)
         store_secret(self.target, target.tx, target_name, copy, bodies=bodies, config=target.config)
         if not self.is_copy:
             erased_keys = [build_data_key(secret, number) for number in numbers]
@@ -80,4 +80,4 @@ class SecretMover:
 
 def is_copy_of(copy: SecretMetadata, secret: SecretMetadata) -> bool:
     """Return whether two records have the same history, down to each timestamp."""
-    return msgspec.structs.replace(copy, id=secret.id, arrived_at=secret.arrived_at) == secret
+    return msgspec.structs.replace(copy, id=secret.id, at_path_since=secret.at_path_since) == secret

@@ -75,9 +75,9 @@ class SecretVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class DeletionPeriod(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A past period during which version `number` was deleted. If `number` is 0, the secret was in the trash."""
+    """A past period during which a version was deleted. If `version_number` is 0, the secret was in the trash."""
 
-    number: int
+    version_number: int = msgspec.field(name="number")
     start: int
     end: int
 
@@ -106,7 +106,7 @@ class SecretMetadata(msgspec.Struct, frozen=True, array_like=True):
     updated_by: int = 0
     deletion_periods: tuple[DeletionPeriod, ...] = msgspec.field(name="gaps", default=())
     deletions_known_from: int = msgspec.field(name="gaps_known_from", default=0)
-    arrived_at: int = msgspec.field(name="arrived", default=0)
+    at_path_since: int = msgspec.field(name="arrived", default=0)
     """When a move, a copy or an import put the secret at its path; 0 if it was created there."""
 
     @property

@@ -117,7 +117,7 @@ class SecretUndoer:
             secret = restore_secret(self.engine, tx, self.trash_keys[name], trashed)
         elif snapshot_record is not None and plan.restore_source is RestoreSource.SNAPSHOT:
             # The old ID may still be in use, by the trash or by a secret that was moved.
-            secret = msgspec.structs.replace(snapshot_record, id=generate_secret_id(), arrived_at=self.engine.now())
+            secret = msgspec.structs.replace(snapshot_record, id=generate_secret_id(), at_path_since=self.engine.now())
             bodies = [
                 (n, self.snapshot.records[build_data_key(snapshot_record, n)])
                 for n in snapshot_record.list_stored_versions()

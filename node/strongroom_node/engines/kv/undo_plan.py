@@ -209,4 +209,6 @@ def _is_in_deletion_period(secret: SecretMetadata, number: int, time: int) -> bo
 
     Number 0 stands for the periods in which the whole secret was in the trash.
     """
-    return any(period.number == number and period.start <= time < period.end for period in secret.deletion_periods)
+    return any(
+        period.version_number == number and period.start <= time < period.end for period in secret.deletion_periods
+    )

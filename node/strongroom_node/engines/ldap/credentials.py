@@ -8,6 +8,7 @@ from strongroom_node.engines.ldap.engine import REQUEST_TIMEOUT_SECONDS_MAX, LDA
 from strongroom_node.engines.ldap.records import ROLES
 from strongroom_node.engines.ldap.revocation import apply_record, list_tracked_dns, read_entry_ids, undo_creation
 from strongroom_node.engines.ldap.templates import build_template_values, generate_username, plan_account
+from strongroom_node.sdk.connections import OPERATION_CREATE
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, StringList, Text
@@ -77,7 +78,7 @@ async def _apply_creation_record(
     engine: LDAPSecretsEngine, record: ChangeRecord, reservation: Reservation, password: str
 ) -> None:
     try:
-        await apply_record(engine, "make", record, password)
+        await apply_record(engine, OPERATION_CREATE, record, password)
     except LDAPRequestRejected as error:
         if isinstance(record, AddRecord) and error.result.code == ResultCode.ENTRY_ALREADY_EXISTS:
             await reservation.release_name(engine, normalize_dn(record.dn))

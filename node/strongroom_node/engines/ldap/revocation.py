@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Final
 
 from strongroom_node.engines.ldap.engine import LDAPRequestRejected, LDAPSecretsEngine
+from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import (
@@ -54,7 +55,7 @@ async def apply_record(engine: LDAPSecretsEngine, operation: str, record: Change
             await connection.delete(record.dn)
 
     try:
-        await engine.call(operation, send, is_write=operation == "make")
+        await engine.call(operation, send, is_write=operation == OPERATION_CREATE)
     except DirectoryErrorResult as error:
         raise LDAPRequestRejected(f'{_VERBS[type(record)]} "{record.dn}"', error, password) from None
 
@@ -162,7 +163,7 @@ def _list_mentioned_dns(record: ChangeRecord) -> list[str]:
 async def _apply_idempotently(engine: LDAPSecretsEngine, record: ChangeRecord, password: str) -> bool:
     """Apply a record, ignoring the parts that are already in effect. Return False if there were such parts."""
     try:
-        await apply_record(engine, "remove", record, password)
+        await apply_record(engine, OPERATION_REVOKE, record, password)
     except LDAPRequestRejected as error:
         code = error.result.code
         # Active Directory is "unwilling" to remove a member that is not in the group.

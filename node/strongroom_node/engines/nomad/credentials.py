@@ -23,6 +23,7 @@ from strongroom_node.sdk.api import (
     Text,
     Where,
 )
+from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
 from strongroom_node.sdk.web import RESPONSE_TIMEOUT_SECONDS
 from strongroom_storage.crypto.entropy import random_bytes
 
@@ -69,7 +70,7 @@ async def _issue_token(engine: NomadEngine, request: Request) -> Response | None
 async def _create_token(engine: NomadEngine, config: Config, role: Role, name: str) -> Token:
     """Create a token. After SystemUnreachable, the token may exist."""
     body = {"Name": name, "Type": role.type, "Policies": role.policies, "Global": role.is_global}
-    with engine.system.connection().track_call("make"):
+    with engine.system.connection().track_call(OPERATION_CREATE):
         response = await engine.send_request(config, "PUT", "acl/token", body)
         if response.status != 200:
             raise build_rejection_error(response, config)
@@ -83,7 +84,7 @@ async def _revoke_token(engine: NomadEngine, request: Request) -> Response | Non
     """Delete the token of a lease, or the one that an interrupted request may have created."""
     config = engine.get_config()
     accessor_id = request.secret_data["accessor_id"]
-    with engine.system.connection().track_call("remove"):
+    with engine.system.connection().track_call(OPERATION_REVOKE):
         accessors = [accessor_id] if accessor_id else await _find_accessors(engine, config, request.secret_data["name"])
         for accessor in accessors:
             await _delete_token(engine, config, accessor)

@@ -95,7 +95,7 @@ def parse_certificate_request(
         ),
         key=None if csr is None else csr.key_spec,
         exclude_common_name=is_verbatim or bool(fields.get("exclude_cn_from_sans")),
-        source=sans.source,
+        san_source=sans.san_source,
         keeps_subject=is_verbatim,
         unsupported_san_types=sans.unsupported_san_types,
     )
@@ -133,7 +133,7 @@ def extract_csr_sans(csr: CSR) -> CertificateRequest:
         uris=tuple(uris),
         other_sans=tuple(other_sans),
         unsupported_san_types=tuple(dict.fromkeys(unsupported)),
-        source="CSR",
+        san_source="CSR",
     )
 
 

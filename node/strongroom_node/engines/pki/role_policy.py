@@ -78,7 +78,7 @@ _DEFAULT_VALIDITY: Final = ValidityRequest()
 
 
 class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """The names and validity requested by an API call and its CSR. `source` is the origin of the SANs."""
+    """The names and validity requested by an API call and its CSR. `san_source` is the origin of the SANs."""
 
     common_name: str = ""
     serial_number: str = ""
@@ -94,7 +94,7 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The requested validity period."""
     key: KeySpec | None = None
     exclude_common_name: bool = False
-    source: str = "the API"
+    san_source: str = msgspec.field(name="source", default="the API")
     keeps_subject: bool = False
     """Whether the CSR's subject is copied verbatim instead of being built."""
     unsupported_san_types: tuple[str, ...] = msgspec.field(name="unsupported", default=())
@@ -133,7 +133,7 @@ def evaluate_request(
             "email address", candidate.emails, lambda name: find_violation(name) or _find_violated_mailbox_rule(name)
         )
         violations += _find_other_san_violations(role, request.other_sans)
-        violations += _find_ip_san_violations(role, candidate.addresses, request.source)
+        violations += _find_ip_san_violations(role, candidate.addresses, request.san_source)
         violations += _find_uri_san_violations(role, request)
     validity = PLACEHOLDER_VALIDITY
     try:
@@ -191,7 +191,7 @@ def _classify_names(
     common_names = [(request.common_name, True)] if request.common_name and not request.exclude_common_name else []
     candidates = [(name, False) for name in request.names]
     for name, is_common_name in (
-        [*candidates, *common_names] if request.source == "CSR" else [*common_names, *candidates]
+        [*candidates, *common_names] if request.san_source == "CSR" else [*common_names, *candidates]
     ):
         if "@" in name:
             is_free_text = is_common_name and role.cn_validations == ("disabled",) and " " in name
@@ -199,7 +199,7 @@ def _classify_names(
                 emails.append(name)
         elif is_common_name and (address := canonicalize_ip_address(name)):
             addresses.append(address)
-        elif not is_common_name and request.source == "CSR":
+        elif not is_common_name and request.san_source == "CSR":
             hosts.append(name)  # a CSR's names are validated as they are, never converted
         else:
             try:
@@ -440,7 +440,7 @@ def parse_other_san(text: str) -> tuple[str, str]:
     return oid, value
 
 
-def _find_ip_san_violations(role: Role, addresses: tuple[str, ...], source: str) -> Iterator[RuleViolation]:
+def _find_ip_san_violations(role: Role, addresses: tuple[str, ...], san_source: str) -> Iterator[RuleViolation]:
     invalid = [text for text in addresses if parse_ip_address(text) is None]
     for text in invalid:
         yield RuleViolation(
@@ -449,7 +449,7 @@ def _find_ip_san_violations(role: Role, addresses: tuple[str, ...], source: str)
         )
     if addresses and not role.allow_ip_sans:
         yield RuleViolation(
-            f"IP Subject Alternative Names are not allowed in this role, but was provided via {source}",
+            f"IP Subject Alternative Names are not allowed in this role, but was provided via {san_source}",
             "allow_ip_sans: the role has allow_ip_sans=false",
         )
         return
@@ -464,7 +464,7 @@ def _find_ip_san_violations(role: Role, addresses: tuple[str, ...], source: str)
 def _find_uri_san_violations(role: Role, request: CertificateRequest) -> Iterator[RuleViolation]:
     if request.uris and not role.allowed_uri_sans:
         yield RuleViolation(
-            f"URI Subject Alternative Names are not allowed in this role, but were provided via {request.source}",
+            f"URI Subject Alternative Names are not allowed in this role, but were provided via {request.san_source}",
             "allowed_uri_sans: the list is empty",
         )
         return
@@ -472,7 +472,8 @@ def _find_uri_san_violations(role: Role, request: CertificateRequest) -> Iterato
     for uri in request.uris:
         if globs.find(uri) is None:
             yield RuleViolation(
-                f"URI Subject Alternative Names were provided via {request.source} which are not valid for this role",
+                f"URI Subject Alternative Names were provided via {request.san_source}"
+                " which are not valid for this role",
                 f"allowed_uri_sans: no pattern matches {uri[:200]}",
             )
         elif len(uri) > URI_BYTES_MAX or not is_uri(uri):

@@ -14,6 +14,7 @@ from strongroom_node.engines.rabbitmq.engine import (
     ResourceNotFound,
     Role,
 )
+from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
@@ -48,14 +49,14 @@ async def _create_user(engine: RabbitMQEngine, request: Request) -> Response | N
     await _require_unused_name(engine, username)
     async with Creation(intent, undo=partial(_delete_user, engine, username)) as creation:
         for path, body in plan_creation_requests(username, password, role):
-            await creation.send(partial(engine.call_api, "make", "PUT", *path, body=body))
+            await creation.send(partial(engine.call_api, OPERATION_CREATE, "PUT", *path, body=body))
     return await intent.settle({"username": username, "password": password})
 
 
 async def _require_unused_name(engine: RabbitMQEngine, username: str) -> None:
     """Raise BadRequest if the user exists. Creating it would change its password, and revocation would delete it."""
     with suppress(ResourceNotFound):
-        await engine.call_api("make", "GET", "users", username)
+        await engine.call_api(OPERATION_CREATE, "GET", "users", username)
         raise BadRequest(
             f"user {username!r} already exists in RabbitMQ; add (uuid) or (random 20) to username_template"
         )
@@ -76,7 +77,7 @@ def plan_creation_requests(
 async def _delete_user(engine: RabbitMQEngine, username: str) -> None:
     """Delete a user if it exists. RabbitMQ then closes the user's connections."""
     with suppress(ResourceNotFound):
-        await engine.call_api("remove", "DELETE", "users", username)
+        await engine.call_api(OPERATION_REVOKE, "DELETE", "users", username)
 
 
 async def _revoke_lease(engine: RabbitMQEngine, request: Request) -> Response | None:

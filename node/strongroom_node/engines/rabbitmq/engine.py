@@ -74,8 +74,9 @@ class RabbitMQEngine(Engine):
         return config
 
     async def call_api(self, operation: str, method: str, *path: str, body: Any = None) -> None:
-        """Send one API request to the given path segments. `operation` is the metrics label: "make" or "remove".
+        """Send one API request to the given path segments.
 
+        `operation` is the metrics label: `OPERATION_CREATE` or `OPERATION_REVOKE`.
         Raises ResourceNotFound, BadRequest for other client errors, SystemRejected and SystemUnreachable.
         """
         connection = self.get_connection_config()

@@ -58,7 +58,7 @@ class EncryptionTarget(msgspec.Struct, frozen=True):
 
     key: TransitKey
     version: KeyVersion
-    number: int
+    version_number: int = msgspec.field(name="number")
     prefix: bytes
     random: Random
 
@@ -66,7 +66,7 @@ class EncryptionTarget(msgspec.Struct, frozen=True):
         """Encrypt a plaintext. Raises BadRequest for a key that cannot encrypt."""
         version = self.version.with_padding(padding) if padding else self.version
         blob = version.encrypt(self.key, plaintext, context, associated_data, self.random)
-        return {"ciphertext": encode_json_string(self.prefix, blob), "key_version": self.number}
+        return {"ciphertext": encode_json_string(self.prefix, blob), "key_version": self.version_number}
 
 
 def resolve_encryption_version(

@@ -74,11 +74,11 @@ class SnapshotSchedule(Struct, frozen=True, kw_only=True):
 class ScheduleStatus(Struct, frozen=True, kw_only=True):
     """The status of a schedule's latest attempts. Times are Unix seconds; 0 means never.
 
-    The `verified` fields describe the snapshot at `url`, and are empty until its verification has finished. `passed_at`
-    is when a snapshot last passed verification.
+    The `verified` fields describe the snapshot at `url`, and are empty until its verification has finished.
+    `verification_passed_at` is when a snapshot last passed verification.
     """
 
-    errors: int = 0
+    consecutive_errors: int = field(name="errors", default=0)
     attempted_at: float = field(name="tried", default=0.0)
     started_at: float = field(name="started", default=0.0)
     finished_at: float = field(name="ended", default=0.0)
@@ -87,7 +87,7 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     verified_at: float = field(name="verified", default=0.0)
     verified_result: str = ""
     verified_error: str = ""
-    passed_at: float = field(name="passed", default=0.0)
+    verification_passed_at: float = field(name="passed", default=0.0)
 
     @property
     def is_unverified(self) -> bool:
@@ -107,7 +107,7 @@ def compute_next_start(schedule: SnapshotSchedule, status: ScheduleStatus, now: 
     """Return when the next snapshot is due. It is due at once if the schedule is new or a run was missed."""
     if not status.attempted_at:
         return now
-    delay = min(schedule.interval, RETRY_DELAY_SECONDS) if status.errors else schedule.interval
+    delay = min(schedule.interval, RETRY_DELAY_SECONDS) if status.consecutive_errors else schedule.interval
     return status.attempted_at + delay
 
 
@@ -260,11 +260,13 @@ class AutoSnapshots:
             path, size = await self._save(name, schedule, started_at)
         except (OSError, DirectoryNotAllowed, RequestError, StorageError) as error:
             reason = "; ".join(error.messages) if isinstance(error, RequestError) else str(error)
-            _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=previous_status.errors + 1)
+            _log.error(
+                "automatic snapshot failed", schedule=name, reason=reason, errors=previous_status.consecutive_errors + 1
+            )
             self._observer().record_snapshot_failed(name)
             failed = replace(
                 previous_status,
-                errors=previous_status.errors + 1,
+                consecutive_errors=previous_status.consecutive_errors + 1,
                 attempted_at=started_at,
                 error=reason[:_ERROR_CHARACTERS_MAX],
             )
@@ -282,7 +284,7 @@ class AutoSnapshots:
                 started_at=started_at,
                 finished_at=self._now(),
                 url=f"file://{path}",
-                passed_at=previous_status.passed_at,
+                verification_passed_at=previous_status.verification_passed_at,
             ),
         )
 
@@ -316,7 +318,7 @@ class AutoSnapshots:
             verified_at=now,
             verified_result=verdict.result,
             verified_error=verdict.error[:_ERROR_CHARACTERS_MAX],
-            passed_at=now if verdict.result == GOOD else status.passed_at,
+            verification_passed_at=now if verdict.result == GOOD else status.verification_passed_at,
         )
         await self._store_status(name, verified)
 

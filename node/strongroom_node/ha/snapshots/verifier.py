@@ -51,7 +51,7 @@ class ExportQuery(Struct, frozen=True):
 class VerifierTask(Struct, frozen=True):
     """The node's first message. Without a query, the task is to verify the snapshot."""
 
-    export: ExportQuery | None = None
+    export_query: ExportQuery | None = msgspec.field(name="export", default=None)
 
 
 class ExportMessage(Struct, frozen=True, kw_only=True):
@@ -89,11 +89,11 @@ class KeyResponse(Struct, frozen=True, kw_only=True):
     """The snapshot's root key, or the reason why it could not be unwrapped.
 
     Under a Shamir seal the node cannot unwrap the key. It then sends its own current root key, which may differ from
-    the snapshot's, and sets `is_assumed`.
+    the snapshot's, and sets `is_current_root_key`.
     """
 
     root_key: bytes = b""
-    is_assumed: bool = False
+    is_current_root_key: bool = msgspec.field(name="is_assumed", default=False)
     reason: FailureReason | None = None
     error: str = ""
 
@@ -210,7 +210,7 @@ class SnapshotVerifier:
                 root_key = await self._seal_info.unwrap_snapshot_key(request.seal_type, request.wrapped)
         except VerificationFailed as failure:
             return KeyResponse(reason=failure.reason, error=str(failure))
-        return KeyResponse(root_key=root_key, is_assumed=request.seal_type == _SHAMIR)
+        return KeyResponse(root_key=root_key, is_current_root_key=request.seal_type == _SHAMIR)
 
 
 async def _send_upload(upload: Upload, sender: socket.socket) -> None:

@@ -52,6 +52,9 @@ NODE_RECORD_EXPIRY_SECONDS: Final = 3600.0
 The node is added again if it returns.
 """
 
+_PRUNE_NODE_RECORDS_LOOP: Final = "roster"
+"""The name of the background loop that prunes the node records."""
+
 
 class DatabaseBackend(ClusterComponents):
     """The implementation of `ClusterBackend` for a shared database. Node records are stored as they are with Raft."""
@@ -195,7 +198,7 @@ class DatabaseBackend(ClusterComponents):
     def get_loops_while_active(self) -> Mapping[str, Loop]:
         """Return the loops that prune the node records, take automated snapshots, and upgrade the storage format."""
         return {
-            "roster": self._prune_node_records,
+            _PRUNE_NODE_RECORDS_LOOP: self._prune_node_records,
             "snapshots": self.auto_snapshots.run,
             "format": self._upgrade_format_when_supported,
         }

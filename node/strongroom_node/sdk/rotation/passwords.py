@@ -61,9 +61,13 @@ class Step(Enum):
     """The next action for the account being rotated and its pending password."""
 
     SET = auto()
+    """Set the pending password in the external system."""
     LOG_IN = auto()
+    """Verify the pending password by logging in with it."""
     END = auto()
+    """Stop, because the rotation has succeeded."""
     GIVE_UP = auto()
+    """Raise `RotationRejected`, because the external system rejected the pending password or the login with it."""
 
 
 class RotationRejected(Exception):

@@ -59,7 +59,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     outcome, attempt = schedules.get_status(name), schedules.get_attempt(name)
     return Response(
         data={
-            "consecutive_errors": outcome.errors,
+            "consecutive_errors": outcome.consecutive_errors,
             "last_snapshot_start": _format_time(outcome.started_at),
             "last_snapshot_end": _format_time(outcome.finished_at),
             "last_snapshot_error": outcome.error,

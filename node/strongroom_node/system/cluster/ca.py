@@ -1,6 +1,6 @@
 """`sys/storage/raft/authority`: inspect and rotate the CA that signs the certificates of the cluster port."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from strongroom_node.ha.cluster_ca import find_signing_ca
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
@@ -13,6 +13,9 @@ from strongroom_node.system.cluster.raft import require_raft_cluster
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
+_CREATION_TIME_FIELD: Final = "made"
+"""The response field that holds the time at which a CA was created."""
+
 
 async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response:
     """Return the trusted CAs, oldest first, and the members whose certificate is not yet from the latest CA."""
@@ -22,7 +25,7 @@ async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response
     descriptions = [
         {
             "name": ca.fingerprint,
-            "made": format_micros(micros(ca.created_at)),
+            _CREATION_TIME_FIELD: format_micros(micros(ca.created_at)),
             "signs": ca is find_signing_ca(cas),
         }
         for ca in cas

@@ -78,7 +78,7 @@ def _describe_drill(drills: DrillManager, record: DrillRecord) -> dict[str, Any]
     return {
         "id": record.id,
         "kind": record.kind,
-        "seconds": record.seconds,
+        "seconds": record.fault_duration_seconds,
         "warmup_seconds": WARMUP_SECONDS,
         "node": record.node_id,
         "successor": record.successor_id,

@@ -87,7 +87,7 @@ def _describe_association(components: Components, association: Association) -> d
         **_describe_status(association),
     }
     entries = {}
-    for name, sub_key in association.names.items() or [("", "")]:
+    for name, sub_key in association.remote_names.items() or [("", "")]:
         entry = shared_fields | ({"external_name": name} if name else {}) | ({"sub_key": sub_key} if sub_key else {})
         entries[f"{association.accessor}/{association.path}" + (f"/{sub_key}" if sub_key else "")] = entry
     return entries
@@ -174,9 +174,12 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
         association = store.get_association(destination_key, secret_id, tx) or association
         for name in copies:
             store.claim_name(tx, destination_key, name, secret_id)
-        names = association.names | {name: copy.key for name, copy in copies.items()}
+        remote_names = association.remote_names | {name: copy.key for name, copy in copies.items()}
         store.put_association(
-            tx, destination_key, secret_id, replace(association, **template_values, names=names, is_removed=False)
+            tx,
+            destination_key,
+            secret_id,
+            replace(association, **template_values, remote_names=remote_names, is_removed=False),
         )
         store.enqueue(tx, destination_key, secret_id, is_forced=True)
         enable_sync_for_path(tx.at(location.engine.view), location.name)

@@ -186,14 +186,14 @@ class Delivery:
                 if remote.digest != digests[name] or association.is_forced or is_resend:
                     store.put_remote_secret(tx, key, name, replace(remote, digest=""))
                     outdated.append(name)
-            obsolete = [name for name in association.names if name not in copies]
+            obsolete = [name for name in association.remote_names if name not in copies]
             for name in obsolete:
                 store.put_remote_secret(
                     tx, key, name, replace(store.claim_name(tx, key, name, self._secret_id), digest="")
                 )
             association = replace(
                 association,
-                names=association.names | {name: copy.key for name, copy in copies.items()},
+                remote_names=association.remote_names | {name: copy.key for name, copy in copies.items()},
                 is_forced=False,
                 is_sending=association.is_sending or bool(outdated or obsolete),
                 resend_at=0.0 if is_resend else association.resend_at,
@@ -223,9 +223,11 @@ class Delivery:
             _log.warning("remote secret has another owner; not deleted", destination=self._destination_key, name=name)
         with self._store.view.transaction() as tx:
             if (association := self._store.get_association(self._destination_key, self._secret_id, tx)) is not None:
-                names = {other_name: key for other_name, key in association.names.items() if other_name != name}
+                remote_names = {
+                    other_name: key for other_name, key in association.remote_names.items() if other_name != name
+                }
                 self._store.put_association(
-                    tx, self._destination_key, self._secret_id, replace(association, names=names)
+                    tx, self._destination_key, self._secret_id, replace(association, remote_names=remote_names)
                 )
                 self._store.put_remote_secret(tx, self._destination_key, name, None)
         await tx.commit()

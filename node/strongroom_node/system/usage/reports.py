@@ -219,7 +219,7 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
         version = None if secret is None else secret.get_version(secret.current_version)
         write_time = 0 if version is None else version.created // MICROSECONDS
         # Reads from before the secret was put at this path are unknown.
-        arrival_time = 0 if secret is None else secret.arrived_at // MICROSECONDS  # time of a move, copy or import
+        arrival_time = 0 if secret is None else secret.at_path_since // MICROSECONDS  # time of a move, copy or import
         if last_read >= cutoff or max(write_time, arrival_time) >= query.since:
             return None
         last_read_day = (format_time(last_read) or "")[:10] or None

@@ -73,7 +73,7 @@ def test_full_disk_is_retried_after_a_delay() -> None:
     assert not space.is_full
 
 
-PLENTY, LOW, NONE = DiskStatus
+PLENTY, LOW, FULL = DiskStatus
 
 
 def test_disk_status_is_low_below_the_reserve_and_recovers_with_hysteresis() -> None:
@@ -85,12 +85,12 @@ def test_disk_status_is_low_below_the_reserve_and_recovers_with_hysteresis() -> 
     assert not space.is_full
     assert not space.record_free_space(110 << 20)  # free space fluctuates by up to one segment
     space.record_write_result(DiskConsumer.STORE, 1.0, is_full=True)
-    assert space.disk_status is NONE
+    assert space.disk_status is FULL
     space.record_write_result(DiskConsumer.STORE, 1.0, is_full=False)
     assert space.disk_status is LOW
     assert space.record_free_space(120 << 20)
     assert space.disk_status is PLENTY
-    assert [DiskStatus.from_wire(value) for value in (0, 1, 2, 3, 99)] == [PLENTY, LOW, NONE, NONE, NONE]
+    assert [DiskStatus.from_wire(value) for value in (0, 1, 2, 3, 99)] == [PLENTY, LOW, FULL, FULL, FULL]
 
 
 def test_reserve_scales_down_on_a_small_disk() -> None:
@@ -107,7 +107,7 @@ def test_disk_shortage_message_names_the_nodes_and_the_required_space() -> None:
     space = DiskSpace(compute_reserved_disk_bytes(160 << 20))
     space.record_free_space(5 << 20)
     assert describe_disk_shortage("n0", space, {"n1": LOW}) == "40 MiB must be free on n0, which has 5 MiB"
-    message = describe_disk_shortage("n0", DiskSpace(), {"n3": NONE, "n1": PLENTY, "n2": LOW})
+    message = describe_disk_shortage("n0", DiskSpace(), {"n3": FULL, "n1": PLENTY, "n2": LOW})
     assert message == "80 MiB must be free on n2 and n3"
 
 
@@ -116,19 +116,19 @@ def test_disk_shortage_message_names_the_nodes_and_the_required_space() -> None:
     [
         (1, PLENTY, [], False, False),
         (1, LOW, [], True, False),
-        (1, NONE, [], True, False),
-        (2, NONE, [PLENTY], True, False),
-        (3, PLENTY, [NONE, PLENTY], False, False),
-        (3, PLENTY, [NONE, LOW], True, False),
+        (1, FULL, [], True, False),
+        (2, FULL, [PLENTY], True, False),
+        (3, PLENTY, [FULL, PLENTY], False, False),
+        (3, PLENTY, [FULL, LOW], True, False),
         (3, PLENTY, [LOW], True, False),  # the third voter is unreachable
         (3, PLENTY, [], False, False),  # loss of quorum is not a disk shortage
         (3, LOW, [PLENTY, PLENTY], True, True),
-        (3, NONE, [PLENTY, PLENTY], True, True),
-        (3, NONE, [PLENTY, LOW], True, False),
-        (3, NONE, [PLENTY], True, False),
-        (5, NONE, [PLENTY, PLENTY, LOW, NONE], True, False),
-        (5, LOW, [PLENTY, PLENTY, PLENTY, NONE], True, True),
-        (4, PLENTY, [PLENTY, NONE, NONE], True, False),
+        (3, FULL, [PLENTY, PLENTY], True, True),
+        (3, FULL, [PLENTY, LOW], True, False),
+        (3, FULL, [PLENTY], True, False),
+        (5, FULL, [PLENTY, PLENTY, LOW, FULL], True, False),
+        (5, LOW, [PLENTY, PLENTY, PLENTY, FULL], True, True),
+        (4, PLENTY, [PLENTY, FULL, FULL], True, False),
     ],
 )
 def test_leader_assesses_whether_a_quorum_has_disk_space(

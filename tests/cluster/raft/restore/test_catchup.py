@@ -235,9 +235,9 @@ def test_full_disk_is_reported_to_the_leader_and_retried(catchup_setup, clock, s
         writer.install_error = StoreFull()
         writer.done(None)
     assert writer.events[-1] == "close"
-    assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, DiskStatus.NONE)
+    assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, DiskStatus.FULL)
     catchup.on_part("n2", build_part(0))
-    assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, DiskStatus.NONE)
+    assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, DiskStatus.FULL)
     assert len(machine.writers) == 1
     clock[0] += DISK_FULL_RETRY_SECONDS
     catchup.on_part("n2", build_part(0, b""))  # an empty part is a probe

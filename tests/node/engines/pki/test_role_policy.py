@@ -189,7 +189,7 @@ def test_ip_sans_are_normalized_and_checked_against_the_role():
     assert approve(addresses=("10.0.0.1", "::1")).addresses == ("10.0.0.1", "::1")
     assert approve(addresses=("2001:DB8:0::1", "2001:db8::0001")).addresses == ("2001:db8::1",)
     assert find_rejection(addresses=("10.0.0.0/8",))[0] == 'the value "10.0.0.0/8" is not a valid IP address'
-    assert find_rejection({"allow_ip_sans": False}, addresses=("10.0.0.1",), source="CSR")[0].endswith(
+    assert find_rejection({"allow_ip_sans": False}, addresses=("10.0.0.1",), san_source="CSR")[0].endswith(
         "provided via CSR"
     )
     assert (
@@ -288,7 +288,7 @@ def test_name_just_outside_of_what_the_role_allows_is_rejected(fields, name, dis
     assert find_violated_rule(Role(**fields), name, display_name)
 
 
-@pytest.mark.parametrize("source", ["the API", "CSR"])
+@pytest.mark.parametrize("san_source", ["the API", "CSR"])
 @pytest.mark.parametrize(
     ("field", "allowed", "forbidden"),
     [
@@ -300,16 +300,16 @@ def test_name_just_outside_of_what_the_role_allows_is_rejected(fields, name, dis
         ("user_ids", "ann", "bob"),
     ],
 )
-def test_one_forbidden_name_among_allowed_ones_rejects_the_request(source, field, allowed, forbidden):
+def test_one_forbidden_name_among_allowed_ones_rejects_the_request(san_source, field, allowed, forbidden):
     role = {
         "allowed_ip_sans_cidr": ("10.0.0.0/8",),
         "allowed_uri_sans": ("spiffe://x/*",),
         "allowed_other_sans": ("1.2.3;UTF8:a", "1.2.4;UTF8:b"),
         "allowed_user_ids": ("ann",),
     }
-    approve(role, source=source, **{field: (allowed,)})
+    approve(role, san_source=san_source, **{field: (allowed,)})
     for names in ((allowed, forbidden), (forbidden, allowed)):
-        assert find_rejection(role, source=source, **{field: names})
+        assert find_rejection(role, san_source=san_source, **{field: names})
 
 
 def test_csr_key_one_bit_below_the_minimum_is_rejected():

@@ -68,11 +68,14 @@ def test_next_snapshot_is_due_after_the_interval_or_the_retry_delay():
     assert compute_next_start(schedule, ScheduleStatus(), 1000.0) == 1000.0
     assert compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, started_at=500.0), 1000.0) == 4100.0
     assert (
-        compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, errors=3), 1000.0)
+        compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, consecutive_errors=3), 1000.0)
         == 500.0 + module.RETRY_DELAY_SECONDS
     )
     assert (
-        compute_next_start(SnapshotSchedule(interval=60), ScheduleStatus(attempted_at=500.0, errors=3), 1000.0) == 560.0
+        compute_next_start(
+            SnapshotSchedule(interval=60), ScheduleStatus(attempted_at=500.0, consecutive_errors=3), 1000.0
+        )
+        == 560.0
     )
 
 

@@ -184,7 +184,7 @@ async def test_unresponsive_server_times_out(scripted):
         await close_and_wait(client)
 
 
-async def test_closed_connection_raises_disconnected(scripted):
+async def test_closed_connection_raises_directory_disconnected(scripted):
     async with scripted(message(1, success(0x61))) as port:
         client = await Connection.open("127.0.0.1", port, None, 5)
         await client.bind("cn=a", "b")

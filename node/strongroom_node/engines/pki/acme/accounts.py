@@ -78,10 +78,10 @@ def _create_account(tx: Transaction, acme_request: ACMERequest, account_id: str)
         directory=acme_request.directory,
         created=acme_request.engine.now(),
         contact=_parse_contacts(acme_request.data),
-        binding=_verify_and_consume_eab(tx, acme_request, acme_request.data.get("externalAccountBinding")),
+        eab_id=_verify_and_consume_eab(tx, acme_request, acme_request.data.get("externalAccountBinding")),
     )
     ACCOUNTS.put(tx, account_id, None, account)
-    if not account.binding:
+    if not account.eab_id:
         QUOTAS[NEW_ACCOUNTS_QUOTA].acquire(tx, 1, account.created + UNUSED_ACCOUNT_TTL_SECONDS, account.created)
         schedule_deletion(tx, f"account/{account_id}", account.created + UNUSED_ACCOUNT_TTL_SECONDS)
     return account

@@ -77,7 +77,7 @@ def _describe_account(key_id: str, account: ACMEAccount) -> dict[str, Any]:
         "directory": directory,
         "created_time": format_timestamp(account.created),
         "revoked_time": format_timestamp(account.revoked_at) if account.revoked_at else "",
-        "eab": {"eab_id": account.binding, "directory": directory, "key_type": "hs"} if account.binding else {},
+        "eab": {"eab_id": account.eab_id, "directory": directory, "key_type": "hs"} if account.eab_id else {},
     }
 
 

@@ -78,7 +78,7 @@ async def new_order(acme_request: ACMERequest) -> Response:
         expires=expires,
         not_before=validity[0],
         not_after=validity[1],
-        quota=quota,
+        quota_name=quota,
     )
     order_id = random_base62(ID_CHARACTERS)
     with acme_request.engine.view.transaction() as tx:
@@ -147,7 +147,7 @@ async def _evaluate_order(
         names=names,
         addresses=addresses,
         validity=validity,
-        source="CSR",
+        san_source="CSR",
     )
     limits = acme_request.engine.get_validity_limits(
         acme_request.engine.get_issuer(acme_request.engine.find_issuer(issuer_ref))
@@ -288,9 +288,9 @@ async def finalize_order(acme_request: ACMERequest) -> Response:
         cancel_deletion(tx, f"order/{order_key}", order.expires)
         schedule_deletion(tx, f"order/{order_key}", order.expires + ORDER_RETENTION_SECONDS)
         cancel_deletion(tx, f"account/{acme_request.account_id}", account.created + UNUSED_ACCOUNT_TTL_SECONDS)
-        if order.quota:
-            QUOTAS[order.quota].release(tx, len(order.authorizations), order.expires)
-        if not account.binding and not account.last_not_after:
+        if order.quota_name:
+            QUOTAS[order.quota_name].release(tx, len(order.authorizations), order.expires)
+        if not account.eab_id and not account.last_not_after:
             QUOTAS[NEW_ACCOUNTS_QUOTA].release(tx, 1, account.created + UNUSED_ACCOUNT_TTL_SECONDS)
         last_not_after = max(account.last_not_after, issued.not_after)
         ACCOUNTS.put(

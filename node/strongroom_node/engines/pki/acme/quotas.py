@@ -82,6 +82,6 @@ def select_order_quota(account: ACMEAccount) -> str:
 
     Accounts that have had a certificate get a separate quota, so that new accounts cannot block their renewals.
     """
-    if account.binding:
+    if account.eab_id:
         return ""
     return _ESTABLISHED_ACCOUNT_ORDERS_QUOTA if account.last_not_after else _NEW_ACCOUNT_ORDERS_QUOTA

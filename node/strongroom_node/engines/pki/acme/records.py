@@ -65,7 +65,7 @@ class ACMEAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     created: int
     status: str = "valid"
     contact: tuple[str, ...] = ()
-    binding: str = ""
+    eab_id: str = msgspec.field(name="binding", default="")
     """The ID of the external account binding (EAB) that the account was registered with, if any."""
     last_not_after: int = msgspec.field(name="until", default=0)
     """The latest expiry of its certificates; 0 if it has none, or if an earlier release wrote the record."""
@@ -103,7 +103,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     not_before: str = ""
     not_after: str = ""
     serial: str = ""
-    quota: str = ""
+    quota_name: str = msgspec.field(name="quota", default="")
     """The name of the quota that counts the order's authorizations, if any."""
 
 

@@ -184,7 +184,7 @@ async def _authenticate(engine: PKIEngine, request: Request, *, with_jwk: bool) 
 
 def check_eab_policy(config: Config, account: ACMEAccount) -> None:
     """Raise ACMEProblem if an existing account lacks an external account binding that the mount requires."""
-    if config.eab_policy == "always-required" and not account.binding:
+    if config.eab_policy == "always-required" and not account.eab_id:
         raise ACMEProblem("unauthorized", "the account has no external account binding, and this server requires one")
 
 

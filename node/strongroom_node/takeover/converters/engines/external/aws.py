@@ -111,7 +111,7 @@ def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> Conve
         return ConvertedLease(sessions.SESSION.name, {})
     if not username:
         raise Omitted("the lease has no IAM username")
-    return ConvertedLease(users.USER.name, {"username": username, "made_at": lease.issue_time})
+    return ConvertedLease(users.USER.name, {"username": username, users.CREATED_AT_KEY: lease.issue_time})
 
 
 CONVERTER: Final = MountConverter(convert, convert_lease)

@@ -147,7 +147,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
             replace(inventory, leased_keys=inventory.leased_keys | {key["id"]: lease.id}),
         )
     converted = keys.KeyLease(
-        record=records.prefix + name,
+        account_storage_key=records.prefix + name,
         project=key["project"],
         email=key["email"],
         bindings_digest=digest,

@@ -107,7 +107,7 @@ def _convert_account(item: Item, account_id: str, fields: JSONFields) -> None:
         created=int(fields.time("account-created-date")),
         status=fields.choice("status", _STATUSES),
         contact=fields.texts("contact"),
-        binding=(JSONFields(binding).text("key-id") or _UNKNOWN_BINDING_ID) if binding else "",
+        eab_id=(JSONFields(binding).text("key-id") or _UNKNOWN_BINDING_ID) if binding else "",
         last_not_after=int(fields.time("account-max-cert-expiry")),
         revoked_at=int(fields.time("account-revoked-date")),
     )
