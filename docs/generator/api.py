@@ -117,7 +117,7 @@ def describe_path(api: API, path: Path) -> Iterator[str]:
         path.any_token and "Needs a token, but no policy.",
         path.sudo and "Needs `sudo`.",
         path.exists and "A write needs `create` if the item is new, and otherwise `update`.",
-        path.arbitrary and "Accepts any fields.",
+        path.accepts_any_fields and "Accepts any fields.",
         api.name == "sys" and not path.in_namespaces and path not in direct.PATHS and "Only in the root namespace.",
     )
     yield f"{methods}: {escape_text(path.help)} {' '.join(filter(None, notes))}".strip()

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 from strongroom_storage import listing
 from strongroom_storage.backend import Seek
 from strongroom_storage.crypto.frame import OVERHEAD_BYTES
+from strongroom_storage.deprecation import add_deprecated_aliases
 from strongroom_storage.entry import (
     BODY_OFFSET,
     TENANT_PREFIX,
@@ -119,7 +120,7 @@ class Transaction:
                 return overlay.values[key]
         return self._barrier.read(key)
 
-    def get_checked(self, path: str, decode: Callable[[bytes], T]) -> T | None:
+    def get_cached(self, path: str, decode: Callable[[bytes], T]) -> T | None:
         """Return the decoded value as this transaction sees it.
 
         An applied value is decoded once and cached; each use checks that its record's index is unchanged. A value
@@ -132,7 +133,7 @@ class Transaction:
             if key in overlay.values:
                 value = overlay.values[key]
                 return None if value is None else decode(value)
-        return self._barrier.root_view.get_checked(full_path, decode)
+        return self._barrier.root_view.get_cached(full_path, decode)
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List names like `StorageView.list_page`, including unapplied writes."""
@@ -163,10 +164,10 @@ class Transaction:
             raise ValueTooLarge(f"the value is larger than {VALUE_BYTES_MAX} bytes")
         self._write(path, value)
 
-    def put_checked(self, path: str, value: bytes, decode: Callable[[bytes], T], decoded: T) -> None:
+    def put_cached(self, path: str, value: bytes, decode: Callable[[bytes], T], decoded: T) -> None:
         """Write a value together with `decoded`, the result of `decode(value)`. Treat `decoded` as immutable.
 
-        If `get_checked` has cached the previous value, `decoded` replaces it, which saves decrypting and decoding the
+        If `get_cached` has cached the previous value, `decoded` replaces it, which saves decrypting and decoding the
         new value.
         """
         self.put(path, value)
@@ -219,3 +220,6 @@ class Transaction:
     def _require_open(self) -> None:
         if not self._state.is_open:
             raise TransactionClosed("a transaction can be used only inside its with block")
+
+
+add_deprecated_aliases(Transaction, get_checked="get_cached", put_checked="put_cached")

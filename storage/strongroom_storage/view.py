@@ -1,11 +1,11 @@
 """A view of the barrier below one prefix: the only storage that an engine sees."""
 
-import warnings
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
 from strongroom_storage import listing
 from strongroom_storage.crypto.frame import OVERHEAD_BYTES
+from strongroom_storage.deprecation import add_deprecated_aliases
 from strongroom_storage.entry import BODY_OFFSET, encode_key, read_record_index
 from strongroom_storage.transaction import Transaction
 
@@ -13,16 +13,6 @@ if TYPE_CHECKING:
     from strongroom_storage.barrier.barrier import Barrier
 
 T = TypeVar("T")
-
-
-def _create_field_alias(name: str, successor: str) -> property:
-    """Return a read-only property for the released name of a field, which raises a deprecation warning."""
-
-    def get_successor(instance: object) -> object:
-        warnings.warn(f"{name} is deprecated: use {successor}", DeprecationWarning, stacklevel=2)
-        return getattr(instance, successor)
-
-    return property(get_successor)
 
 
 class DecodedRecord(NamedTuple, Generic[T]):
@@ -36,10 +26,6 @@ class DecodedRecord(NamedTuple, Generic[T]):
     modify_index: int
     value: T
 
-    if not TYPE_CHECKING:  # so that mypy rejects these deprecated aliases
-        store = _create_field_alias("DecodedRecord.store", "store_replacement_count")
-        changed = _create_field_alias("DecodedRecord.changed", "modify_index")
-
 
 class PrefixState(NamedTuple):
     """The keys under a prefix at one time, for `StorageView.list_changes`.
@@ -50,8 +36,9 @@ class PrefixState(NamedTuple):
     store_replacement_count: int
     indexes: Mapping[bytes, bytes]
 
-    if not TYPE_CHECKING:
-        store = _create_field_alias("PrefixState.store", "store_replacement_count")
+
+add_deprecated_aliases(DecodedRecord, store="store_replacement_count", changed="modify_index")
+add_deprecated_aliases(PrefixState, store="store_replacement_count")
 
 
 class StorageView:
@@ -87,7 +74,7 @@ class StorageView:
         record = self._backend.get(encode_key(self.prefix + path))
         return -1 if record is None else len(record) - BODY_OFFSET - OVERHEAD_BYTES
 
-    def get_checked(self, path: str, decode: Callable[[bytes], T]) -> T | None:
+    def get_cached(self, path: str, decode: Callable[[bytes], T]) -> T | None:
         """Return the decoded value, cached while its record is unchanged. Treat it as immutable.
 
         Pass the same `decode` each time (a module-level function, not a new lambda), or the cache always misses.
@@ -151,20 +138,6 @@ class StorageView:
         """
         return self._barrier.is_format_readable(number)
 
-    if not TYPE_CHECKING:  # so that mypy rejects these deprecated aliases
-
-        def forget(self, path: str) -> None:
-            """Call `evict`, with a deprecation warning."""
-            warnings.warn("StorageView.forget is deprecated: use evict", DeprecationWarning, stacklevel=2)
-            self.evict(path)
-
-        def all_read(self, number: int) -> bool:
-            """Call `is_format_readable`, with a deprecation warning."""
-            warnings.warn(
-                "StorageView.all_read is deprecated: use is_format_readable", DeprecationWarning, stacklevel=2
-            )
-            return self.is_format_readable(number)
-
     def table(
         self, folder: str, decode: Callable[[bytes], T], known: Mapping[str, DecodedRecord[T]]
     ) -> dict[str, DecodedRecord[T]]:
@@ -218,3 +191,6 @@ class StorageView:
     def __repr__(self) -> str:
         """Show the prefix."""
         return f"<StorageView {self.prefix}>"
+
+
+add_deprecated_aliases(StorageView, all_read="is_format_readable", forget="evict", get_checked="get_cached")

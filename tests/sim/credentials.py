@@ -388,7 +388,7 @@ class World:
             passwords = system.passwords["static"]
             assert passwords == sorted(passwords), f"an old password of {name} came back"
             assert passwords[-1] in {stored, stored + 1}, f"the password of {name} is lost"
-            task = self.store.barrier.view("lease/").get_checked(f"task/fake_1234/{name}/static", decode_task)
+            task = self.store.barrier.view("lease/").get_cached(f"task/fake_1234/{name}/static", decode_task)
             assert task.at > self.clock() - 60, f"the rotation of {name} was forgotten"
 
     def check_leases(self):

@@ -28,7 +28,7 @@ def walk_model(model: dict[str, bytes], prefix: str) -> list[str]:
 def assert_matches_model(reader: Any, model: dict[str, bytes]) -> None:
     for key in ("a", "a/x", "a/b/z", "b", "c/d/f", "absent"):
         assert reader.get(key) == model.get(key)
-        assert reader.get_checked(key, bytes) == model.get(key)
+        assert reader.get_cached(key, bytes) == model.get(key)
     for prefix in ("", "a/", "c/", "c/d/"):
         assert reader.list_page(prefix) == list_model(model, prefix)
         assert reader.walk(prefix) == walk_model(model, prefix)
@@ -75,7 +75,7 @@ def test_transactions_match_a_model(create_vault: Any, steps: list[Any]) -> None
                         elif len(value) % 2:
                             tx.put(key, value)
                         else:
-                            tx.put_checked(key, value, bytes, value)
+                            tx.put_cached(key, value, bytes, value)
                         assert_matches_model(tx, latest)
                 if step:
                     pending.append(step)
@@ -113,11 +113,11 @@ async def test_transaction_reads_its_own_writes_and_writes_in_flight(vault: Any)
         first.put("counter", codec.pack(1))
     with view.transaction() as second:
         second.put("counter", codec.pack(codec.unpack(second.get("counter")) + 1))
-        assert second.get_checked("counter", codec.unpack) == 2
+        assert second.get_cached("counter", codec.unpack) == 2
     assert view.get("counter") is None
     vault.log.release()
     assert await first.commit() < await second.commit()
-    assert view.get_checked("counter", codec.unpack) == 2
+    assert view.get_cached("counter", codec.unpack) == 2
 
 
 async def test_transaction_spans_views_in_one_commit(vault: Any) -> None:

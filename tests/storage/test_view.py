@@ -55,7 +55,7 @@ async def test_overlong_path_is_rejected(vault: Any) -> None:
         view.size_of,
         view.list_page,
         view.walk,
-        lambda path: view.get_checked(path, bytes),
+        lambda path: view.get_cached(path, bytes),
     ):
         with pytest.raises(KeyTooLong):
             attempt("k" * 65536)
@@ -70,16 +70,16 @@ async def test_get_checked_decodes_a_record_again_only_after_it_changes(vault: A
         return codec.unpack(packed)
 
     await put(view, "k", codec.pack({"n": 1}))
-    first = view.get_checked("k", decode)
-    assert view.get_checked("k", decode) is first
+    first = view.get_cached("k", decode)
+    assert view.get_cached("k", decode) is first
     await put(view, "other", b"")
-    assert view.get_checked("k", decode) is first
+    assert view.get_cached("k", decode) is first
     await put(view, "k", codec.pack({"n": 2}))
-    assert view.get_checked("k", decode) == {"n": 2}
+    assert view.get_cached("k", decode) == {"n": 2}
     assert len(decoded) == 2
     await put(view, "k", None)
-    assert view.get_checked("k", decode) is None
-    assert view.get_checked("k", codec.unpack) is None
+    assert view.get_cached("k", decode) is None
+    assert view.get_cached("k", codec.unpack) is None
 
 
 async def test_put_checked_updates_the_cache_without_decoding(vault: Any) -> None:
@@ -90,16 +90,16 @@ async def test_put_checked_updates_the_cache_without_decoding(vault: Any) -> Non
         return 1
 
     await put(view, "k", b"1")
-    assert view.get_checked("k", decode) == 1
+    assert view.get_cached("k", decode) == 1
     with view.transaction() as tx:
-        tx.put_checked("k", b"2", decode, 2)
-        tx.put_checked("new", b"2", decode, 2)
+        tx.put_cached("k", b"2", decode, 2)
+        tx.put_cached("new", b"2", decode, 2)
     await tx.commit()
-    assert view.get_checked("k", decode) == 2
+    assert view.get_cached("k", decode) == 2
     assert "m/new" not in vault.barrier.record_cache.entries  # objects that were never read must not evict others
     vault.log.is_held = True
     with view.transaction() as tx:
-        tx.put_checked("k", b"3", decode, 3)
+        tx.put_cached("k", b"3", decode, 3)
     vault.barrier.seal()
     vault.log.release()
     assert not vault.barrier.record_cache.entries
@@ -109,10 +109,10 @@ async def test_later_of_two_writes_with_the_same_index_wins(vault: Any) -> None:
     """Transactions that are batched in one command have the same index."""
     view, log = vault.barrier.view("m/"), vault.log
     await put(view, "k", b"1")
-    assert view.get_checked("k", int) == 1
+    assert view.get_cached("k", int) == 1
     log.is_held = True
     with view.transaction() as tx:
-        tx.put_checked("k", b"2", int, 2)
+        tx.put_cached("k", b"2", int, 2)
     with view.transaction() as tx:
         tx.put("k", b"3")
     queue, log.queue = log.queue, []
@@ -120,15 +120,15 @@ async def test_later_of_two_writes_with_the_same_index_wins(vault: Any) -> None:
     log.machine.apply(index, 1, encode_write([operation for operations, _ in queue for operation in operations]))
     for _, committed in queue:
         committed.resolve(index)
-    assert view.get_checked("k", int) == 3
+    assert view.get_cached("k", int) == 3
 
 
 async def test_get_checked_does_not_return_an_object_cached_for_another_decoder(vault: Any) -> None:
     view = vault.barrier.view("m/")
     await put(view, "k", b"\x01")
-    assert view.get_checked("k", bytes) == b"\x01"
-    assert view.get_checked("k", codec.unpack) == 1
-    assert view.get_checked("k", bytes) == b"\x01"
+    assert view.get_cached("k", bytes) == b"\x01"
+    assert view.get_cached("k", codec.unpack) == 1
+    assert view.get_cached("k", bytes) == b"\x01"
 
 
 @pytest.mark.integration
@@ -137,14 +137,14 @@ async def test_decode_failure_is_not_cached(vault: Any) -> None:
     await put(view, "k", b"\xc1")
     for _ in range(2):
         with pytest.raises(CodecInvalid):
-            view.get_checked("k", codec.unpack)
-    assert view.get_checked("k", bytes) == b"\xc1"
+            view.get_cached("k", codec.unpack)
+    assert view.get_cached("k", bytes) == b"\xc1"
 
 
 async def test_sealing_clears_the_object_cache(vault: Any) -> None:
     view = vault.barrier.view("m/")
     await put(view, "k", b"v")
-    view.get_checked("k", bytes)
+    view.get_cached("k", bytes)
     vault.barrier.seal()
     assert not vault.barrier.record_cache.entries
 
@@ -159,7 +159,7 @@ def test_get_checked_returns_the_same_value_as_get(create_vault: Any, steps: lis
         view = vault.barrier.view("m/")
         for path, value in steps:
             await put(view, path, value)
-            assert [view.get_checked(name, bytes) for name in "abcde"] == [view.get(name) for name in "abcde"]
+            assert [view.get_cached(name, bytes) for name in "abcde"] == [view.get(name) for name in "abcde"]
             assert len(vault.barrier.record_cache.entries) <= 3
 
     asyncio.run(run())
@@ -227,10 +227,10 @@ async def test_evict_removes_a_decoded_value_from_the_cache(vault: Any) -> None:
         tx.put("some", b"1")
     await tx.commit()
     for _ in range(2):
-        view.get_checked("some", decoded.append)
+        view.get_cached("some", decoded.append)
     assert len(decoded) == 1
     view.evict("some")
-    view.get_checked("some", decoded.append)
+    view.get_cached("some", decoded.append)
     assert len(decoded) == 2
 
 
@@ -262,9 +262,9 @@ async def test_cached_record_is_reloaded_if_its_index_decreases(vault: Any) -> N
     await vault.put("k", b"first")
     earlier = vault.records()
     await vault.put("k", b"second")
-    assert vault.barrier.root_view.get_checked("k", bytes) == b"second"
+    assert vault.barrier.root_view.get_cached("k", bytes) == b"second"
     vault.replace_records(earlier)
-    assert vault.barrier.root_view.get_checked("k", bytes) == b"first"
+    assert vault.barrier.root_view.get_cached("k", bytes) == b"first"
 
 
 def test_deprecated_name_of_the_format_check_works_with_a_warning(vault):
@@ -278,7 +278,7 @@ async def test_deprecated_name_of_evict_works_with_a_warning(vault):
     with view.transaction() as tx:
         tx.put("k", b"value")
     await tx.commit()
-    view.get_checked("k", bytes)
+    view.get_cached("k", bytes)
     assert "k" in vault.barrier.record_cache.entries
     with pytest.warns(DeprecationWarning, match="use evict$"):
         view.forget(path="k")
@@ -296,3 +296,16 @@ async def test_deprecated_name_of_evict_works_with_a_warning(vault):
 def test_deprecated_field_name_is_readable_with_a_warning(record, name, value):
     with pytest.warns(DeprecationWarning, match=f"{name} is deprecated"):
         assert getattr(record, name) == value
+
+
+async def test_deprecated_names_of_the_cached_read_and_write_work_with_a_warning(vault):
+    view = vault.barrier.root_view
+    with view.transaction() as tx:
+        with pytest.warns(DeprecationWarning, match="Transaction.put_checked is deprecated: use put_cached"):
+            tx.put_checked("k", b"value", bytes, b"value")
+        with pytest.warns(DeprecationWarning, match="Transaction.get_checked is deprecated: use get_cached"):
+            assert tx.get_checked("k", bytes) == b"value"
+    await tx.commit()
+    with pytest.warns(DeprecationWarning, match="StorageView.get_checked is deprecated") as caught:
+        assert view.get_checked(path="k", decode=bytes) == b"value"
+    assert caught[0].filename == __file__

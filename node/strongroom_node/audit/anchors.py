@@ -65,7 +65,7 @@ class AnchorStore:
         """Return the anchors of a chain, oldest first."""
         if not _CHAIN_ID_PATTERN.fullmatch(chain):
             return []
-        anchors = (self._view.get_checked(f"{chain}/{day}", _decode_anchor) for day in self._view.list_page(chain))
+        anchors = (self._view.get_cached(f"{chain}/{day}", _decode_anchor) for day in self._view.list_page(chain))
         return [anchor for anchor in anchors if anchor is not None]
 
     async def handle_peer_links(self, node: str, payload: bytes) -> None:
@@ -87,7 +87,7 @@ class AnchorStore:
 
     def _put_anchor(self, tx: Transaction, node: str, link: ReportedLink) -> None:
         days = tx.list_page(link.chain)
-        latest = tx.get_checked(f"{link.chain}/{days[-1]}", _decode_anchor) if days else None
+        latest = tx.get_cached(f"{link.chain}/{days[-1]}", _decode_anchor) if days else None
         if latest is not None and link.number <= latest.number:
             if link.number < latest.number or link.hash != latest.hash:
                 _log.error(

@@ -45,12 +45,12 @@ class DeviceTable:
 
     def all(self) -> Mapping[str, AuditDevice]:
         """Return all devices. The same cached object is returned until the table changes. Raises BarrierSealed."""
-        return self._view.get_checked(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
+        return self._view.get_cached(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
 
     async def add(self, device: AuditDevice) -> None:
         """Enable a device. Raises BadRequest if its path is in use or there are too many devices."""
         with self._view.transaction() as tx:
-            devices = tx.get_checked(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
+            devices = tx.get_cached(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
             require_unused_path(device.path, devices)
             tx.put(_DEVICES_KEY, msgspec.msgpack.encode({**devices, device.path: device}))
         await tx.commit()
@@ -58,7 +58,7 @@ class DeviceTable:
     async def remove(self, path: str) -> bool:
         """Disable the device at a path, and return whether there was one."""
         with self._view.transaction() as tx:
-            devices = tx.get_checked(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
+            devices = tx.get_cached(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
             remaining_devices = {device_path: device for device_path, device in devices.items() if device_path != path}
             if len(remaining_devices) < len(devices):
                 tx.put(_DEVICES_KEY, msgspec.msgpack.encode(remaining_devices))
@@ -69,7 +69,7 @@ class DeviceTable:
     ) -> tuple[Mapping[str, AuditDevice], Mapping[str, AuditDevice]]:
         """Replace the devices with the result of `change`, if that differs. Return the old and the new devices."""
         with self._view.transaction() as tx:
-            before = tx.get_checked(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
+            before = tx.get_cached(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
             after = change(before)
             if after != before:
                 tx.put(_DEVICES_KEY, msgspec.msgpack.encode(after))

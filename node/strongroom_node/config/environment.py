@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from strongroom_node.config import values
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.config.schema import TOP_LEVEL_SETTING_READERS, ServerConfig
+from strongroom_node.config.schema import SCALARS, ServerConfig
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.seal_environment import apply_seal_environment
 from strongroom_node.config.sources import read_variable
@@ -49,7 +49,7 @@ def apply_environment(
     for name, setting_name in _SETTINGS_BY_VARIABLE.items():
         variable = read_variable(environ, name)
         if variable is not None and setting_name not in ignored_settings:
-            changes[setting_name] = parse_value(variable[0], variable[1], TOP_LEVEL_SETTING_READERS[setting_name][1])
+            changes[setting_name] = parse_value(variable[0], variable[1], SCALARS[setting_name][1])
     if "api_addr" not in changes:
         legacy_address = environ.get("VAULT_REDIRECT_ADDR") or environ.get("VAULT_ADVERTISE_ADDR")
         if legacy_address:

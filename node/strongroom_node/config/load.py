@@ -17,7 +17,7 @@ from strongroom_node.config.listener import ListenerConfig, decode_listener
 from strongroom_node.config.notices import collect_notices
 from strongroom_node.config.registration import decode_registration
 from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector, SourceLocation
-from strongroom_node.config.schema import LEASE_TTL_SECONDS_DEFAULT, TOP_LEVEL_SETTING_READERS, ServerConfig
+from strongroom_node.config.schema import LEASE_TTL_SECONDS_DEFAULT, SCALARS, ServerConfig
 from strongroom_node.config.seal import SealConfig, decode_seal
 from strongroom_node.config.sources import ConfigSource, read_sources
 from strongroom_node.config.storage import StorageConfig, decode_storage, describe_missing_credentials
@@ -175,7 +175,7 @@ def _add_source(merged_settings: _MergedSettings, source: ConfigSource) -> None:
 
 def _merge_document(merged_settings: _MergedSettings, tree: ObjectValue, collector: NoticeCollector) -> None:
     """Merge the settings and stanzas of one document into `merged_settings`. Raises HCLError."""
-    merged_settings.scalars |= decode_block(TOP_LEVEL_SETTING_READERS, tree, collector, _BLOCK_NAMES)
+    merged_settings.scalars |= decode_block(SCALARS, tree, collector, _BLOCK_NAMES)
     _add_storage(merged_settings, tree, collector)
     for block in iter_stanzas(tree, "listener"):
         _add_listener(merged_settings, decode_listener(block, collector), collector.locate(block.position))
@@ -195,7 +195,7 @@ def _merge_document(merged_settings: _MergedSettings, tree: ObjectValue, collect
         _add_lockout(merged_settings, block, collector)
     for item in tree.items:
         name = item.name.lower()
-        scalar = TOP_LEVEL_SETTING_READERS.get(name)
+        scalar = SCALARS.get(name)
         merged_settings.locations[scalar[0] if scalar else _STORAGE_STANZA_ALIASES.get(name, name)] = collector.locate(
             item.position
         )

@@ -4,7 +4,7 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from strongroom_node.config.decode import list_secret_fields
-from strongroom_node.config.schema import TOP_LEVEL_SETTING_READERS, ServerConfig
+from strongroom_node.config.schema import SCALARS, ServerConfig
 from strongroom_node.config.telemetry import TelemetryConfig
 
 _OUTPUT_NAMES: Final = {"ui": "enable_ui", "disable_sscts": "disable_ssct_tokens"}
@@ -15,7 +15,7 @@ _TELEMETRY_DURATIONS: Final = ("lease_metrics_epsilon", "prometheus_retention_ti
 def sanitize_config(config: ServerConfig) -> dict[str, Any]:
     """Return the configuration as JSON values. As in Vault, durations are seconds, but nanoseconds in `telemetry`."""
     sanitized: dict[str, Any] = {}
-    for name, _ in TOP_LEVEL_SETTING_READERS.values():
+    for name, _ in SCALARS.values():
         value = getattr(config, name)
         if isinstance(value, float):
             value = int(value)

@@ -171,10 +171,8 @@ class ServerConfig:
     seven, and none on two cores."""
 
 
-TOP_LEVEL_SETTING_READERS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = build_dataclass_readers(
-    ServerConfig
-)
-"""Readers for the top-level keys that are not blocks."""
+SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = build_dataclass_readers(ServerConfig)
+"""Readers for the top-level keys that are not blocks. `make promises` imports this name from every release."""
 
 
 def build_dev_config(address: str = "127.0.0.1:8200") -> ServerConfig:

@@ -55,7 +55,7 @@ class TakeoverHold:
 
     def get_state(self) -> TakeoverState | None:
         """Return the state, or None if this cluster was not created by a takeover. Raises BarrierSealed."""
-        return self._view.get_checked(_STATE_KEY, _decode_state)
+        return self._view.get_cached(_STATE_KEY, _decode_state)
 
     def is_on_hold(self) -> bool:
         """Return whether the cluster is on hold, awaiting activation. Raises BarrierSealed."""

@@ -78,7 +78,7 @@ class Pipeline:
         components = self._components
         has_empty_segment = "//" in request.path or request.path.startswith("/")
         declaration = None if route is None else self._match(request, route)
-        if has_empty_segment and (declaration is None or not declaration.verbatim):
+        if has_empty_segment and (declaration is None or not declaration.allows_empty_segments):
             # Some handlers trim slashes, so `sys/mounts//x` could otherwise bypass a denial of `sys/mounts/x`.
             raise BadRequest("path must not contain empty segments")
         if request.operation is _HEAD and not _supports_head(request):
@@ -89,8 +89,8 @@ class Pipeline:
             if declaration is not None and declaration.takes_wrapping_token:
                 await read_body(request)
                 components.wrapping.require_wrapping_token(request)
-            if declaration is not None and declaration.refine is not None and route is not None:
-                request.declaration = await declaration.refine(route.engine, request)
+            if declaration is not None and declaration.resolve_declaration is not None and route is not None:
+                request.declaration = await declaration.resolve_declaration(route.engine, request)
             self._authenticate(request)
             if request.unread is not None:
                 await read_body(request)
@@ -286,7 +286,7 @@ class Pipeline:
             response.mount_type = route.mount.type
             if request.operation in LISTS and response.data is not None:
                 _truncate_list_or_raise_not_found(response.data, request.page_limit)
-        if not request.data or declaration.arbitrary or request.data.keys() <= declaration.effective_fields:
+        if not request.data or declaration.accepts_any_fields or request.data.keys() <= declaration.effective_fields:
             return response
         return response if request.uses_all_data else warn_of_ignored_fields(request, declaration, response)
 
@@ -385,7 +385,7 @@ async def read_body(request: Request) -> None:
         if declaration is not None and 0 < declaration.body_bytes_max < len(request.body):
             raise RequestTooLarge(f"the request body exceeds this path's limit of {declaration.body_bytes_max} bytes")
         is_authenticated = request.auth is not None and not (declaration is not None and declaration.unauthenticated)
-        media_types = _NO_MEDIA_TYPES if declaration is None else declaration.bodies
+        media_types = _NO_MEDIA_TYPES if declaration is None else declaration.raw_content_types
         is_raw = bool(media_types) and deferred_body.is_one_of(media_types, is_known=is_authenticated)
         request.data = {} if is_raw else await deferred_body.read(is_known=is_authenticated)
         request.unread = None

@@ -227,7 +227,7 @@ class ResponseWrapper:
         entry = self._lookup_wrapping_entry(self.extract_token(token))
         if entry is None:
             raise BadRequest(INVALID_TOKEN)
-        record = self._cubbyholes.get_checked(f"{entry.key}/wrapinfo", decode_record)
+        record = self._cubbyholes.get_cached(f"{entry.key}/wrapinfo", decode_record)
         if record is None:
             raise BadRequest(NO_WRAP_INFO_MESSAGE)
         return record
@@ -265,7 +265,7 @@ class ResponseWrapper:
 
     async def _ensure_signing_key(self) -> ec.EllipticCurvePrivateKey:
         """Return the cluster's JWT signing key, generating it on first use."""
-        stored_key = self._key_view.get_checked(SIGNING_KEY_PATH, decode_key)
+        stored_key = self._key_view.get_cached(SIGNING_KEY_PATH, decode_key)
         if stored_key is not None:
             return stored_key
         new_key = ec.generate_private_key(ec.SECP521R1())
@@ -297,7 +297,7 @@ class ResponseWrapper:
         """Return the token inside a JWT that this cluster signed, and any other input unchanged."""
         if token.count(".") != 2 or len(token) > _JWT_CHARACTERS_MAX:
             return token
-        key = self._key_view.get_checked(SIGNING_KEY_PATH, decode_key)
+        key = self._key_view.get_cached(SIGNING_KEY_PATH, decode_key)
         if key is None:
             return token
         message, _, signature = token.rpartition(".")

@@ -118,7 +118,7 @@ class EventLog:
 
     def get_position(self) -> str:
         """Return the position after the latest committed event, or "" if recording is off."""
-        return self.view.get_checked(_HEAD, bytes.decode) or ""
+        return self.view.get_cached(_HEAD, bytes.decode) or ""
 
     def read_after(self, position: str, limit: int) -> list[LoggedEvent]:
         """Return up to `limit` committed events that follow a position, in log order. Raises EventsLost."""

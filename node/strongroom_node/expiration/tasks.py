@@ -74,7 +74,7 @@ class TaskStore:
 
     def get(self, key: str) -> Task | None:
         """Return the current state of a task, or None."""
-        return self.view.get_checked("task/" + key, decode_task)
+        return self.view.get_cached("task/" + key, decode_task)
 
     def put(self, tx: Transaction, key: str, task: Task | None) -> None:
         """Store or replace a task. None deletes it."""
@@ -155,7 +155,7 @@ class TaskRunner:
         async for entry, seconds_ahead in iter_future_dated_entries(view, f"{TASK_DUE_INDEX}/", self._now()):
             key = parse_due_key(entry)[1]
             with view.transaction() as tx, suppress(*DECODE_ERRORS):  # a corrupt record is reported when it is due
-                task = tx.get_checked("task/" + key, decode_task)
+                task = tx.get_cached("task/" + key, decode_task)
                 if task is not None and build_due_key(task.at, key) == entry and key not in self.running:
                     self._tasks.put(tx, key, replace(task, at=task.at - seconds_ahead))
                     count += 1

@@ -57,12 +57,12 @@ class Autopilot:
 
     def config(self) -> AutopilotConfig:
         """Return the autopilot configuration."""
-        return self._view.get_checked(_CONFIG_KEY, _decode_config) or AutopilotConfig()
+        return self._view.get_cached(_CONFIG_KEY, _decode_config) or AutopilotConfig()
 
     async def configure(self, changes: dict[str, Any]) -> None:
         """Update the given settings. Raises BadRequest if the resulting configuration is invalid."""
         with self._view.transaction() as tx:
-            stored = tx.get_checked(_CONFIG_KEY, _decode_config) or AutopilotConfig()
+            stored = tx.get_cached(_CONFIG_KEY, _decode_config) or AutopilotConfig()
             fields = {name: getattr(stored, name) for name in AutopilotConfig.__slots__}
             config = AutopilotConfig(**{**fields, **changes})
             if validation_error := config.find_validation_error():

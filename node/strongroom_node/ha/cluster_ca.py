@@ -101,7 +101,7 @@ class ClusterCAStore:
     @property
     def all(self) -> tuple[StoredCA, ...]:
         """Return all trusted CAs, oldest first. Raises BarrierSealed."""
-        return self._view.get_checked(_PATH, _decode_cas) or ()
+        return self._view.get_cached(_PATH, _decode_cas) or ()
 
     def issue_credentials(self, node_id: str) -> NodeCredentials | None:
         """Issue a node certificate together with the CAs to trust. Return None if the cluster has no CA yet."""
@@ -128,7 +128,7 @@ class ClusterCAStore:
         """Start a CA rotation now. Call on the active node."""
         added = self._generate_ca()
         with self._view.transaction() as tx:
-            stored = tx.get_checked(_PATH, _decode_cas) or ()
+            stored = tx.get_cached(_PATH, _decode_cas) or ()
             tx.put(_PATH, msgpack.encode(append_ca(stored, added, self._now())))
         await tx.commit()
         _log.info("cluster CA created", trusted=len(self.all))
@@ -144,7 +144,7 @@ class ClusterCAStore:
         if len(cas) < 2 or advance_rotation(cas, members, self._now()) == cas:
             return
         with self._view.transaction() as tx:
-            stored = tx.get_checked(_PATH, _decode_cas) or ()
+            stored = tx.get_cached(_PATH, _decode_cas) or ()
             rotated_cas = advance_rotation(stored, members, self._now()) if stored else stored
             tx.put(_PATH, msgpack.encode(rotated_cas))
         await tx.commit()

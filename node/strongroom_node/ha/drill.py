@@ -114,7 +114,7 @@ class DrillManager:
 
     def read_latest(self) -> DrillRecord | None:
         """Read the record of the latest drill, if there was one."""
-        return self._view.get_checked(_KEY, _decode_record)
+        return self._view.get_cached(_KEY, _decode_record)
 
     def find_mount(self, record: DrillRecord) -> Mount | None:
         """Find the temporary mount of a drill. An operator's own mount at that path is never returned."""
@@ -205,7 +205,7 @@ class DrillManager:
 
     async def _store_outcome(self, drill_id: str, abort_reason: str) -> None:
         with self._view.transaction() as tx:
-            record = tx.get_checked(_KEY, _decode_record)
+            record = tx.get_cached(_KEY, _decode_record)
             if record is None or record.id != drill_id or record.state != "running":
                 return
             state = "aborted" if abort_reason else "completed"

@@ -103,7 +103,7 @@ class NodeRecordStore:
 
     def find(self, node_id: str) -> NodeRecord:
         """Return a node's record, or an empty record if there is none."""
-        return self._view.get_checked(node_id, _decode_record) or NodeRecord()
+        return self._view.get_cached(node_id, _decode_record) or NodeRecord()
 
     def all(self) -> dict[str, NodeRecord]:
         """Return all records by node ID."""
@@ -116,7 +116,7 @@ class NodeRecordStore:
         """
         self._echo_times[node_id] = self._monotonic()
         with self._view.transaction() as tx:
-            stored = tx.get_checked(node_id, _decode_record)
+            stored = tx.get_cached(node_id, _decode_record)
             record = reported_record if stored is None else replace(reported_record, non_voter=stored.non_voter)
             if record == stored:
                 return
@@ -126,7 +126,7 @@ class NodeRecordStore:
     async def set_non_voter(self, node_id: str, *, non_voter: bool) -> None:
         """Set whether a node is a permanent non-voter."""
         with self._view.transaction() as tx:
-            stored = tx.get_checked(node_id, _decode_record) or NodeRecord()
+            stored = tx.get_cached(node_id, _decode_record) or NodeRecord()
             tx.put(node_id, msgpack.encode(replace(stored, non_voter=non_voter)))
         await tx.commit()
 

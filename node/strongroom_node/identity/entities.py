@@ -13,7 +13,7 @@ from strongroom_storage.transaction import Transaction
 
 def get(tx: Transaction, entity_id: str) -> Entity | None:
     """Return an entity by ID, as the transaction sees it."""
-    return tx.get_checked(keys.ENTITY + entity_id, decode_entity) if keys.is_id(entity_id) else None
+    return tx.get_cached(keys.ENTITY + entity_id, decode_entity) if keys.is_id(entity_id) else None
 
 
 def get_by_name(tx: Transaction, name: str) -> Entity | None:

@@ -39,13 +39,13 @@ class RecordReader(IndexReader, Protocol):
     def get(self, path: str) -> bytes | None:
         """Return the value stored at a path."""
 
-    def get_checked(self, path: str, decode: Callable[[bytes], T]) -> T | None:
+    def get_cached(self, path: str, decode: Callable[[bytes], T]) -> T | None:
         """Return the decoded value stored at a path."""
 
 
 def get(source: RecordReader, group_id: str) -> Group | None:
     """Return a group by ID, as the view or transaction sees it."""
-    return source.get_checked(keys.GROUP + group_id, decode_group) if keys.is_id(group_id) else None
+    return source.get_cached(keys.GROUP + group_id, decode_group) if keys.is_id(group_id) else None
 
 
 def get_by_name(tx: Transaction, name: str) -> Group | None:
@@ -219,7 +219,7 @@ def change_members(
 def has_entity(sources: Iterable[RecordReader], entity_id: str) -> bool:
     """Return whether one of the views or transactions has an entity with exactly this ID."""
     return keys.is_id(entity_id) and any(
-        source.get_checked(keys.ENTITY + entity_id, decode_entity) is not None for source in sources
+        source.get_cached(keys.ENTITY + entity_id, decode_entity) is not None for source in sources
     )
 
 

@@ -276,7 +276,7 @@ class IdentityStore:
 
     def get_entity_ignoring_merges(self, entity_id: str) -> Entity | None:
         """Return the entity with exactly this ID, without following merges."""
-        return self.view.get_checked(keys.ENTITY + entity_id, decode_entity) if keys.is_id(entity_id) else None
+        return self.view.get_cached(keys.ENTITY + entity_id, decode_entity) if keys.is_id(entity_id) else None
 
     def read_entity_uncached(self, entity_id: str) -> Entity | None:
         """Read an entity without caching it, for list responses.
@@ -292,7 +292,7 @@ class IdentityStore:
         if entity is None and keys.is_id(entity_id):
             target = self.view.get(keys.ENTITY_MERGED + entity_id)
             if target is not None:
-                return self.view.get_checked(keys.ENTITY + target.decode(), decode_entity)
+                return self.view.get_cached(keys.ENTITY + target.decode(), decode_entity)
         return entity
 
     def get_entity_by_name(self, name: str) -> Entity | None:
@@ -312,7 +312,7 @@ class IdentityStore:
 
     def get_group(self, group_id: str) -> Group | None:
         """Return the group with this ID, or None."""
-        return self.view.get_checked(keys.GROUP + group_id, decode_group) if keys.is_id(group_id) else None
+        return self.view.get_cached(keys.GROUP + group_id, decode_group) if keys.is_id(group_id) else None
 
     def get_group_by_name(self, name: str) -> Group | None:
         """Return the group with this name, or None."""

@@ -116,11 +116,11 @@ class LeaseIndex:
 
     def get_lease(self, lease_id: str) -> Lease | None:
         """Return a stored lease. After reading many, call `evict_cached` so that they do not fill the record cache."""
-        return self.view.get_checked("id/" + lease_id, decode_lease)
+        return self.view.get_cached("id/" + lease_id, decode_lease)
 
     def get_in_transaction(self, tx: Transaction, lease_id: str) -> Lease | None:
         """Return a stored lease as a transaction sees it."""
-        return tx.at(self.view).get_checked("id/" + lease_id, decode_lease)
+        return tx.at(self.view).get_cached("id/" + lease_id, decode_lease)
 
     def evict_cached(self, leases: Iterable[Lease]) -> None:
         """Evict leases from the cache."""

@@ -96,7 +96,7 @@ class Ledger:
     def get(self, namespace_id: str, tx: Transaction | None = None) -> LedgerEntry:
         """Return a namespace's entry from the applied state, or through `tx` if it is given."""
         source = self._entries if tx is None else tx.at(self._entries)
-        return source.get_checked(namespace_id, decode_entry) or LedgerEntry()
+        return source.get_cached(namespace_id, decode_entry) or LedgerEntry()
 
     # --- pre-commit accounting
 
@@ -119,7 +119,7 @@ class Ledger:
         if not changes_tenant_data:
             return
         entries = tx.at(self._entries)
-        entry = entries.get_checked(record.id, decode_entry)
+        entry = entries.get_cached(record.id, decode_entry)
         if entry is None or record.tainted:  # built-in mounts are not counted; `delete_entry` subtracts the others
             change = replace(change, mounts=0)
         core_keys = [key.encode() for key, _, _ in changes if not key.startswith(_ENGINE_DATA_PREFIX)]
@@ -144,7 +144,7 @@ class Ledger:
 
     def _add_to_ancestors(self, entries: Transaction, record: NamespaceRecord, change: Usage) -> None:
         for ancestor_id in record.ancestors if change != ZERO_USAGE else ():
-            entry = entries.get_checked(ancestor_id, decode_entry) or LedgerEntry()
+            entry = entries.get_cached(ancestor_id, decode_entry) or LedgerEntry()
             updated_entry = replace(entry, usage=entry.usage.add(change))
             ancestor = self._store.get(ancestor_id, entries)
             if ancestor is not None and ancestor.limits is not None:
@@ -152,7 +152,7 @@ class Ledger:
             self._put_entry(entries, ancestor_id, entry, updated_entry)
 
     def _put_entry(self, entries: Transaction, namespace_id: str, before: LedgerEntry, after: LedgerEntry) -> None:
-        entries.put_checked(namespace_id, _encode(after), decode_entry, after)
+        entries.put_cached(namespace_id, _encode(after), decode_entry, after)
         if before.leases_due != after.leases_due:
             self._move_due_index_entry(
                 entries, f"{namespace_id}/{WorkKind.LEASES}", before.leases_due, after.leases_due

@@ -144,14 +144,14 @@ class NamespaceStore:
 
     def get(self, namespace_id: str, tx: Transaction | None = None) -> NamespaceRecord | None:
         """Return a record by its ID, from the applied state or through `tx` if it is given."""
-        return (self._records if tx is None else tx.at(self._records)).get_checked(namespace_id, decode_record)
+        return (self._records if tx is None else tx.at(self._records)).get_cached(namespace_id, decode_record)
 
     def get_child(self, parent_id: str, name: str, tx: Transaction | None = None) -> NamespaceRecord | None:
         """Return a child's record by its name, from the applied state or through `tx` if it is given."""
         if not is_valid_name(name):
             return None
         names = self.get_child_names_view(parent_id)
-        child_id = (names if tx is None else tx.at(names)).get_checked(name, bytes.decode)
+        child_id = (names if tx is None else tx.at(names)).get_cached(name, bytes.decode)
         return None if child_id is None else self.get(child_id, tx)
 
     def put(self, tx: Transaction, record: NamespaceRecord) -> None:

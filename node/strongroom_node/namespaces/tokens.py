@@ -56,13 +56,13 @@ class TenantTokenStore(TokenStore):
 
     def _get_batch_key(self) -> bytes | None:
         """Derive the batch token key from the root namespace's, so that a rekey need not open every namespace."""
-        root_batch_key = self._ancestors[0].get_checked("batch-key", bytes)
+        root_batch_key = self._ancestors[0].get_cached("batch-key", bytes)
         context = _BATCH_KEY_CONTEXT + self.namespace.id.encode()
         return None if root_batch_key is None else hmac.digest(root_batch_key, context, "sha256")
 
     def _lookup_parent(self, key: str) -> TokenEntry | None:
         for view in (self._view, *self._ancestors):
-            entry = view.get_checked("id/" + key, decode_entry)
+            entry = view.get_cached("id/" + key, decode_entry)
             if entry is not None and entry.type != SHADOW:
                 return entry if is_alive(entry, self.now()) else None
         return None
@@ -72,12 +72,12 @@ class TenantTokenStore(TokenStore):
 
         If the token is no longer valid, the caller raises, which aborts the transaction and discards the shadow.
         """
-        local_entry = tx.get_checked("id/" + key, decode_entry)
+        local_entry = tx.get_cached("id/" + key, decode_entry)
         if local_entry is not None and (local_entry.type != SHADOW or local_entry.revoked):
             return local_entry
         for view in self._ancestors:
             home_tx = tx.at(view)
-            owner = home_tx.get_checked("id/" + key, decode_entry)
+            owner = home_tx.get_cached("id/" + key, decode_entry)
             if owner is not None and owner.type != SHADOW:
                 if local_entry is None:
                     shadow = TokenEntry(key=key, type=SHADOW, path="auth/token/shadow", namespace=owner.namespace)

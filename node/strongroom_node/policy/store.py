@@ -157,7 +157,7 @@ class PolicyStore:
 
     def read_password_policy(self, name: str) -> str | None:
         """Return the text of a password policy, or None if it does not exist."""
-        decoded = self._passwords.get_checked(name, _decode_password_policy)
+        decoded = self._passwords.get_cached(name, _decode_password_policy)
         return None if decoded is None else decoded[0]
 
     def read_entropy_source(self, name: str) -> str:
@@ -197,7 +197,7 @@ class PolicyStore:
         """Generate a password from the named policy, or from the default policy if `name` is empty. Raises NotFound."""
         if not name:
             return self._generator.generate(DEFAULT_POLICY)
-        decoded = self._passwords.get_checked(name, _decode_password_policy)
+        decoded = self._passwords.get_cached(name, _decode_password_policy)
         if decoded is None:
             raise NotFound(format_multierror("policy does not exist"))
         return self._generator.generate(decoded[1])
@@ -207,7 +207,7 @@ def _read_policy(view: StorageView, name: str, *, has_root: bool) -> StoredPolic
     name = name.lower()
     if name in IMMUTABLE_POLICIES:
         return _BUILTIN[name] if has_root or name != ROOT_POLICY else None
-    return view.get_checked(name, _decode_policy) or _BUILTIN.get(name)
+    return view.get_cached(name, _decode_policy) or _BUILTIN.get(name)
 
 
 def _load_policies(view: StorageView, names: tuple[str, ...], *, has_root: bool) -> list[StoredPolicy]:

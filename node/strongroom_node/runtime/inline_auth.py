@@ -101,7 +101,7 @@ def _may_be_login(route: Route, declaration: Path) -> bool:
         return False
     first_segment = (route.type.login_path or "login").partition("/")[0]
     is_login = declaration.unauthenticated and declaration.pattern.partition("/")[0] == first_segment
-    is_external_plugin_path = declaration.refine is not None
+    is_external_plugin_path = declaration.resolve_declaration is not None
     return is_login or is_external_plugin_path
 
 

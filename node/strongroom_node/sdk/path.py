@@ -17,7 +17,7 @@ Exists = Callable[[Any, Request], bool]
 Writes = Callable[[Any, Mapping[str, str]], bool]
 Record = Callable[[Any, Mapping[str, str]], str | tuple[str, ...] | int | None]
 Listing = Callable[[Any, Mapping[str, str]], str | None]
-"""These four are the types of the callbacks `Path.exists`, `Path.writes`, `Path.record` and `Path.listing`."""
+"""These four are the types of `exists`, `predict_write`, `locate_record` and `locate_listing` in `Path`."""
 
 _VERBS = {
     Operation.READ: ("GET",),
@@ -33,7 +33,7 @@ VERBS = ("GET", "POST", "PUT", "PATCH", "DELETE", "LIST", "SCAN", "HELP")
 """HTTP methods that any path may support. HEAD is limited to the few paths that declare it."""
 
 _PLACEHOLDER = re.compile(r"\{(\w+)([+*]?)\}")
-_VERBATIM = re.compile(r"[^{][^+*]*\{\w+\+\}")
+_SINGLE_REMAINDER_PATTERN = re.compile(r"[^{][^+*]*\{\w+\+\}")
 _SEGMENT = r"(?P<{0}>[^/]+)"
 _REMAINDER = r"(?P<{0}>.+)"
 _OPTIONAL_REMAINDER = r"(?P<{0}>.*)"
@@ -50,7 +50,17 @@ class Where(Enum, metaclass=AliasedEnumType):
 
 
 @renamed_fields(
-    answer="response_fields", again="rebuild_response", unrecorded="unaudited_fields", opaque="hides_captures"
+    answer="response_fields",
+    again="rebuild_response",
+    unrecorded="unaudited_fields",
+    opaque="hides_captures",
+    verbatim="allows_empty_segments",
+    bodies="raw_content_types",
+    writes="predict_write",
+    record="locate_record",
+    listing="locate_listing",
+    refine="resolve_declaration",
+    arbitrary="accepts_any_fields",
 )
 @dataclass(frozen=True, slots=True)
 class Path:
@@ -58,7 +68,7 @@ class Path:
 
     `{name}` matches one segment, `{name+}` the rest of the path including slashes, and `{name*}` also an empty rest.
     `create` defaults to `update`. `exists` is a synchronous storage check that distinguishes create from update;
-    without it every write is an update. `arbitrary` paths accept any fields (KV v1). `unaudited_fields`
+    without it every write is an update. `accepts_any_fields` paths accept any fields (KV v1). `unaudited_fields`
     are omitted from audit records.
 
     `unauthenticated` needs no token. `any_token` needs a valid token but no policy, for information that all callers
@@ -67,27 +77,27 @@ class Path:
 
     `where` selects the node that handles the path. A request that opens a transaction on a standby is forwarded to the
     active node anyway, so the choice is about cost and in-memory state. A `Where.ANY` path may write to storage for
-    some requests, such as a signing request whose role stores certificates. `writes` predicts this from the engine and
-    the URL captures, so that those requests are forwarded immediately and no work starts twice. A wrong prediction only
-    costs time.
+    some requests, such as a signing request whose role stores certificates. `predict_write` predicts this from the
+    engine and the URL captures, so that those requests are forwarded immediately and no work starts twice. A wrong
+    prediction only costs time.
 
     `response_fields` describes the response data of a read, or of an update if the path cannot be read. Its `secret`
     fields must not be displayed by accident. A `setting` is operator configuration that `sys/settings` reports: writing
     back what was read changes nothing. Its response consists of the non-secret fields and `response_fields`.
 
-    `record` maps the engine and the URL captures to the key, in the engine's view, of the record that a read depends
-    on, or to None if there can be none. `sys/watch` compares its index, so anything that changes the response must
-    write that record. If `record` returns several keys, the highest index is compared, so a handler that deletes one
-    of the records must also write another. For a record outside the engine's view, `record` returns the index instead
-    of a key. `listing` likewise returns the storage prefix that a LIST enumerates.
+    `locate_record` maps the engine and the URL captures to the key, in the engine's view, of the record that a read
+    depends on, or to None if there can be none. `sys/watch` compares its index, so anything that changes the response
+    must write that record. If `locate_record` returns several keys, the highest index is compared, so a handler that
+    deletes one of the records must also write another. For a record outside the engine's view, `locate_record` returns
+    the index instead of a key. `locate_listing` likewise returns the storage prefix that a LIST enumerates.
 
     `rebuild_response` builds the response to a write that another node committed before it failed. It uses
     `request.written` and the store, and changes nothing. A path that declares it must have no effects outside the
     store, because the request is retried if the write did not commit.
 
-    `bodies` lists media types that the handler reads itself from `request.body`; all others are decoded into fields.
-    With `verbatim`, the rest of the path may have empty segments, as base64 in a URL does. No policy could cover all
-    spellings of such a path, so it must be unauthenticated and end with a single `{name+}`.
+    `raw_content_types` lists media types that the handler reads itself from `request.body`; all others are decoded into
+    fields. With `allows_empty_segments`, the rest of the path may have empty segments, as base64 in a URL does. No
+    policy could cover all spellings of such a path, so it must be unauthenticated and end with a single `{name+}`.
 
     `body_bytes_max` rejects a larger body before it is decoded; 0 leaves the limit to the listener.
 
@@ -112,20 +122,20 @@ class Path:
     unauthenticated: bool = False
     any_token: bool = False
     sudo: bool = False
-    arbitrary: bool = False
+    accepts_any_fields: bool = False
     unaudited_fields: frozenset[str] = frozenset()
-    bodies: frozenset[str] = frozenset()
-    verbatim: bool = False
+    raw_content_types: frozenset[str] = frozenset()
+    allows_empty_segments: bool = False
     response_fields: Mapping[str, Field] = field(default_factory=dict)
     setting: bool = False
     where: Where = Where.DEFAULT
-    writes: Writes | None = None
-    record: Record | None = None
+    predict_write: Writes | None = None
+    locate_record: Record | None = None
     rebuild_response: Handler | None = None
     help: str = ""
     description: str = ""
     body_bytes_max: int = 0
-    listing: Listing | None = None
+    locate_listing: Listing | None = None
     side_effects: bool = False
     in_namespaces: bool = False
     hides_captures: bool = False
@@ -160,7 +170,7 @@ class Path:
     The hold lasts from the conversion of a Vault backup until an operator activates the cluster.
     With True, a handler must call `system.require_no_hold` before it stores anything that leads to an external change.
     None means False in an engine that `has_external_systems`, and True in any other."""
-    refine: Callable[[Any, Request], Awaitable["Path"]] | None = None
+    resolve_declaration: Callable[[Any, Request], Awaitable["Path"]] | None = None
     """Returns the actual `Path` before authentication, for an engine whose paths are known only at run time."""
     query_exists: Callable[[Any, Request], Awaitable[bool]] | None = None
     """Replaces `exists` for a check that must be awaited."""
@@ -194,16 +204,18 @@ class Path:
 
     def __post_init__(self) -> None:
         """Precompute the handler table that every request uses. Raises ValueError for an invalid declaration."""
-        if self.verbatim and not (self.unauthenticated and _VERBATIM.fullmatch(self.pattern)):
+        if self.allows_empty_segments and not (
+            self.unauthenticated and _SINGLE_REMAINDER_PATTERN.fullmatch(self.pattern)
+        ):
             raise ValueError(
-                f"{self.pattern} cannot declare `verbatim`: it must be unauthenticated and end in {{name+}}"
+                f"{self.pattern} must be unauthenticated and end in {{name+}} to declare `allows_empty_segments`"
             )
-        if self.writes is not None and self.where is not Where.ANY:
-            raise ValueError(f"{self.pattern} must declare `where=Where.ANY` to declare `writes`")
-        if self.record is not None and self.read is None:
-            raise ValueError(f"{self.pattern} has no read handler, so it cannot declare `record`")
-        if self.listing is not None and self.list is None:
-            raise ValueError(f"{self.pattern} has no list handler, so it cannot declare `listing`")
+        if self.predict_write is not None and self.where is not Where.ANY:
+            raise ValueError(f"{self.pattern} must declare `where=Where.ANY` to declare `predict_write`")
+        if self.locate_record is not None and self.read is None:
+            raise ValueError(f"{self.pattern} has no read handler, so it cannot declare `locate_record`")
+        if self.locate_listing is not None and self.list is None:
+            raise ValueError(f"{self.pattern} has no list handler, so it cannot declare `locate_listing`")
         if self.sudo and (self.unauthenticated or self.any_token):
             raise ValueError(f"{self.pattern} skips the policy check, so it cannot declare `sudo`")
         has_inner_placeholder = len(self.captures) > (not self.upload and self.pattern.endswith("+}"))

@@ -109,7 +109,7 @@ class Records(Generic[T]):
 
     def get(self, source: StorageView | Transaction, key: str = "") -> T | None:
         """Return the record under a key, as seen by a view or a transaction."""
-        stored_record = source.get_checked(self.prefix + key, self.decode)
+        stored_record = source.get_cached(self.prefix + key, self.decode)
         return self._built_in.get(key) if stored_record is None else stored_record
 
     def put(self, tx: Transaction, key: str, before: T | None, after: T | None) -> None:
@@ -145,7 +145,7 @@ class Records(Generic[T]):
         return self._key(request.fields[self._field]) if self.prefix.endswith("/") else ""
 
     def locate(self, _engine: Any, captures: Mapping[str, str]) -> str:
-        """Return the storage key of the record that a URL names, for `Path.record`. Raises UnsupportedPath."""
+        """Return the storage key of the record that a URL names, for `Path.locate_record`. Raises UnsupportedPath."""
         return self.prefix + (self._key(captures[self._field]) if self.prefix.endswith("/") else "")
 
     def keys(self, engine: Any, source: StorageView | Transaction, key: str) -> "list[str]":
@@ -250,7 +250,7 @@ class Records(Generic[T]):
             rebuild_response=None
             if build_record is None or delete not in {None, self.delete}
             else self._rebuild_response,
-            record=self.locate if watchable else None,
+            locate_record=self.locate if watchable else None,
             works_on_hold=works_on_hold,
             help=help,
             **hints,
@@ -260,7 +260,7 @@ class Records(Generic[T]):
         list_pattern = pattern.rpartition("/")[0]
         get_listing_prefix = (lambda _engine, _captures: self.prefix) if watchable else None
         return Path(
-            list_pattern, fields=PAGE_FIELDS, list=list or self.list, listing=get_listing_prefix, help=list_help
+            list_pattern, fields=PAGE_FIELDS, list=list or self.list, locate_listing=get_listing_prefix, help=list_help
         ), record_path
 
     async def _read(self, describe: Callable[[T], dict[str, Any]], engine: Any, request: Request) -> Response | None:

@@ -14,7 +14,7 @@ from strongroom_node.config.load import LoadedConfig, load_config
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.sanitize import sanitize_config
-from strongroom_node.config.schema import TOP_LEVEL_SETTING_READERS, ServerConfig, build_dev_config
+from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_config
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
 from strongroom_node.plugin_host.binary import HostSettings
@@ -60,7 +60,7 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
         "log_rotate_max_files": options.log_rotate_files_max,
     }
     changes = {
-        name: parse_value(f"-{name.replace('_', '-')}", str(value), TOP_LEVEL_SETTING_READERS[name][1])
+        name: parse_value(f"-{name.replace('_', '-')}", str(value), SCALARS[name][1])
         for name, value in flags.items()
         if value
     }

@@ -199,7 +199,7 @@ class SiteStore:
 
     def read_progress(self) -> ReplicationProgress:
         """Return the applied progress."""
-        return self.barrier.root_view.get_checked(PROGRESS_KEY.decode(), _decode_progress) or ReplicationProgress()
+        return self.barrier.root_view.get_cached(PROGRESS_KEY.decode(), _decode_progress) or ReplicationProgress()
 
     def read_latest_progress(self) -> ReplicationProgress:
         """Return the progress including writes in flight."""

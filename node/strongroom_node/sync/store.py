@@ -76,7 +76,7 @@ class SyncStore:
     def get_config(self, tx: Transaction | None = None) -> SyncConfig:
         """Return the cluster's settings."""
         source = self._root_view if tx is None else tx.at(self._root_view)
-        return source.get_checked("config", _decode_config) or SyncConfig()
+        return source.get_cached("config", _decode_config) or SyncConfig()
 
     def put_config(self, tx: Transaction, config: SyncConfig) -> None:
         """Write the cluster's settings. Only the root namespace may call this."""
@@ -90,7 +90,7 @@ class SyncStore:
 
     def get_destination(self, key: str, tx: Transaction | None = None) -> Destination | None:
         """Return a destination, or None."""
-        return self._select_reader(tx).get_checked(f"destinations/{key}", _decode_destination)
+        return self._select_reader(tx).get_cached(f"destinations/{key}", _decode_destination)
 
     def put_destination(self, tx: Transaction, destination: Destination) -> None:
         """Write a destination."""

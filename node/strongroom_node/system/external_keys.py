@@ -245,7 +245,7 @@ PATHS: Final = allow_in_namespaces(
         update=write_config,
         patch=write_config,
         delete=delete_config,
-        arbitrary=True,
+        accepts_any_fields=True,
         response_fields=_PLUGIN,
         help="Configure an HSM or a KMS. The other fields depend on the plugin.",
     ),
@@ -262,7 +262,7 @@ PATHS: Final = allow_in_namespaces(
         update=write_key,
         patch=write_key,
         delete=delete_key,
-        arbitrary=True,
+        accepts_any_fields=True,
         help="Register a key of an HSM or a KMS. The other fields depend on the plugin.",
     ),
     Path(

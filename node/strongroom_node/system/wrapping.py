@@ -70,7 +70,7 @@ PATHS: Final = allow_in_namespaces(
     Path(
         "wrapping/wrap",
         update=echo_data_for_wrapping,
-        arbitrary=True,
+        accepts_any_fields=True,
         namespace_from=NamespaceFrom.CALLER,
         help="Wrap any JSON object.",
     ),

@@ -44,7 +44,7 @@ OMITTED_EXPIRED_TOKENS_MAX: Final = 256
 class TokenStore:
     """All tokens of a namespace. Reads are synchronous; `now` returns Unix seconds.
 
-    Cached values are checked against storage on each use (`get_checked`). The salt is the exception, because it changes
+    Cached values are checked against storage on each use (`get_cached`). The salt is the exception, because it changes
     only on a snapshot restore.
     """
 
@@ -83,7 +83,7 @@ class TokenStore:
         return hmac.digest(key, purpose, "sha512")
 
     def _get_batch_key(self) -> bytes | None:
-        return self._view.get_checked("batch-key", bytes)
+        return self._view.get_cached("batch-key", bytes)
 
     async def ensure_keys(self) -> None:
         """Generate the salt and the batch key if they do not exist. Call this on the active node after each unseal."""
@@ -103,7 +103,7 @@ class TokenStore:
 
     async def delete_expired_vault_batch_keys(self) -> None:
         """Delete the keys of the cluster that was taken over, if all of its batch tokens have expired."""
-        keys = self._view.get_checked(vault_tokens.VAULT_BATCH_KEYS_PATH, vault_tokens.decode_keys)
+        keys = self._view.get_cached(vault_tokens.VAULT_BATCH_KEYS_PATH, vault_tokens.decode_keys)
         if keys is not None and keys.expire_time <= self.now():
             with self._view.transaction() as tx:
                 tx.delete(vault_tokens.VAULT_BATCH_KEYS_PATH)
@@ -122,16 +122,16 @@ class TokenStore:
                 return self._lookup_batch(token)
             if (stored_token := vault_tokens.extract_stored_token(token)) != token:
                 return self._lookup_signed(stored_token)
-        entry = self._entries.get_checked(ids.hash_token(self._salt, token), decode_entry) if self._salt else None
+        entry = self._entries.get_cached(ids.hash_token(self._salt, token), decode_entry) if self._salt else None
         if entry is None:
             if not self._reload_salt():
                 return None
-            entry = self._entries.get_checked(ids.hash_token(self._salt, token), decode_entry)
+            entry = self._entries.get_cached(ids.hash_token(self._salt, token), decode_entry)
         return entry if entry is not None and is_alive(entry, self.now()) else None
 
     def lookup_key(self, key: str) -> TokenEntry | None:
         """Return the entry with this salted ID if the token is usable, else None."""
-        entry = self._entries.get_checked(key, decode_entry)
+        entry = self._entries.get_cached(key, decode_entry)
         return entry if entry is not None and is_alive(entry, self.now()) else None
 
     def lookup_accessor(self, accessor: str) -> TokenEntry | None:
@@ -139,7 +139,7 @@ class TokenStore:
         if not accessor or len(accessor) > ids.TOKEN_CHARACTERS_MAX or not (self._salt or self._reload_salt()):
             return None
         for _ in range(2):
-            accessor_entry = self._view.get_checked(
+            accessor_entry = self._view.get_cached(
                 "accessor/" + ids.hash_accessor(self._salt, accessor), decode_accessor
             )
             if accessor_entry is not None:
@@ -150,7 +150,7 @@ class TokenStore:
 
     def get_stored(self, key: str) -> TokenEntry | None:
         """Return the entry with this salted ID regardless of its state, for expiration and lease handling."""
-        return self._entries.get_checked(key, decode_entry)
+        return self._entries.get_cached(key, decode_entry)
 
     def list_accessors(self, after: str = "", limit: int = 1000) -> tuple[list[str], str]:
         """Return a page of accessors and the cursor of the next page, which is empty after the last page.
@@ -211,14 +211,14 @@ class TokenStore:
         if not claims.parent_token:
             return entry
         for view in self._views_from_root:  # the parent may be from an ancestor namespace with its own salt
-            parent = ids.hash_token(view.get_checked("salt", bytes) or b"", claims.parent_token)
+            parent = ids.hash_token(view.get_cached("salt", bytes) or b"", claims.parent_token)
             if self._lookup_parent(parent) is not None:
                 return replace(entry, parent=parent)
         return None
 
     def _decrypt_vault_batch(self, token: str) -> vault_tokens.VaultBatchToken | None:
         """Return the contents of a batch token that the old cluster issued in this namespace, unless it has expired."""
-        keys = self._views_from_root[0].get_checked(vault_tokens.VAULT_BATCH_KEYS_PATH, vault_tokens.decode_keys)
+        keys = self._views_from_root[0].get_cached(vault_tokens.VAULT_BATCH_KEYS_PATH, vault_tokens.decode_keys)
         if keys is None or keys.expire_time <= self.now():
             return None
         claims = vault_tokens.decrypt_batch_token(keys.keys_by_term, token)
@@ -240,11 +240,11 @@ class TokenStore:
 
     def _prepare_owning_token(self, tx: Transaction, key: str) -> TokenEntry | None:
         """Return the token that is about to own a child token or a lease, as a transaction at `token/` sees it."""
-        return tx.get_checked("id/" + key, decode_entry)
+        return tx.get_cached("id/" + key, decode_entry)
 
     def _reload_salt(self) -> bool:
         """Reload the salt. Return True if it has changed, as on first use or after a snapshot restore."""
-        salt = self._view.get_checked("salt", bytes) or b""
+        salt = self._view.get_cached("salt", bytes) or b""
         has_changed = salt != self._salt
         self._salt = salt
         return has_changed and bool(salt)
@@ -270,7 +270,7 @@ class TokenStore:
         does not.
         """
         token_tx = tx.at(self._view)
-        self._salt = token_tx.get_checked("salt", bytes) or b""
+        self._salt = token_tx.get_cached("salt", bytes) or b""
         if not self._salt:
             raise Unavailable("the token store is not ready")
         is_custom_id = bool(token)

@@ -38,7 +38,7 @@ def compute_site_offset(site_id: str) -> int:
 
 def compute_index(engine: Engine, declaration: Path, captures: Mapping[str, str]) -> tuple[int | None, int]:
     """Return the index of a read, or None if it cannot be watched, and the number of keys read."""
-    keys = None if declaration.record is None else declaration.record(engine, captures)
+    keys = None if declaration.locate_record is None else declaration.locate_record(engine, captures)
     if keys is None or isinstance(keys, int):
         return keys, 1
     keys = (keys,) if isinstance(keys, str) else keys
@@ -47,7 +47,7 @@ def compute_index(engine: Engine, declaration: Path, captures: Mapping[str, str]
 
 def compute_listing_index(engine: Engine, declaration: Path, captures: Mapping[str, str]) -> tuple[int | None, int]:
     """Return the index of a listing, or None if it cannot be watched, and the number of keys read."""
-    prefix = None if declaration.listing is None else declaration.listing(engine, captures)
+    prefix = None if declaration.locate_listing is None else declaration.locate_listing(engine, captures)
     if prefix is None:
         return None, 0
     names = engine.view.list_page(prefix, "", LISTING_NAMES_MAX + 1)

@@ -129,7 +129,7 @@ class WebhookStore:
 
     def get_webhook(self, name: str) -> LoadedWebhook | None:
         """Return the webhook with this name, or None."""
-        return self.view.get_checked(CONFIGS.prefix + name, LoadedWebhook)
+        return self.view.get_cached(CONFIGS.prefix + name, LoadedWebhook)
 
     def list_ids(self) -> dict[str, str]:
         """Return the ID of every webhook, by name."""

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.load import load_config, merge_sources
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.config.schema import TOP_LEVEL_SETTING_READERS, ServerConfig, build_dev_config
+from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_config
 from strongroom_node.config.sources import ConfigSource, parse_source
 from strongroom_node.storages import registry as storages
 
@@ -496,9 +496,7 @@ def test_repr_hides_secrets():
 @settings(max_examples=150, deadline=None)
 @given(
     st.dictionaries(
-        st.sampled_from(
-            [*TOP_LEVEL_SETTING_READERS, "storage", "listener", "seal", "telemetry", "user_lockout", "zzz"]
-        ),
+        st.sampled_from([*SCALARS, "storage", "listener", "seal", "telemetry", "user_lockout", "zzz"]),
         st.recursive(
             st.none() | st.booleans() | st.integers(-5, 5) | st.sampled_from(["", "x", "1h", "tcp", "raft"]),
             lambda inner: (

@@ -36,10 +36,10 @@ PATHS = (
         fields={"name": Text()},
         update=echo_body,
         unauthenticated=True,
-        bodies=frozenset({"application/ocsp-request", "application/jose+json"}),
+        raw_content_types=frozenset({"application/ocsp-request", "application/jose+json"}),
     ),
-    Path("list", update=echo_body, bodies=frozenset({"application/pkix-crl"})),
-    Path("question/{rest+}", read=read, unauthenticated=True, verbatim=True),
+    Path("list", update=echo_body, raw_content_types=frozenset({"application/pkix-crl"})),
+    Path("question/{rest+}", read=read, unauthenticated=True, allows_empty_segments=True),
 )
 
 
@@ -147,8 +147,8 @@ async def test_path_parameter_of_a_verbatim_path_keeps_repeated_and_trailing_sla
     ],
 )
 def test_invalid_path_declaration_with_verbatim_raises_value_error(declaration):
-    with pytest.raises(ValueError, match="verbatim"):
-        Path(**declaration, verbatim=True)
+    with pytest.raises(ValueError, match="allows_empty_segments"):
+        Path(**declaration, allows_empty_segments=True)
 
 
 async def test_declared_body_types_appear_in_openapi_and_help():

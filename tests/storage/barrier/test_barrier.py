@@ -49,14 +49,14 @@ async def test_barrier_is_initialized_once_and_unseals_only_with_its_root_key(se
 async def test_sealed_barrier_rejects_every_operation(vault: Any) -> None:
     view = vault.barrier.view("a/")
     await vault.put("a/k", b"v")
-    assert view.get_checked("k", bytes) == b"v"
+    assert view.get_cached("k", bytes) == b"v"
     vault.barrier.seal()
     for attempt in (
         lambda: view.get("k"),
         lambda: view.get("absent"),
         lambda: view.index_of("k"),
-        lambda: view.get_checked("k", bytes),
-        lambda: view.get_checked("absent", bytes),
+        lambda: view.get_cached("k", bytes),
+        lambda: view.get_cached("absent", bytes),
         view.list_page,
         view.walk,
         view.transaction,
@@ -113,7 +113,7 @@ async def test_plaintext_record_is_rejected_where_ciphertext_is_expected(vault: 
         with pytest.raises(FrameInvalid):
             view.get(path)
     with pytest.raises(FrameInvalid):
-        view.get_checked("forged", codec.unpack)
+        view.get_cached("forged", codec.unpack)
 
 
 async def test_encrypted_record_is_rejected_where_plaintext_is_expected(vault: Any) -> None:
@@ -190,14 +190,14 @@ async def test_store_replacement_invalidates_cached_records(vault: Any) -> None:
     await vault.put("a/k", b"first")
     before = vault.records()
     await vault.put("a/k", b"second")
-    assert view.get_checked("k", bytes) == b"second"
+    assert view.get_cached("k", bytes) == b"second"
     index = view.index_of("k")
     # The same index with different content, as in a snapshot of a diverged history.
     stored = before[b"a/k"]
     vault.replace_records({**before, b"a/k": index.to_bytes(8, "big") + stored[8:]})
     vault.barrier.on_store_replaced()
     assert view.index_of("k") == index
-    assert view.get_checked("k", bytes) == b"first"
+    assert view.get_cached("k", bytes) == b"first"
     assert view.get("k") == b"first"
 
 

@@ -69,9 +69,9 @@ def list_members(name, value):
 
 def list_local_interfaces():
     """List the commands, the top-level settings, the SDK and the client's names. None of them needs a server."""
-    from strongroom_node.config.schema import TOP_LEVEL_SETTING_READERS
+    from strongroom_node.config.schema import SCALARS
 
-    interfaces = {**list_commands(), "settings": set(TOP_LEVEL_SETTING_READERS)}
+    interfaces = {**list_commands(), "settings": set(SCALARS)}
     if find_spec(SDK) is not None:  # the first releases have neither this module nor a client package
         api = import_module(SDK)
         with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # aliases are interfaces too

@@ -55,7 +55,7 @@ def build_key(role: Role, secret_id: str) -> str:
 
 def find_secret_id(engine: AppRoleEngine, key: str) -> SecretID | None:
     """Return the unexpired secret ID record with this key, or None."""
-    stored_secret_id = engine.view.get_checked(SECRET_IDS + key, decode)
+    stored_secret_id = engine.view.get_cached(SECRET_IDS + key, decode)
     return (
         stored_secret_id
         if stored_secret_id is not None and stored_secret_id.is_unexpired(engine.system.now())
@@ -65,7 +65,7 @@ def find_secret_id(engine: AppRoleEngine, key: str) -> SecretID | None:
 
 def find_in_transaction(tx: Transaction, key: str, now: float) -> SecretID | None:
     """Return the unexpired secret ID record with this key, as the transaction sees it."""
-    stored_secret_id = tx.get_checked(SECRET_IDS + key, decode)
+    stored_secret_id = tx.get_cached(SECRET_IDS + key, decode)
     return stored_secret_id if stored_secret_id is not None and stored_secret_id.is_unexpired(now) else None
 
 
@@ -88,7 +88,7 @@ def put_secret_id(tx: Transaction, key: str, secret: SecretID) -> None:
 
 def delete_secret_id(tx: Transaction, key: str) -> None:
     """Delete a secret ID record and its index entries, if it exists."""
-    secret = tx.get_checked(SECRET_IDS + key, decode)
+    secret = tx.get_cached(SECRET_IDS + key, decode)
     if secret is None:
         return
     tx.delete(SECRET_IDS + key)

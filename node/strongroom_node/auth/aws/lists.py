@@ -68,7 +68,7 @@ TIDY_CONFIGS: Final = {
 
 def load_entry(source: Any, list_name: str, name: str) -> AccessOrDenyListEntry | None:
     """Return an entry as a view or transaction sees it, or None."""
-    entry: AccessOrDenyListEntry | None = source.get_checked(_build_entry_key(list_name, name), _decode)
+    entry: AccessOrDenyListEntry | None = source.get_cached(_build_entry_key(list_name, name), _decode)
     return entry
 
 

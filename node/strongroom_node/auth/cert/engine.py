@@ -36,7 +36,7 @@ class CertEngine(Engine):
 
     def get_role(self, name: str) -> LoadedRole | None:
         """Return the role with this lowercase name, or None."""
-        return self.view.get_checked(ROLES.prefix + name, load_role)
+        return self.view.get_cached(ROLES.prefix + name, load_role)
 
     async def load_roles(self) -> dict[str, LoadedRole]:
         """Return all roles by name."""

@@ -57,7 +57,7 @@ class ApprovalStore:
 
     def get_config(self) -> ControlGroupConfig:
         """Return the namespace's settings."""
-        return self.view.get_checked(_CONFIG_KEY, decode_config) or ControlGroupConfig()
+        return self.view.get_cached(_CONFIG_KEY, decode_config) or ControlGroupConfig()
 
     async def write_config(self, config: ControlGroupConfig) -> None:
         """Replace the namespace's settings."""
@@ -86,7 +86,7 @@ class ApprovalStore:
     def _read_record(self, entry: TokenEntry | None) -> PendingRequest | None:
         if entry is None or entry.policies != (CONTROL_GROUP_POLICY,):
             return None
-        return self._cubbyholes.get_checked(entry.key + _RECORD_SUFFIX, decode_pending)
+        return self._cubbyholes.get_cached(entry.key + _RECORD_SUFFIX, decode_pending)
 
     def read_data(self, pending: PendingRequest) -> dict[str, Any]:
         """Return the part of the request's data that is stored for approvers."""
@@ -105,7 +105,7 @@ class ApprovalStore:
         """Return a request as the transaction sees it, or None if its token is gone."""
         if not self._tokens.is_usable(tx, key):
             return None
-        return tx.at(self._cubbyholes).get_checked(key + _RECORD_SUFFIX, decode_pending)
+        return tx.at(self._cubbyholes).get_cached(key + _RECORD_SUFFIX, decode_pending)
 
     def create_in_transaction(
         self, tx: Transaction, draft: PendingRequest, ttl: float, encoded_request: bytes, data: dict[str, Any]

@@ -106,7 +106,7 @@ class ExternalCatalog:
 
     def get(self, kind: str, name: str) -> PluginRegistration | None:
         """Return a plugin's registration, or None if it has none or this namespace may not use it."""
-        registration = self._view.get_checked(f"{kind}/{name}", _decode_registration) if is_valid_name(name) else None
+        registration = self._view.get_cached(f"{kind}/{name}", _decode_registration) if is_valid_name(name) else None
         if registration is None or self._namespace.is_root:
             return registration
         return registration if matches_any(self._namespace.path.rstrip("/"), registration.allowed_namespaces) else None
@@ -173,7 +173,7 @@ class ExternalCatalog:
         """Change a plugin's registration, and delete it along with its last version. Raises BadRequest."""
         tx = tx.at(self._view)
         key = f"{kind}/{name}"
-        registration = change(tx.get_checked(key, _decode_registration) or PluginRegistration())
+        registration = change(tx.get_cached(key, _decode_registration) or PluginRegistration())
         if not registration.versions:
             tx.delete(key)
             return

@@ -76,11 +76,11 @@ class Route:
         if match is None:
             return Where.DEFAULT
         path, captures = match
-        if path.writes is None:
+        if path.predict_write is None:
             return path.where
         canonicalizable_path = self.canonicalizable_paths.get(id(path))
         try:
-            will_write = path.writes(
+            will_write = path.predict_write(
                 self.engine, captures if canonicalizable_path is None else canonicalizable_path.read(captures)
             )
         except StorageError:

@@ -137,7 +137,7 @@ class MountTable:
         await tx.commit()
 
     def _require_unchanged(self, tx: Transaction, mount: Mount) -> None:
-        if tx.get_checked(_build_storage_key(mount), _decode_mount) != mount:
+        if tx.get_cached(_build_storage_key(mount), _decode_mount) != mount:
             raise BadRequest(f'the mount "{mount.path}" was modified concurrently; check it and retry')
 
     def put_in_transaction(self, tx: Transaction, mount: Mount) -> None:
@@ -157,7 +157,7 @@ class MountTable:
         tx = tx.at(self._view)
         mounts_by_uuid: dict[str, Mount | None] = {other.uuid: other for other in self.all().values()}
         for prefix in _STORAGE_PREFIXES:
-            mounts_by_uuid |= {uuid: tx.get_checked(prefix + uuid, _decode_mount) for uuid in tx.unapplied(prefix)}
+            mounts_by_uuid |= {uuid: tx.get_cached(prefix + uuid, _decode_mount) for uuid in tx.unapplied(prefix)}
         mounts_by_uuid.pop(own_uuid, None)
         _require_free_path(path, (other.path for other in mounts_by_uuid.values() if other is not None))
 

@@ -52,7 +52,7 @@ class MountTrash:
     def delete_if_unchanged(self, tx: Transaction, entry: TrashedMount) -> None:
         """Delete an entry in the caller's transaction. Raises BadRequest if it has changed since it was read."""
         trash_tx = tx.at(self._view)
-        if trash_tx.get_checked(entry.mount.accessor, _decode_entry) != entry:
+        if trash_tx.get_cached(entry.mount.accessor, _decode_entry) != entry:
             raise BadRequest(f'the disabled mount "{entry.mount.path}" was restored or erased concurrently')
         trash_tx.delete(entry.mount.accessor)
 

@@ -91,7 +91,7 @@ PATHS: Final = (
         update=write,
         delete=delete,
         exists=secret_exists,
-        arbitrary=True,
+        accepts_any_fields=True,
         hides_captures=True,
         help="Read, write or delete in the token's own storage.",
     ),

@@ -290,7 +290,7 @@ PATHS = (
     Path(
         "static-creds/{name}",
         read=_read_credentials,
-        record=STATIC_ROLES.locate,
+        locate_record=STATIC_ROLES.locate,
         response_fields={
             "username": Text("Name of the user."),
             "password": Text("Password of the user.", secret=True),

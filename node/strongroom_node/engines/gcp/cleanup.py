@@ -221,7 +221,7 @@ class _CleanupRun:
 def _find_referencing_records(
     source: StorageView | Transaction, inventory: AccountInventory
 ) -> dict[str, ManagedAccount]:
-    records = {key: source.get_checked(key, ROLESETS.decode) for key in inventory.record_keys}
+    records = {key: source.get_cached(key, ROLESETS.decode) for key in inventory.record_keys}
     return {key: record for key, record in records.items() if record is not None and record.email == inventory.email}
 
 

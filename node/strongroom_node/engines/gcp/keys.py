@@ -182,7 +182,7 @@ async def _revoke_key(engine: GCPSecretsEngine, request: Request) -> Response | 
 
 async def _renew_key(engine: GCPSecretsEngine, request: Request) -> Response:
     lease, config = msgspec.convert(request.secret_data, KeyLease), engine.get_config()
-    account = engine.view.get_checked(lease.account_storage_key, ROLESETS.decode)
+    account = engine.view.get_cached(lease.account_storage_key, ROLESETS.decode)
     if account is None or account.email != lease.email or compute_bindings_digest(account) != lease.bindings_digest:
         raise BadRequest(
             f"{lease.account_storage_key} was deleted or rotated, or its bindings have changed,"

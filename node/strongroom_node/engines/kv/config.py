@@ -96,7 +96,7 @@ FALLBACK_PATHS = (
         delete=reject_unversioned_path,
         list=reject_unversioned_path,
         scan=reject_unversioned_path,
-        arbitrary=True,
+        accepts_any_fields=True,
         help="Secrets of a versioned mount are below data/.",
     ),
 )

@@ -54,11 +54,11 @@ class KVEngine(Engine):
 
     def get_config(self) -> Config:
         """Return the mount's configuration."""
-        return self.view.get_checked(CONFIG, record.decode_config) or _CONFIG_DEFAULT
+        return self.view.get_cached(CONFIG, record.decode_config) or _CONFIG_DEFAULT
 
     def get_secret(self, path: str) -> SecretMetadata | None:
         """Return a secret's record, or None."""
-        return self.view.get_checked(METADATA + path, record.decode_secret)
+        return self.view.get_cached(METADATA + path, record.decode_secret)
 
 
 def generate_secret_id() -> str:

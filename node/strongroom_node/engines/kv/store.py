@@ -24,12 +24,12 @@ _CONFIG_DEFAULT: Final = Config()
 
 def load_config(tx: Transaction) -> Config:
     """Read the mount's configuration within a transaction."""
-    return tx.get_checked(CONFIG, record.decode_config) or _CONFIG_DEFAULT
+    return tx.get_cached(CONFIG, record.decode_config) or _CONFIG_DEFAULT
 
 
 def load_secret(tx: Transaction, path: str) -> SecretMetadata | None:
     """Read a secret's metadata within a transaction."""
-    return tx.get_checked(METADATA + path, record.decode_secret)
+    return tx.get_cached(METADATA + path, record.decode_secret)
 
 
 def store_secret(
@@ -65,7 +65,7 @@ def store_secret(
         return
     for version_number, body in bodies:
         tx.put(build_data_key(secret, version_number), body)
-    tx.put_checked(METADATA + path, record.encode(secret), record.decode_secret, secret)
+    tx.put_cached(METADATA + path, record.encode(secret), record.decode_secret, secret)
 
 
 def enable_sync_for_path(tx: Transaction, path: str) -> None:

@@ -101,9 +101,9 @@ PATHS = (
         update=write,
         delete=delete,
         exists=secret_exists,
-        record=build_v1_record_key,
+        locate_record=build_v1_record_key,
         rebuild_response=rebuild_response,
-        arbitrary=True,
+        accepts_any_fields=True,
         help="Store, read and delete secrets.",
         description="The body of a write is the secret: any JSON object with at least one key. A key `ttl` sets the "
         "lease duration that reads return; the secret does not expire.",
@@ -113,7 +113,7 @@ PATHS = (
         fields=LIST_FIELDS,
         list=list_keys,
         scan=scan_keys,
-        listing=lambda _engine, captures: UNVERSIONED + captures["path"],
+        locate_listing=lambda _engine, captures: UNVERSIONED + captures["path"],
         help="List secrets.",
     ),
 )

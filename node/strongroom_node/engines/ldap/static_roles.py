@@ -171,7 +171,7 @@ PATHS = (
         "static-cred/{name+}",
         fields=_NAME,
         read=_read_credentials,
-        record=STATIC_ROLES.locate,
+        locate_record=STATIC_ROLES.locate,
         response_fields={
             **_ROLE_FIELDS,
             **_LAST_ROTATION,

@@ -75,12 +75,12 @@ class RevocationSigner(NamedTuple):
 
 def load_crl_head(engine: PKIEngine, ca_id: str) -> CRLManifest | None:
     """Return the head of a CA's complete CRL: everything except its entries."""
-    return engine.view.get_checked(f"{CRL_PREFIX}{ca_id}/head", records.decode_head)
+    return engine.view.get_cached(f"{CRL_PREFIX}{ca_id}/head", records.decode_head)
 
 
 def load_delta_crl(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
     """Return a CA's stored delta CRL, if any."""
-    return engine.view.get_checked(f"{CRL_PREFIX}{ca_id}/delta", records.decode_delta)
+    return engine.view.get_cached(f"{CRL_PREFIX}{ca_id}/delta", records.decode_delta)
 
 
 async def find_delta(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
@@ -256,9 +256,9 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
 
 def _is_superseded(tx: Transaction, ca_id: str, head: CRLManifest | None, number: int) -> bool:
     """Return whether a concurrent rebuild has replaced `head`, or has used `number` for a delta CRL."""
-    delta = tx.get_checked(f"{CRL_PREFIX}{ca_id}/delta", records.decode_delta)
+    delta = tx.get_cached(f"{CRL_PREFIX}{ca_id}/delta", records.decode_delta)
     is_number_used = delta is not None and delta.number >= number
-    return is_number_used or tx.get_checked(f"{CRL_PREFIX}{ca_id}/head", records.decode_head) != head
+    return is_number_used or tx.get_cached(f"{CRL_PREFIX}{ca_id}/head", records.decode_head) != head
 
 
 def _require_crl_issuer(tx: Transaction, revocation_signer: RevocationSigner, ca_id: str) -> None:

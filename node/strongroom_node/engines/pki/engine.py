@@ -213,7 +213,7 @@ class PKIEngine(Engine):
         """Return an issuer's signer. Raise BadRequest if the issuer lacks the usage or its key."""
         if usage not in issuer.stored.usage:
             raise BadRequest(f"issuer {issuer_id} may not be used for {usage}; see its `usage`")
-        key = self.view.get_checked(KEY_PREFIX + issuer.stored.key, LoadedKey) if issuer.stored.key else None
+        key = self.view.get_cached(KEY_PREFIX + issuer.stored.key, LoadedKey) if issuer.stored.key else None
         if key is None:
             raise BadRequest(
                 "could not fetch the CA certificate (was one set?): unable to fetch corresponding key for issuer "
@@ -286,12 +286,12 @@ class PKIEngine(Engine):
 
 def load_directory(store: StorageView | Transaction, path: str) -> NameDirectory:
     """Read the directory (IDs, names and default) of issuers or keys from a view or a transaction."""
-    return store.get_checked(path, records.decode_directory) or _EMPTY_DIRECTORY
+    return store.get_cached(path, records.decode_directory) or _EMPTY_DIRECTORY
 
 
 def load_issuer(store: StorageView | Transaction, issuer_id: str) -> LoadedIssuer:
     """Load the issuer with this ID. Raises BadRequest."""
-    issuer = store.get_checked(ISSUER_PREFIX + issuer_id, LoadedIssuer)
+    issuer = store.get_cached(ISSUER_PREFIX + issuer_id, LoadedIssuer)
     if issuer is None:
         raise BadRequest(f"unable to find PKI issuer for reference: {issuer_id}")
     return issuer

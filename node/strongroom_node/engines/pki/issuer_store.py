@@ -149,7 +149,7 @@ def _update_external_reference(tx: Transaction, key_id: str, record: CAKey) -> N
 def _map_public_keys_to_ids(tx: Transaction) -> dict[bytes, str]:
     """Map each public key to its id."""
     keys = (
-        (key_id, tx.get_checked(KEY_PREFIX + key_id, LoadedKey)) for key_id in load_directory(tx, KEY_DIRECTORY).names
+        (key_id, tx.get_cached(KEY_PREFIX + key_id, LoadedKey)) for key_id in load_directory(tx, KEY_DIRECTORY).names
     )
     return {key.stored.public: key_id for key_id, key in keys if key is not None}
 

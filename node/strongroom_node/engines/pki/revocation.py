@@ -85,7 +85,7 @@ async def revoke_certificate(
             f"adding issuer (id: {issuer_id}) to its own CRL is not allowed; use issuer/{{issuer_ref}}/revoke"
         )
     with engine.view.transaction() as tx:
-        revocation = tx.get_checked(REVOKED_PREFIX + serial, records.decode_revocation)
+        revocation = tx.get_cached(REVOKED_PREFIX + serial, records.decode_revocation)
         if revocation is None:
             if not_after < now and not config.allow_expired_cert_revocation:
                 return Response(warnings=[_ALREADY_EXPIRED.format(format_serial(certificate.serial_number))])

@@ -182,7 +182,7 @@ PATHS = (
         "public_key",
         read=read_public_key_file,
         unauthenticated=True,
-        record=CA.locate,
+        locate_record=CA.locate,
         help="Read the CA's public key.",
     ),
     Path(

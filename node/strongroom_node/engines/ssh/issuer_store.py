@@ -93,7 +93,7 @@ def build_stored_ca(private: PrivateKey, public_text: str, *, name: str = "", in
 
 def get_default_issuer(source: StorageView | Transaction) -> Issuer | None:
     """Return the default issuer, or None."""
-    return source.get_checked(CA.prefix, Issuer)
+    return source.get_cached(CA.prefix, Issuer)
 
 
 def iterate_issuers(source: StorageView | Transaction) -> Iterator[Issuer]:
@@ -101,7 +101,7 @@ def iterate_issuers(source: StorageView | Transaction) -> Iterator[Issuer]:
     if default := get_default_issuer(source):
         yield default
     for issuer_id in source.list_page(OTHER_ISSUERS.prefix):
-        if issuer := source.get_checked(OTHER_ISSUERS.prefix + issuer_id, Issuer):
+        if issuer := source.get_cached(OTHER_ISSUERS.prefix + issuer_id, Issuer):
             yield issuer
 
 

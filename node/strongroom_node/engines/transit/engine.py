@@ -62,7 +62,7 @@ class TransitEngine(Engine):
 
     def get_version(self, key: TransitKey, version_number: int) -> KeyVersion:
         """Return the cached material of a key version. Raise BadRequest if it has since been trimmed."""
-        version = self.view.get_checked(f"{VERSIONS}{key.id}/{version_number}", versions.load_version)
+        version = self.view.get_cached(f"{VERSIONS}{key.id}/{version_number}", versions.load_version)
         if version is None:
             raise BadRequest("no such key version")
         return version

@@ -185,7 +185,7 @@ def check_key_type(key_type: KeyType, public: object) -> None:
 
 def get_wrapping_key(engine: TransitEngine) -> RSAVersion | None:
     """Return the mount's wrapping key, or None if it has not been generated yet."""
-    return cast("RSAVersion | None", engine.view.get_checked(WRAPPING_KEY, versions.load_version))
+    return cast("RSAVersion | None", engine.view.get_cached(WRAPPING_KEY, versions.load_version))
 
 
 async def read_wrapping_key(engine: TransitEngine, _request: Request) -> Response | None:

@@ -165,11 +165,11 @@ class AutoSnapshots:
 
     def get_schedule(self, name: str) -> SnapshotSchedule | None:
         """Return the named schedule, or None if it does not exist."""
-        return self._schedules.get_checked(name, _decode_schedule) if _NAME.fullmatch(name) else None
+        return self._schedules.get_cached(name, _decode_schedule) if _NAME.fullmatch(name) else None
 
     def get_status(self, name: str) -> ScheduleStatus:
         """Return the status of a schedule's latest attempts."""
-        stored_status = self._statuses.get_checked(name, _decode_status) or ScheduleStatus()
+        stored_status = self._statuses.get_cached(name, _decode_status) or ScheduleStatus()
         unwritten_status = self._unwritten_statuses.get(name)
         return (
             unwritten_status
@@ -190,7 +190,7 @@ class AutoSnapshots:
                 "name must consist of 1 to 128 letters, digits, dots, dashes and underscores, and not start with a dot"
             )
         with self._schedules.transaction() as tx:
-            stored_schedule = tx.get_checked(name, _decode_schedule)
+            stored_schedule = tx.get_cached(name, _decode_schedule)
             if stored_schedule is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
                 raise BadRequest(f"the limit of {SCHEDULES_MAX} snapshot schedules has been reached")
             schedule = replace(stored_schedule or SnapshotSchedule(), **changes)

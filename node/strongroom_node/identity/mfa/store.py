@@ -31,9 +31,7 @@ class MFAStore:
     def get_method(self, method_id: str) -> MFAMethod | None:
         """Return the method with this ID, or None."""
         return (
-            self.view.get_checked(records.METHOD_PREFIX + method_id, records.decode_method)
-            if is_id(method_id)
-            else None
+            self.view.get_cached(records.METHOD_PREFIX + method_id, records.decode_method) if is_id(method_id) else None
         )
 
     def list_methods(self) -> list[MFAMethod]:
@@ -86,12 +84,12 @@ class MFAStore:
 
     def _require_unused(self, tx: Transaction, method_id: str) -> None:
         for name in tx.list_page(records.ENFORCEMENT_PREFIX):
-            stored = tx.get_checked(records.ENFORCEMENT_PREFIX + name, records.decode_enforcement)
+            stored = tx.get_cached(records.ENFORCEMENT_PREFIX + name, records.decode_enforcement)
             if stored is not None and method_id in stored.mfa_method_ids:
                 raise BadRequest(f"methodID is still used by an enforcement configuration with ID: {stored.id}")
 
     def _read_method(self, tx: Transaction, method_id: str) -> MFAMethod | None:
-        return tx.get_checked(records.METHOD_PREFIX + method_id, records.decode_method) if is_id(method_id) else None
+        return tx.get_cached(records.METHOD_PREFIX + method_id, records.decode_method) if is_id(method_id) else None
 
     def _read_methods(self, tx: Transaction) -> Iterable[MFAMethod]:
         stored = (self._read_method(tx, method_id) for method_id in tx.list_page(records.METHOD_PREFIX))
@@ -101,7 +99,7 @@ class MFAStore:
 
     def get_enforcement(self, name: str) -> Enforcement | None:
         """Return the enforcement with this name, or None."""
-        return self.view.get_checked(records.ENFORCEMENT_PREFIX + encode_name(name), records.decode_enforcement)
+        return self.view.get_cached(records.ENFORCEMENT_PREFIX + encode_name(name), records.decode_enforcement)
 
     def list_enforcements(self) -> list[Enforcement]:
         """Return all enforcements, sorted by name."""
@@ -118,7 +116,7 @@ class MFAStore:
         """
         path = records.ENFORCEMENT_PREFIX + encode_name(name)
         with self.view.transaction() as tx:
-            before = tx.get_checked(path, records.decode_enforcement)
+            before = tx.get_cached(path, records.decode_enforcement)
             updated = build(before or Enforcement(id=random_uuid(), name=name, mfa_method_ids=()))
             if any(self._read_method(tx, method_id) is None for method_id in updated.mfa_method_ids):
                 raise BadRequest("one of the provided method ids doesn't exist")
@@ -187,7 +185,7 @@ class MFAStore:
             _delete_secret_and_attempts(mfa_tx, method_id, source_id)
 
     def _iter_records(self, prefix: str, decode: Callable[[bytes], T]) -> Iterator[T]:
-        stored = (self.view.get_checked(prefix + key, decode) for key in self.view.list_page(prefix))
+        stored = (self.view.get_cached(prefix + key, decode) for key in self.view.list_page(prefix))
         return (record for record in stored if record is not None)
 
 

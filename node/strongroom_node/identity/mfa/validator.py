@@ -157,7 +157,7 @@ class MFAValidator:
         """Add `count` to the failed attempts. Raise FactorRejected if a new attempt comes during the backoff."""
         now = self._store.now()
         with self._store.view.transaction() as tx:
-            attempts = tx.get_checked(path, records.decode_attempts) or MFAAttempts()
+            attempts = tx.get_cached(path, records.decode_attempts) or MFAAttempts()
             if count > 0:
                 _enforce_backoff(attempts, SERVICE_ATTEMPTS_MAX, SERVICE_BACKOFF_SECONDS, now)
             tx.put(path, records.encode(_add_failures(attempts, now, count)))
@@ -173,8 +173,8 @@ async def check_passcode(
     """
     path, now = f"{method.id}/{entity_id}", store.now()
     with store.view.transaction() as tx:
-        secret = tx.get_checked(records.SECRET_PREFIX + path, records.decode_secret)
-        attempts = tx.get_checked(records.ATTEMPTS_PREFIX + path, records.decode_attempts) or MFAAttempts()
+        secret = tx.get_cached(records.SECRET_PREFIX + path, records.decode_secret)
+        attempts = tx.get_cached(records.ATTEMPTS_PREFIX + path, records.decode_attempts) or MFAAttempts()
         if secret is None:
             raise FactorRejected(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
         _enforce_backoff(attempts, settings.max_validation_attempts, secret.period, now)

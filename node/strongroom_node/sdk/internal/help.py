@@ -49,8 +49,8 @@ def _format_path_help(request: Request, path: Path) -> str:
     lines += _format_fields(
         "RESPONSE", {name: path.response_fields[name] for name in path.response_fields if name not in path.captures}
     )
-    if path.bodies:
-        lines += ["", "## BODIES", "", f"    {', '.join(sorted(path.bodies))}"]
+    if path.raw_content_types:
+        lines += ["", "## BODIES", "", f"    {', '.join(sorted(path.raw_content_types))}"]
     if token_requirement := _describe_token_requirement(path):
         lines += ["", "## TOKEN", "", f"    {token_requirement}"]
     operations = [operation.value for operation in _OPERATIONS if path.handler(operation) is not None]

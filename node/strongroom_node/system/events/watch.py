@@ -227,7 +227,7 @@ def _get_path_index(components: Components, acl: ACL, path: str, *, has_budget: 
     operation = Operation.LIST if path.endswith("/") else Operation.READ
     match = None if route is None else route.match(path[len(route.mount.path) :], operation)
     declaration, captures = match or (None, {})
-    if declaration is None or not (declaration.unauthenticated and declaration.record):
+    if declaration is None or not (declaration.unauthenticated and declaration.locate_record):
         if canonicalizer is not None and acl.list_acls_slow_to_compile(canonicalizer):
             raise PolicyNotCompiled
         path_acl, canonical_path = (

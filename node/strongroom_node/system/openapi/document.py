@@ -285,7 +285,7 @@ def _describe_operation(
         )
         media_type = "application/merge-patch+json" if operation is Operation.PATCH else "application/json"
         content = {media_type: {"schema": {"$ref": f"#/components/schemas/{body_name}"}}}
-        content |= {name: {"schema": {"type": "string", "format": "binary"}} for name in sorted(path.bodies)}
+        content |= {name: {"schema": {"type": "string", "format": "binary"}} for name in sorted(path.raw_content_types)}
         description["requestBody"] = {"content": content}
     return description
 

@@ -128,7 +128,7 @@ def _declare_path(
         list=_create_handler(endpoint, "LIST"),
         scan=_create_handler(endpoint, "SCAN"),
         unauthenticated=is_unauthenticated,
-        arbitrary=True,
+        accepts_any_fields=True,
         unaudited_fields=SECRET_FIELDS,
         where=Where.ACTIVE,
         on_secondary=on_secondary,

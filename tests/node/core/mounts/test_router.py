@@ -42,7 +42,7 @@ async def test_request_that_will_write_is_routed_to_the_active_node(node):
 
 def test_path_with_a_writes_predicate_is_rejected_unless_any_node_may_handle_it():
     with pytest.raises(ValueError, match=r"must declare `where=Where\.ANY`"):
-        Path("creds/{role}", writes=lambda _engine, _names: True)
+        Path("creds/{role}", predict_write=lambda _engine, _names: True)
 
 
 async def test_disabled_mount_has_no_route_after_its_path_is_reused(node):

@@ -47,7 +47,7 @@ class LoadedNamedKey:
 
 def find_named_key(engine: IdentityEngine, name: str) -> LoadedNamedKey | None:
     """Return a named key, or None if it does not exist."""
-    return engine.store.oidc.get_checked(KEYS.prefix + name, LoadedNamedKey)
+    return engine.store.oidc.get_cached(KEYS.prefix + name, LoadedNamedKey)
 
 
 def require_named_key(engine: IdentityEngine, name: str) -> LoadedNamedKey:

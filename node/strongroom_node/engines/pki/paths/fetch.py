@@ -111,7 +111,7 @@ async def read_certificate(engine: PKIEngine, request: Request) -> Response | No
     certificate = ParsedCertificate(parse_pem_blocks(pem)[0].der)
     details: dict[str, Any] = _describe_authority_key_id(certificate)
     serial = format_serial_key(parse_serial(request.fields["serial"]) or 0)
-    if (revocation := engine.view.get_checked(REVOKED_PREFIX + serial, records.decode_revocation)) is not None:
+    if (revocation := engine.view.get_cached(REVOKED_PREFIX + serial, records.decode_revocation)) is not None:
         details |= {**describe_revocation(revocation), "issuer_id": revocation.issuer}
     return _build_json_response(pem, **details)
 
@@ -187,7 +187,7 @@ def _build_paths() -> Iterable[Path]:
             fields=fields,
             read=handler,
             unauthenticated=True,
-            record=watched_keys,
+            locate_record=watched_keys,
             response_fields=responses.STORED_CERTIFICATE,
             help=help_text,
         )

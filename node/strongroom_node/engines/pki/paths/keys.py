@@ -46,7 +46,7 @@ _UNUSED_FIELDS_BY_KEY_SOURCE: Final = {
 def resolve_key(engine: PKIEngine, reference: str) -> tuple[str, LoadedKey]:
     """Resolve `default`, an ID or a name, and return the key's ID and the key. Raises BadRequest."""
     key_id = engine.get_key_directory().find(reference)
-    key = None if key_id is None else engine.view.get_checked(KEY_PREFIX + key_id, LoadedKey)
+    key = None if key_id is None else engine.view.get_cached(KEY_PREFIX + key_id, LoadedKey)
     if key_id is None or key is None:
         raise BadRequest(f"unable to find PKI key for reference: {reference[:64]}")
     return key_id, key

@@ -105,7 +105,7 @@ async def _build_status_response(
 ) -> Response:
     config = engine.get_crl_config()
     now = engine.now()
-    revocation = engine.view.get_checked(
+    revocation = engine.view.get_cached(
         REVOKED_PREFIX + format_serial_key(ocsp_request.serial_number), records.decode_revocation
     )
     if revocation is not None and revocation.ca_id != issuer.ca_id:
@@ -192,7 +192,7 @@ PATHS = (
             pattern,
             update=handle_post,
             unauthenticated=True,
-            bodies=frozenset({REQUEST_CONTENT_TYPE}),
+            raw_content_types=frozenset({REQUEST_CONTENT_TYPE}),
             where=Where.ANY,
             help="Respond to an OCSP request.",
         )
@@ -204,7 +204,7 @@ PATHS = (
             fields={"req": Text("The request in base64.")},
             read=handle_get,
             unauthenticated=True,
-            verbatim=True,
+            allows_empty_segments=True,
             help="Respond to an OCSP request in the URL.",
         )
         for pattern in ("ocsp/{req+}", "unified-ocsp/{req+}")

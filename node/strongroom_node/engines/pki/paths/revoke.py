@@ -169,7 +169,7 @@ def _revoke_with_parent(tx: Transaction, issuer: LoadedIssuer, now: int) -> tupl
         return "", ["The CA that signed this issuer is not in this mount: revoke the certificate at that CA too."]
     parent_id, serial = issuer.stored.chain[1], issuer.certificate.serial_number
     ca_id = load_issuer(tx, parent_id).ca_id
-    existing_revocation = tx.get_checked(REVOKED_PREFIX + format_serial_key(serial), records.decode_revocation)
+    existing_revocation = tx.get_cached(REVOKED_PREFIX + format_serial_key(serial), records.decode_revocation)
     if existing_revocation is None:
         record_revocation(
             tx, serial, RevocationRecord(ca_id=ca_id, time=now, not_after=issuer.not_after, issuer=parent_id)

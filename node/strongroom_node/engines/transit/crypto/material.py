@@ -1,6 +1,6 @@
 """The material of a key version: its stored form, and the objects that use it.
 
-The objects that `versions.load_version` returns are cached between requests (`view.get_checked`), together with their
+The objects that `versions.load_version` returns are cached between requests (`view.get_cached`), together with their
 ciphers and loaded keys. None of them shows key material in its `repr`.
 """
 

@@ -265,7 +265,7 @@ async def test_no_store_issuance_opens_no_transaction(ca_mount, role):
         raise AssertionError("a transaction was opened")
 
     ca_mount.engine.view = type(
-        "View", (), {"get_checked": ca_mount.view.get_checked, "transaction": staticmethod(standby)}
+        "View", (), {"get_cached": ca_mount.view.get_cached, "transaction": staticmethod(standby)}
     )()
     assert await ca_mount.body("update", "issue/r", {"common_name": "a.example.com"})
 

@@ -143,7 +143,7 @@ def _convert_issuer(source_chains: dict[str, set[bytes]], item: Item, issuer_id:
     fields.ignore("serial_number", "revocation_time_utc")
     certificate = _parse_certificate(fields.text("certificate"))
     key_id = fields.text("key_id")
-    key = item.tx.get_checked(KEY_PREFIX + key_id, LoadedKey) if key_id else None
+    key = item.tx.get_cached(KEY_PREFIX + key_id, LoadedKey) if key_id else None
     if key_id and (key is None or key.stored.public != encode_public_der(certificate.public_key())):
         item.report_change("it cannot sign, because its key is not carried over")
         key_id = ""
