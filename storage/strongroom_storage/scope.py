@@ -74,4 +74,4 @@ class PrefixScope:
 
     def mark_changed(self, tx: "Transaction", name: str) -> None:
         """Start a new generation of a class of records when the transaction is applied."""
-        tx.at(self.view(CHANGE_MARKER_PREFIX)).put(name, b"")
+        tx.for_view(self.view(CHANGE_MARKER_PREFIX)).put(name, b"")

@@ -147,7 +147,7 @@ class Transaction:
         """List keys like `StorageView.walk`, including unapplied writes."""
         return listing.walk(self._create_seeker(), *listing.encode_page_start(self._prefix, path, after), limit)
 
-    def unapplied(self, folder: str) -> list[str]:
+    def list_unapplied_keys(self, folder: str) -> list[str]:
         """Return the keys under a prefix that this transaction or one in flight has written or deleted."""
         self._require_open()
         prefix, _ = listing.encode_page_start(self._prefix, folder, "")
@@ -185,7 +185,7 @@ class Transaction:
             self._write(directory + key, None)
         return len(keys)
 
-    def at(self, other: "StorageView") -> "Transaction":
+    def for_view(self, other: "StorageView") -> "Transaction":
         """Return this transaction scoped to another view, so that one commit can span several views."""
         self._require_open()
         return Transaction(self._barrier, other.prefix, self._state)
@@ -222,4 +222,6 @@ class Transaction:
             raise TransactionClosed("a transaction can be used only inside its with block")
 
 
-add_deprecated_aliases(Transaction, get_checked="get_cached", put_checked="put_cached")
+add_deprecated_aliases(
+    Transaction, get_checked="get_cached", put_checked="put_cached", at="for_view", unapplied="list_unapplied_keys"
+)

@@ -138,7 +138,7 @@ class StorageView:
         """
         return self._barrier.is_format_readable(number)
 
-    def table(
+    def load_records(
         self, folder: str, decode: Callable[[bytes], T], known: Mapping[str, DecodedRecord[T]]
     ) -> dict[str, DecodedRecord[T]]:
         """Decode every value at any depth under a prefix, for tables that are held entirely in memory.
@@ -158,7 +158,7 @@ class StorageView:
     def list_changes(self, folder: str, before: PrefixState | None) -> tuple[list[str], PrefixState]:
         """Return the keys under a prefix that were written or deleted since `before`, and the current state.
 
-        This takes half as long as `table`, and lets the caller update what it derived instead of rebuilding it.
+        This takes half as long as `load_records`, and lets the caller update what it derived instead of rebuilding it.
         """
         self._barrier.require_unsealed()
         start = listing.encode_page_start(self.prefix, folder, "")[0]
@@ -177,7 +177,7 @@ class StorageView:
         self._barrier.require_unsealed()
         return listing.count(self._backend.scan_keys, listing.encode_page_start(self.prefix, folder, "")[0])
 
-    def within(self, path: str) -> "StorageView":
+    def sub_view(self, path: str) -> "StorageView":
         """Return a nested view. `path` must end with a slash."""
         return StorageView(self._barrier, self.prefix + path)
 
@@ -193,4 +193,11 @@ class StorageView:
         return f"<StorageView {self.prefix}>"
 
 
-add_deprecated_aliases(StorageView, all_read="is_format_readable", forget="evict", get_checked="get_cached")
+add_deprecated_aliases(
+    StorageView,
+    all_read="is_format_readable",
+    forget="evict",
+    get_checked="get_cached",
+    table="load_records",
+    within="sub_view",
+)

@@ -191,14 +191,16 @@ class Node(TokenHarness):
 
     async def create_account(self, owner, system, ttl):
         user = f"u{next(self.world.numbers)}"
-        intent = self.intend(owner, system=system, pending_creation=PENDING_CREATION, ttl=ttl, internal={"user": user})
+        intent = self.prepare_intent(
+            owner, system=system, pending_creation=PENDING_CREATION, ttl=ttl, internal={"user": user}
+        )
         await intent.begin()
         self.world.intents.append(intent.lease_id)
         await self.call(self.world.yield_loop, 1)
         since = self.clock()
         await intent.check()
         await self.call(self.world.systems[system].create_account, user, intent.lease_id, intent.expire_time, since)
-        response = await intent.settle({"user": user})
+        response = await intent.issue_lease({"user": user})
         if intent.lease_id not in self.world.revoked:
             assert self.world.systems[system].accounts[user] == response.secret.lease_id
             self.world.expiry_by_lease[intent.lease_id] = intent.expire_time

@@ -66,7 +66,7 @@ async def test_every_tenant_write_hook_runs_when_a_tenant_key_is_deleted_before_
     barrier.add_tenant_write_hook(lambda _tx: calls.append(1))
     barrier.add_tenant_write_hook(lambda _tx: calls.append(2))
     with barrier.root_view.transaction() as tx:
-        tx.at(barrier.view("ns/a/")).delete("x")
+        tx.for_view(barrier.view("ns/a/")).delete("x")
         tx.put("x", b"")
     await tx.commit()
     assert calls == [1, 2]

@@ -123,7 +123,7 @@ async def test_transaction_reads_its_own_writes_and_writes_in_flight(vault: Any)
 async def test_transaction_spans_views_in_one_commit(vault: Any) -> None:
     with vault.barrier.view("core/mounts/").transaction() as tx:
         tx.put("u", b"1")
-        other = tx.at(vault.barrier.view("logical/u/"))
+        other = tx.for_view(vault.barrier.view("logical/u/"))
         other.put("config", b"2")
         assert other.list_page() == ["config"]
     index = await tx.commit()
@@ -154,7 +154,7 @@ async def test_read_only_transaction_commits_immediately(vault: Any) -> None:
 async def test_transaction_cannot_be_used_outside_its_block(vault: Any) -> None:
     view = vault.barrier.view("m/")
     tx = view.transaction()
-    for attempt in (lambda: tx.get("k"), lambda: tx.put("k", b""), tx.walk, lambda: tx.at(view)):
+    for attempt in (lambda: tx.get("k"), lambda: tx.put("k", b""), tx.walk, lambda: tx.for_view(view)):
         with pytest.raises(TransactionClosed):
             attempt()
     with tx:

@@ -35,8 +35,8 @@ async def test_prefix_must_end_with_a_slash(vault: Any) -> None:
     with pytest.raises(ValueError, match="slash"):
         vault.barrier.view("logical")
     with pytest.raises(ValueError, match="slash"):
-        vault.barrier.view("logical/").within("a")
-    assert vault.barrier.view("logical/").within("a/").prefix == "logical/a/"
+        vault.barrier.view("logical/").sub_view("a")
+    assert vault.barrier.view("logical/").sub_view("a/").prefix == "logical/a/"
 
 
 async def test_reserved_keys_are_inaccessible(vault: Any) -> None:
@@ -182,18 +182,18 @@ async def test_table_decodes_only_changed_records(vault: Any) -> None:
     for number in range(300):
         await put(view, f"t/{number:03}", b"v")
     await put(view, "u", b"beside")
-    before = view.table("t/", decode, {})
+    before = view.load_records("t/", decode, {})
     assert list(before) == view.walk("t/")
     assert (view.count("t/"), view.count("none/"), view.count("")) == (300, 0, 301)
     await put(view, "t/007", b"w")
     await put(view, "t/008", None)
     decoded.clear()
-    after = view.table("t/", decode, before)
+    after = view.load_records("t/", decode, before)
     assert decoded == [b"w"]
     assert {key for key in before.keys() | after.keys() if before.get(key) != after.get(key)} == {"007", "008"}
     assert after["007"] == (0, view.index_of("t/007"), "w")
     vault.barrier.on_store_replaced()  # the same index may now belong to a different record
-    assert len(view.table("t/", decode, after)) == len(decoded) - 1 == 299
+    assert len(view.load_records("t/", decode, after)) == len(decoded) - 1 == 299
 
 
 async def test_transaction_lists_the_keys_of_writes_that_are_not_applied_yet(vault: Any) -> None:
@@ -206,10 +206,10 @@ async def test_transaction_lists_the_keys_of_writes_that_are_not_applied_yet(vau
     with view.transaction() as second:
         second.put("t/c", b"v")
         second.put("u", b"v")
-        assert second.unapplied("t/") == ["a", "b", "c"]
+        assert second.list_unapplied_keys("t/") == ["a", "b", "c"]
     vault.log.release()
     with view.transaction() as third:
-        assert third.unapplied("t/") == []
+        assert third.list_unapplied_keys("t/") == []
 
 
 async def test_size_of_returns_the_plaintext_length(vault: Any) -> None:
@@ -250,11 +250,11 @@ async def test_view_detects_a_record_that_a_restore_changed_even_if_its_index_is
     await vault.put("t/k", b"restored")
     restored = vault.records()
     await vault.put("t/k", b"current")
-    table = view.table("t/", bytes, {})
+    table = view.load_records("t/", bytes, {})
     _, state = view.list_changes("t/", None)
     vault.replace_records({**restored, b"t/k": vault.backend.get(b"t/k")[:8] + restored[b"t/k"][8:]})
     vault.barrier.on_store_replaced()
-    assert view.table("t/", bytes, table)["k"].value == b"restored"
+    assert view.load_records("t/", bytes, table)["k"].value == b"restored"
     assert view.list_changes("t/", state)[0] == ["k"]
 
 

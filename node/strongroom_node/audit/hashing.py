@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.sdk.parsing.byte_count import count
+from strongroom_node.sdk.parsing.byte_count import count_byte_up_to
 from strongroom_storage.crypto.entropy import random_bytes
 
 PREFIX: Final = "hmac-sha256:"
@@ -126,7 +126,7 @@ def _count_values(value: Any, count_raw: Callable[[msgspec.Raw], int]) -> int:
 
 
 def _count_commas(raw: msgspec.Raw) -> int:
-    return count(bytes(raw), b",", VALUES_MAX + 1)
+    return count_byte_up_to(bytes(raw), b",", VALUES_MAX + 1)
 
 
 def is_timestamp(value: str) -> bool:

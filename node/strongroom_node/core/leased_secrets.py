@@ -83,7 +83,7 @@ class LeasedSecrets:
             for lease in leases:
                 _log.warning("lease deleted without revocation, its mount does not exist", lease_id=lease.id)
         elif handler.secret_type.drop is not None:
-            engine_tx = tx.at(handler.route.engine.view)
+            engine_tx = tx.for_view(handler.route.engine.view)
             for lease in leases:
                 handler.secret_type.drop(engine_tx, lease.internal)
 

@@ -40,7 +40,7 @@ class ClusterSettings:
 
     def put_in_transaction(self, tx: Transaction, name: str, value: dict[str, Any]) -> None:
         """Replace the named map in the caller's transaction."""
-        tx.at(self._view).put(name, pack(value))
+        tx.for_view(self._view).put(name, pack(value))
 
     async def set(self, name: str, key: str, value: Any) -> None:
         """Set one key of the named map, matching existing keys case-insensitively. None deletes the key."""

@@ -29,7 +29,7 @@ async def back_up_tasks(components: Components, mount: Mount) -> None:
     while keys := tasks.walk("", after, PAGE_SIZE):
         with backup.transaction() as tx:
             for key in keys:
-                if (encoded := tx.at(tasks).get(key)) is not None:
+                if (encoded := tx.for_view(tasks).get(key)) is not None:
                     tx.put(key, encoded)
         await tx.commit()
         after = keys[-1]
@@ -45,7 +45,7 @@ async def restore_tasks(components: Components, mount: Mount) -> None:
             for key in keys:
                 task_key = f"{mount.accessor}/{key}"
                 encoded = tx.get(key)
-                if encoded is not None and tx.at(tasks.view).get("task/" + task_key) is None:
+                if encoded is not None and tx.for_view(tasks.view).get("task/" + task_key) is None:
                     tasks.put(tx, task_key, decode_task(encoded))
         await tx.commit()
         after = keys[-1]

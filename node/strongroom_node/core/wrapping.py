@@ -162,7 +162,7 @@ class ResponseWrapper:
 
     def _store_response(self, tx: Transaction, record: WrapRecord, body: bytes) -> tuple[WrapInfo, TokenEntry]:
         info, entry = self.create_token_in_transaction(tx, record, RESPONSE_WRAPPING_POLICY)
-        tx.at(self._cubbyholes).put(f"{entry.key}/response", msgspec.json.encode(_StoredResponse(body.decode())))
+        tx.for_view(self._cubbyholes).put(f"{entry.key}/response", msgspec.json.encode(_StoredResponse(body.decode())))
         return info, entry
 
     def create_token_in_transaction(
@@ -179,7 +179,7 @@ class ResponseWrapper:
             explicit_max_ttl=record.creation_ttl,
         )
         token, entry = self._tokens.create_in_transaction(tx, draft)
-        tx.at(self._cubbyholes).put(f"{entry.key}/wrapinfo", msgspec.json.encode(record))
+        tx.for_view(self._cubbyholes).put(f"{entry.key}/wrapinfo", msgspec.json.encode(record))
         return _build_wrap_info(token, entry, record), entry
 
     # --- unwrapping
@@ -248,7 +248,7 @@ class ResponseWrapper:
             raise BadRequest(INVALID_TOKEN)
         if entry.policies != (RESPONSE_WRAPPING_POLICY,):
             raise BadRequest("the token of a request that needs approval cannot be rewrapped")
-        cubbyhole_tx = tx.at(self._cubbyholes)
+        cubbyhole_tx = tx.for_view(self._cubbyholes)
         stored_response = cubbyhole_tx.get(f"{entry.key}/response")
         record = cubbyhole_tx.get(f"{entry.key}/wrapinfo")
         if stored_response is None or record is None:

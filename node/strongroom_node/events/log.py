@@ -100,10 +100,10 @@ class EventLog:
         """Add an event to a transaction on any view, unless recording is off."""
         if not self.may_be_recording:
             return
-        tx = tx.at(self.view)
+        tx = tx.for_view(self.view)
         head = tx.get(_HEAD)
         if head is None:
-            self.may_be_recording = bool(tx.unapplied(""))  # an in-flight `stop_recording` may still fail
+            self.may_be_recording = bool(tx.list_unapplied_keys(""))  # an in-flight `stop_recording` may still fail
             return
         event_id = generate_event_id(parse_sequence(head.decode()) + 1)
         details = (dict(metadata), plugin, tuple(entity_ids), note)

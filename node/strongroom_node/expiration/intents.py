@@ -1,8 +1,8 @@
-"""Intents in the lease store: a lease is computed and stored before its secret is created, and settled afterwards.
+"""Intents in the lease store: a lease is computed and stored before its secret is created, and issued afterwards.
 
 An intent is a lease with `intent` set, stored under the future lease's key. It is therefore revoked like any lease:
-when it is due, when its token is revoked, or when its mount is disabled. To *settle* an intent is to replace it with
-the final lease. A revocation first *claims* the intent, after which it can no longer be settled.
+when it is due, when its token is revoked, or when its mount is disabled. `issue_lease` replaces the intent with
+the final lease. A revocation first *claims* the intent, after which `issue_lease` fails.
 """
 
 from collections.abc import Awaitable, Callable
@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from strongroom_node.expiration.owners import GUEST_ORIGIN, get_token_origin
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.lease_index.lease import Lease, PendingCreation, encode_lease, generate_lease_id
+from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.errors import BadRequest, Internal, PermissionDenied, Unavailable
 from strongroom_node.sdk.intents import DUE_SECONDS, Write
 from strongroom_node.sdk.request import Request
@@ -104,7 +105,7 @@ class IntentStore:
         self._scope = scope
         self._now = now
 
-    def intend(
+    def prepare_intent(
         self,
         request: Request,
         secret: Secret,
@@ -117,7 +118,7 @@ class IntentStore:
         """Prepare the lease of a requested secret; see `sdk/intents.py`. `limits` are the mount's.
 
         `system` identifies the external system in which the secret is created.
-        `require_live_mount` raises if the mount is being disabled or moved. An unsettled intent is revoked after
+        `require_live_mount` raises if the mount is being disabled or moved. A leftover intent is revoked after
         `due_seconds`. Raises PermissionDenied or BadRequest for a token that cannot own a lease.
         """
         lease, warnings = compute_lease(request, secret, limits, self._now())
@@ -138,6 +139,7 @@ class IntentStore:
         )
 
 
+@renamed_members(settle="issue_lease")
 class LeaseIntent:
     """Implements `sdk.intents.Intent` over the lease store."""
 
@@ -208,7 +210,7 @@ class LeaseIntent:
             self._lease = replace(self._lease, ttl=ttl, expire_time=expire_time, due=expire_time)
             self._warnings.append(f"TTL is capped at {ttl:.0f} s, because {reason}")
 
-    async def settle(self, data: dict[str, Any], write: Write | None = None) -> Response:
+    async def issue_lease(self, data: dict[str, Any], write: Write | None = None) -> Response:
         """Store the lease, replacing the intent if there is one."""
         secret = self._secret
         await self._store_lease(replace(self._lease, internal=dict(secret.internal)), write)
@@ -241,4 +243,4 @@ class LeaseIntent:
 
     def _write_engine_records(self, tx: Transaction, write: Write | None) -> None:
         if write is not None:
-            write(tx.at(self._engine_view))
+            write(tx.for_view(self._engine_view))

@@ -147,7 +147,7 @@ class LeaseRevoker:
     async def _claim_leases(
         self, candidates: Sequence[Lease], old_leases: dict[str, Lease], *, unchanged_only: bool
     ) -> list[Lease]:
-        """Claim the leases and return their current versions. Afterwards, no intent among them can be settled.
+        """Claim the leases and return their current versions. Afterwards, no intent among them can become a lease.
 
         Leases that are due later are rescheduled to `UNFINISHED_RETRY_SECONDS` from now, in case this node stops.
         `old_leases` receives their previous versions.

@@ -78,7 +78,7 @@ class TaskStore:
 
     def put(self, tx: Transaction, key: str, task: Task | None) -> None:
         """Store or replace a task. None deletes it."""
-        task_tx = tx.at(self.view)
+        task_tx = tx.for_view(self.view)
         old_record = task_tx.get("task/" + key)
         if old_record is not None:
             task_tx.delete(f"{TASK_DUE_INDEX}/{build_due_key(decode_task(old_record).at, key)}")
@@ -130,7 +130,7 @@ class TaskRunner:
 
     def find_next_due(self, tx: Transaction) -> float:
         """Return when the first task may start, including uncommitted writes; infinity if there is none."""
-        first_keys = tx.at(self._tasks.view).walk(TASK_DUE_INDEX, limit=1)
+        first_keys = tx.for_view(self._tasks.view).walk(TASK_DUE_INDEX, limit=1)
         earliest_start = self._now() + HOLD_RECHECK_SECONDS if self._is_on_hold() else self._find_failover_delay_end()
         return max(earliest_start, parse_due_key(first_keys[0])[0]) if first_keys else math.inf
 
@@ -144,7 +144,7 @@ class TaskRunner:
         if delay_end := self._find_failover_delay_end():
             return delay_end
         with self._tasks.view.transaction() as tx:
-            has_unapplied_writes = bool(tx.unapplied(TASK_DUE_INDEX))
+            has_unapplied_writes = bool(tx.list_unapplied_keys(TASK_DUE_INDEX))
         next_due_time = await self._start_committed_due_tasks()
         # The worker is not notified when those writes are applied, so it must check again immediately.
         return self._now() if has_unapplied_writes else next_due_time

@@ -120,8 +120,10 @@ class ExpirationWorker:
 
     def find_next_due(self, tx: Transaction, *, with_tasks: bool = True) -> float:
         """Return the next due time of any work, including uncommitted writes; infinity for never."""
-        first_keys = tx.at(self._index.view).walk("due", limit=1)
-        has_held_leases = self._leases.secrets.is_on_hold() and tx.at(self._index.view).walk(POSTPONED_INDEX, limit=1)
+        first_keys = tx.for_view(self._index.view).walk("due", limit=1)
+        has_held_leases = self._leases.secrets.is_on_hold() and tx.for_view(self._index.view).walk(
+            POSTPONED_INDEX, limit=1
+        )
         return min(
             self._now() + HOLD_RECHECK_SECONDS if has_held_leases else math.inf,
             parse_due_key(first_keys[0])[0] if first_keys else math.inf,

@@ -15,7 +15,7 @@ from strongroom_node.external_keys.provider import (
     translate_client_errors,
 )
 from strongroom_node.external_keys.signatures import build_signing_input, verify_signature
-from strongroom_node.sdk.connections import Connection
+from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable, UpstreamFailed
 from strongroom_node.sdk.external_keys import ExternalKeyReplaced, ExternalPublicKey, SignatureScheme
 from strongroom_node.sdk.system import SystemView
@@ -39,14 +39,14 @@ class KeyBackend:
         provider: Provider,
         client: KeyClient,
         system: SystemView,
-        get_connection: Callable[[], Connection],
+        get_health_tracker: Callable[[], HealthTracker],
     ) -> None:
-        """Wrap a client. `get_connection` returns the current health tracker of the configuration."""
+        """Wrap a client. `get_health_tracker` returns the current health tracker of the configuration."""
         self._name = name
         self._provider = provider
         self._client = client
         self._system = system
-        self._get_connection = get_connection
+        self._get_health_tracker = get_health_tracker
         self._slots = asyncio.Semaphore(provider.concurrent_calls_max)
 
     async def fetch_public_key(self, raw_settings: dict[str, Any]) -> ExternalPublicKey | None:
@@ -101,16 +101,16 @@ class KeyBackend:
 
     @asynccontextmanager
     async def _call(self, operation: str) -> AsyncIterator[None]:
-        connection = self._get_connection()
-        connection.require()
-        with connection.track_waiting():
+        health_tracker = self._get_health_tracker()
+        health_tracker.require_reachable()
+        with health_tracker.track_waiting():
             try:
                 async with asyncio.timeout(QUEUE_TIMEOUT_SECONDS):
                     await self._slots.acquire()
             except TimeoutError:
                 raise Unavailable(self._format_error("too many concurrent requests; timed out in the queue")) from None
         try:
-            with connection.track_call(operation), translate_client_errors():
+            with health_tracker.track_call(operation), translate_client_errors():
                 async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                     yield
         except (BadRequest, SystemRejected, UpstreamFailed) as error:

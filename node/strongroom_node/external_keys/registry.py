@@ -4,7 +4,7 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final
 
-from strongroom_node.sdk.concurrency.loading import load
+from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.errors import BadRequest
 
 if TYPE_CHECKING:
@@ -25,6 +25,6 @@ async def load_provider(name: str) -> "Provider":
         raise BadRequest(f"unknown plugin: {name[:64]}; available: {', '.join(BUILTIN)}")
     if name == "pkcs11" and find_spec("pkcs11") is None:
         raise BadRequest('python-pkcs11 is missing: install the optional dependency group "pkcs11"')
-    await load(BUILTIN[name])
+    await import_in_thread(BUILTIN[name])
     provider: Provider = import_module(BUILTIN[name]).PROVIDER
     return provider

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 from strongroom_node.external_keys.records import CONFIGS, KEYS, PREFIX, KeyMapping, ProviderConfig, parse_reference
 from strongroom_node.external_keys.registry import load_provider
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
-from strongroom_node.sdk.concurrency.loading import load
-from strongroom_node.sdk.connections import Connection
+from strongroom_node.sdk.concurrency.loading import import_in_thread
+from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.system import SystemView
@@ -30,13 +30,13 @@ class ExternalKeyService:
         self,
         view: StorageView,
         pkcs11_libraries: Mapping[str, str],
-        get_connection: Callable[[str], Connection],
+        get_health_tracker: Callable[[str], HealthTracker],
         close_tasks: BackgroundTasks,
     ) -> None:
-        """Set up the service without reading anything. `get_connection` returns a health tracker by its name."""
+        """Set up the service without reading anything. `get_health_tracker` returns a health tracker by its name."""
         self.view = view
         self._pkcs11_libraries = pkcs11_libraries
-        self._get_connection = get_connection
+        self._get_health_tracker = get_health_tracker
         self._close_tasks = close_tasks
         self._backends: dict[str, tuple[tuple[int, ProviderConfig], KeyBackend]] = {}
 
@@ -47,7 +47,7 @@ class ExternalKeyService:
     async def create_client(self, config: ProviderConfig, system: SystemView) -> "KeyClient":
         """Create a client that the caller must close. Raises BadRequest for an invalid configuration."""
         provider = await load_provider(config.plugin)
-        await load(_BACKEND_MODULE)
+        await import_in_thread(_BACKEND_MODULE)
         from strongroom_node.external_keys.backend import create_client  # noqa: PLC0415 -- loaded by now
         from strongroom_node.external_keys.provider import ProviderContext  # noqa: PLC0415 -- loaded by now
 
@@ -66,7 +66,7 @@ class ExternalKeyService:
                 client = await self.create_client(config, system)
             except BadRequest as error:
                 # The configuration was valid on the node that stored it, so this node lacks something, like a library.
-                with self._get_connection(PREFIX + name).track_call("login"):
+                with self._get_health_tracker(PREFIX + name).track_call("login"):
                     raise SystemRejected(f'the HSM or KMS "{PREFIX}{name}": {error.messages[0]}') from None
             from strongroom_node.external_keys.backend import KeyBackend  # noqa: PLC0415 -- loaded by now
 
@@ -74,8 +74,8 @@ class ExternalKeyService:
             # caller has created the backend, this client needs no closing, because it has not connected yet.
             if name not in self._backends or self._backends[name][0] != version:
                 self.close_backend(name)
-                get_connection = partial(self._get_connection, PREFIX + name)
-                self._backends[name] = version, KeyBackend(PREFIX + name, provider, client, system, get_connection)
+                get_health_tracker = partial(self._get_health_tracker, PREFIX + name)
+                self._backends[name] = version, KeyBackend(PREFIX + name, provider, client, system, get_health_tracker)
         return self._backends[name][1]
 
     async def probe(self, name: str, system: SystemView) -> None:

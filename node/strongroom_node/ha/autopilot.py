@@ -146,7 +146,7 @@ class Autopilot:
 
 def put_autopilot_config(tx: Transaction, barrier: Barrier, config: AutopilotConfig) -> None:
     """Store a valid configuration in the caller's transaction, for a cluster that does not run yet."""
-    tx.at(barrier.view(_PREFIX)).put(_CONFIG_KEY, msgpack.encode(config))
+    tx.for_view(barrier.view(_PREFIX)).put(_CONFIG_KEY, msgpack.encode(config))
 
 
 def _decode_config(packed: bytes) -> AutopilotConfig:

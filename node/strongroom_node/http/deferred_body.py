@@ -15,6 +15,7 @@ from strongroom_node.http.fields import (
 from strongroom_node.http.json_limits import UNAUTHENTICATED_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits
 from strongroom_node.http.wire.body import BODY_TOO_LARGE
+from strongroom_node.sdk.deprecation import renamed_members, renamed_method
 from strongroom_node.sdk.errors import BadRequest, RequestError, RequestTooLarge
 from strongroom_node.sdk.request import is_object
 
@@ -22,11 +23,11 @@ FORWARDED_BODY_LIMITS: Final = JSONLimits(depth=1000, strings=0, entries=0)
 """Relaxed JSON limits for a forwarded body, which the sender has already checked against its listener's limits."""
 
 
+@renamed_method("is_one_of", "has_media_type", is_known="is_authenticated")
+@renamed_method("read", "decode", is_known="is_authenticated")
+@renamed_members(pass_on="read_forwarded_fields")
 class DeferredBody:
-    """Decodes a request's body once the request's token has been checked.
-
-    In all methods, `is_known` means that the caller is authenticated.
-    """
+    """Decodes a request's body once the request's token has been checked."""
 
     __slots__ = ("_body", "_content_type", "_limits")
 
@@ -35,24 +36,24 @@ class DeferredBody:
         self._content_type = content_type
         self._limits = limits
 
-    def is_one_of(self, media_types: frozenset[str], *, is_known: bool) -> bool:
+    def has_media_type(self, media_types: frozenset[str], *, is_authenticated: bool) -> bool:
         """Return whether the body has one of `media_types`.
 
         Raises RequestTooLarge for a large, unauthenticated body.
         """
         if self._content_type.partition(";")[0].strip().lower() not in media_types:
             return False
-        if not is_known and len(self._body) > UNAUTHENTICATED_BYTES_MAX:
+        if not is_authenticated and len(self._body) > UNAUTHENTICATED_BYTES_MAX:
             raise RequestTooLarge(BODY_TOO_LARGE)
         return True
 
-    async def read(self, *, is_known: bool) -> dict[str, Any]:
+    async def decode(self, *, is_authenticated: bool) -> dict[str, Any]:
         """Decode the body. An unauthenticated body must be small. Raises BadRequest or RequestTooLarge."""
-        decoded = decode_short_object(self._body, self._limits) if is_known else None
+        decoded = decode_short_object(self._body, self._limits) if is_authenticated else None
         if decoded is not None:
             return decoded
         try:
-            if not is_known:
+            if not is_authenticated:
                 return decode_unauthenticated_body(self._body, self._content_type)
             await self._check_limits()
             return decode_checked_body(self._body, self._content_type)

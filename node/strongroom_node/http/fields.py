@@ -20,7 +20,7 @@ from strongroom_node.http.json_limits import (
 )
 from strongroom_node.http.settings import JSONLimits
 from strongroom_node.http.wire.body import BODY_TOO_LARGE
-from strongroom_node.sdk.parsing.byte_count import count
+from strongroom_node.sdk.parsing.byte_count import count_byte_up_to
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.request import is_object
 
@@ -102,7 +102,7 @@ def decode_short_object(body: bytes, limits: JSONLimits) -> dict[str, Any] | Non
 
 
 def _may_exceed_depth(body: bytes, depth_max: int) -> bool:
-    return count(body, b"{", depth_max + 1) + count(body, b"[", depth_max + 1) > depth_max
+    return count_byte_up_to(body, b"{", depth_max + 1) + count_byte_up_to(body, b"[", depth_max + 1) > depth_max
 
 
 def _read_object(body: bytes, decode: Any) -> dict[str, Any]:

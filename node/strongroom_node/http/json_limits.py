@@ -9,7 +9,7 @@ from itertools import accumulate
 from typing import Final
 
 from strongroom_node.http.settings import JSONLimits
-from strongroom_node.sdk.parsing.byte_count import count
+from strongroom_node.sdk.parsing.byte_count import count_byte_up_to
 
 ESCAPES_MAX: Final = 2_000_000
 """Limit on the escapes in one body. Decoding them is one uninterruptible call that takes up to 25 ns for each.
@@ -61,12 +61,12 @@ def check_json_limits(body: bytes, limits: JSONLimits) -> Iterator[None]:
     """
     containers = quotes = commas = escapes = long_numbers = 0
     for chunk in _split_into_chunks(body, _COUNT_CHUNK_BYTES):
-        containers += count(chunk, b"[", limits.depth + 1) + count(chunk, b"{", limits.depth + 1)
-        quotes += count(chunk, b'"', 2 * limits.strings + 1)
-        commas += count(chunk, b",", limits.entries + 1)
+        containers += count_byte_up_to(chunk, b"[", limits.depth + 1) + count_byte_up_to(chunk, b"{", limits.depth + 1)
+        quotes += count_byte_up_to(chunk, b'"', 2 * limits.strings + 1)
+        commas += count_byte_up_to(chunk, b",", limits.entries + 1)
         long_numbers += _count_long_numbers(chunk)
         if len(body) > ESCAPES_MAX:
-            escapes += count(chunk, b"\\", ESCAPES_MAX + 1)
+            escapes += count_byte_up_to(chunk, b"\\", ESCAPES_MAX + 1)
             yield
     if escapes > ESCAPES_MAX:
         raise JSONLimitExceeded(f"more than {ESCAPES_MAX} escape sequences")
@@ -115,12 +115,12 @@ def _check_structure(body: bytes, limits: JSONLimits) -> Iterator[None]:
 def check_unauthenticated_limits(body: bytes) -> None:
     """Raise JSONLimitExceeded unless an unauthenticated body is small. Delimiters inside strings count too."""
     count_max = UNAUTHENTICATED_CONTAINERS_MAX + 1
-    if count(body, b"[", count_max) + count(body, b"{", count_max) >= count_max:
+    if count_byte_up_to(body, b"[", count_max) + count_byte_up_to(body, b"{", count_max) >= count_max:
         raise JSONLimitExceeded(
             f"more than {UNAUTHENTICATED_CONTAINERS_MAX} objects and arrays in an unauthenticated request"
         )
     count_max = UNAUTHENTICATED_DELIMITERS_MAX + 1
-    delimiters = count(body, b",", count_max) + count(body, b'"', 2 * count_max) // 2
+    delimiters = count_byte_up_to(body, b",", count_max) + count_byte_up_to(body, b'"', 2 * count_max) // 2
     if delimiters >= count_max:
         raise JSONLimitExceeded(f"more than {UNAUTHENTICATED_DELIMITERS_MAX} entries in an unauthenticated request")
     if (

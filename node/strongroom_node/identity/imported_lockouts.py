@@ -38,9 +38,9 @@ class ImportedLockouts:
     def put(self, tx: Transaction, lockout: ImportedLockout) -> None:
         """Store a lockout, unless a longer one is stored for the same user under another spelling of the alias."""
         key = _build_key(lockout.namespace_id, build_user_key(lockout.accessor, lockout.alias))
-        stored = tx.at(self._view).get(key)
+        stored = tx.for_view(self._view).get(key)
         if stored is None or _decode_lockout(stored).locked_until < lockout.locked_until:
-            tx.at(self._view).put(key, msgspec.msgpack.encode(lockout))
+            tx.for_view(self._view).put(key, msgspec.msgpack.encode(lockout))
 
     async def load(self, tables: LockoutTables, now: float) -> None:
         """Copy the lockouts into the tables of a node that became active, and delete those that have expired."""

@@ -120,7 +120,7 @@ class LeaseIndex:
 
     def get_in_transaction(self, tx: Transaction, lease_id: str) -> Lease | None:
         """Return a stored lease as a transaction sees it."""
-        return tx.at(self.view).get_cached("id/" + lease_id, decode_lease)
+        return tx.for_view(self.view).get_cached("id/" + lease_id, decode_lease)
 
     def evict_cached(self, leases: Iterable[Lease]) -> None:
         """Evict leases from the cache."""
@@ -129,7 +129,7 @@ class LeaseIndex:
 
     def put(self, tx: Transaction, lease: Lease, before: Lease | None) -> None:
         """Store a secret's lease and update its index entries. `before` is the previous version, or None."""
-        index_tx = tx.at(self.view)
+        index_tx = tx.for_view(self.view)
         old_records = {} if before is None else build_records(before)
         new_records = build_records(lease)
         for key in old_records.keys() - new_records.keys():
@@ -142,7 +142,7 @@ class LeaseIndex:
 
     def delete(self, tx: Transaction, lease: Lease) -> None:
         """Delete a secret's lease and its index entries."""
-        index_tx = tx.at(self.view)
+        index_tx = tx.for_view(self.view)
         for key in list_storage_keys(lease):
             index_tx.delete(key)
 
@@ -166,7 +166,7 @@ class LeaseIndex:
 
     def set_due(self, tx: Transaction, lease_id: str, old_due: float, new_due: float, token: str = "") -> None:
         """Move an entry from one due time to another; 0 means no entry."""
-        index_tx = tx.at(self.view)
+        index_tx = tx.for_view(self.view)
         if old_due and build_due_key(old_due, lease_id) != (build_due_key(new_due, lease_id) if new_due else ""):
             index_tx.delete("due/" + build_due_key(old_due, lease_id))
         if new_due:
@@ -190,24 +190,24 @@ class LeaseIndex:
 
     def delete_due_entry(self, tx: Transaction, due: DueEntry) -> None:
         """Delete a stale entry from the due index."""
-        tx.at(self.view).delete("due/" + due.key)
+        tx.for_view(self.view).delete("due/" + due.key)
 
     # --- leases of tokens, whose expiry is stored in the token's own record
 
     def put_token_lease(self, tx: Transaction, entry: TokenEntry) -> None:
         """Store the lease of a token."""
         lease = Lease(id=entry.lease_id, path=entry.path, token=entry.key)
-        tx.at(self.view).put("id/" + entry.lease_id, encode_lease(lease))
+        tx.for_view(self.view).put("id/" + entry.lease_id, encode_lease(lease))
 
     def delete_token_lease(self, tx: Transaction, lease_id: str) -> None:
         """Delete the lease of a token."""
-        tx.at(self.view).delete("id/" + lease_id)
+        tx.for_view(self.view).delete("id/" + lease_id)
 
     # --- the secret leases that a token owns
 
     def expire_token_leases(self, tx: Transaction, token: str, now: float, limit: int) -> int:
         """Expire at most `limit` leases of a token and return their number. Fewer than `limit` means none remain."""
-        index_tx = tx.at(self.view)
+        index_tx = tx.for_view(self.view)
         keys = index_tx.walk(f"token/{token}", limit=limit)
         for key in keys:
             lease_id = (index_tx.get(f"token/{token}/{key}") or b"").decode()

@@ -102,6 +102,6 @@ def _delete_tokens(tree: "NamespaceTree", components: Components, tx: Transactio
             entry = decode_entry(tx.get("token/id/" + key) or b"")
             if entry.type == SHADOW:
                 ancestor_token_view = tree.store.create_scope(entry.namespace or ROOT_ID).view("token/")
-                tx.at(ancestor_token_view).delete(build_link_key(key, components.namespace))
+                tx.for_view(ancestor_token_view).delete(build_link_key(key, components.namespace))
         tx.delete("token/id/" + key)
     return len(keys)

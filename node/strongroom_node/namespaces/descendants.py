@@ -205,7 +205,7 @@ class Descendants:
         for mount in build_default_mounts(now()):
             mounts.put_in_transaction(tx, mount)
         PolicyStore(scope, now).put_in_transaction(tx, "default", DEFAULT_TEXT)
-        tx.at(scope.view("token/")).put("salt", generate_salt())
+        tx.for_view(scope.view("token/")).put("salt", generate_salt())
 
     async def update_record(self, path: str, apply: Callable[[NamespaceRecord], NamespaceRecord]) -> NamespaceRecord:
         """Update a descendant's record, or this namespace's own if `path` is empty. Raises BadRequest."""
@@ -271,12 +271,12 @@ class Descendants:
             record = self._store.get_child(self._namespace.id, name, tx)
             if record is None:
                 return False
-            if tx.at(self._store.get_child_names_view(record.id)).list_page(limit=1):
+            if tx.for_view(self._store.get_child_names_view(record.id)).list_page(limit=1):
                 raise BadRequest("unable to delete namespace containing child namespaces")
             if record.lock is not None and record.lock.depth < depth:
                 raise BadRequest(f'cannot delete namespace "{record.path}": an ancestor\'s administrator has locked it')
             sync_view = self._store.create_scope(record.id).view(sync_store.PREFIX)
-            if not (force or record.tainted) and tx.at(sync_view).walk("associations", limit=1):
+            if not (force or record.tainted) and tx.for_view(sync_view).walk("associations", limit=1):
                 raise BadRequest(
                     f'the namespace "{record.path}" syncs secrets to a cloud: delete its sync destinations with '
                     "purge=true first, or use force to leave the remote secrets in place"

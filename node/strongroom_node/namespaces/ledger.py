@@ -95,7 +95,7 @@ class Ledger:
 
     def get(self, namespace_id: str, tx: Transaction | None = None) -> LedgerEntry:
         """Return a namespace's entry from the applied state, or through `tx` if it is given."""
-        source = self._entries if tx is None else tx.at(self._entries)
+        source = self._entries if tx is None else tx.for_view(self._entries)
         return source.get_cached(namespace_id, decode_entry) or LedgerEntry()
 
     # --- pre-commit accounting
@@ -118,7 +118,7 @@ class Ledger:
         change, due, changes_tenant_data = summarize_write(changes)
         if not changes_tenant_data:
             return
-        entries = tx.at(self._entries)
+        entries = tx.for_view(self._entries)
         entry = entries.get_cached(record.id, decode_entry)
         if entry is None or record.tainted:  # built-in mounts are not counted; `delete_entry` subtracts the others
             change = replace(change, mounts=0)
@@ -164,9 +164,9 @@ class Ledger:
 
     def _move_due_index_entry(self, tx: Transaction, name: str, old_due: float, new_due: float) -> None:
         if old_due != math.inf:
-            tx.at(self._due_index).delete(build_due_key(old_due, name))
+            tx.for_view(self._due_index).delete(build_due_key(old_due, name))
         if new_due != math.inf:
-            tx.at(self._due_index).put(build_due_key(new_due, name), encode_write_time(self._now()))
+            tx.for_view(self._due_index).put(build_due_key(new_due, name), encode_write_time(self._now()))
             for listener in self._due_listeners:
                 listener(new_due)
 
@@ -175,7 +175,7 @@ class Ledger:
     def list_due(self, tx: Transaction, limit: int) -> list[DueWork]:
         """Return the first entries of the due index in time order, including those not yet committed."""
         entries = []
-        for key in tx.at(self._due_index).walk(limit=limit):
+        for key in tx.for_view(self._due_index).walk(limit=limit):
             due_time, name = parse_due_key(key)
             namespace_id, _, kind = name.partition("/")
             entries.append(DueWork(due_time, namespace_id, WorkKind(kind), key))
@@ -193,7 +193,7 @@ class Ledger:
             replace(entry, leases_due=due_time) if kind is WorkKind.LEASES else replace(entry, periodic_due=due_time)
         )
         if updated_entry != entry:
-            self._put_entry(tx.at(self._entries), namespace_id, entry, updated_entry)
+            self._put_entry(tx.for_view(self._entries), namespace_id, entry, updated_entry)
 
     async def correct_due_times(self) -> None:
         """Make all work that was scheduled while the clock was ahead due now.
@@ -223,11 +223,11 @@ class Ledger:
 
     def delete_due(self, tx: Transaction, work: DueWork) -> None:
         """Delete an entry of the due index whose namespace does not exist."""
-        tx.at(self._due_index).delete(work.key)
+        tx.for_view(self._due_index).delete(work.key)
 
     def delete_entry(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Delete the entry of an emptied namespace, and subtract its remaining usage from its ancestors."""
-        entries = tx.at(self._entries)
+        entries = tx.for_view(self._entries)
         entry = self.get(record.id, tx)
         self._add_to_ancestors(entries, record, Usage(namespaces=-1).add(entry.usage, -1))
         self._put_entry(entries, record.id, entry, LedgerEntry())

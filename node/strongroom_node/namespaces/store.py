@@ -144,26 +144,26 @@ class NamespaceStore:
 
     def get(self, namespace_id: str, tx: Transaction | None = None) -> NamespaceRecord | None:
         """Return a record by its ID, from the applied state or through `tx` if it is given."""
-        return (self._records if tx is None else tx.at(self._records)).get_cached(namespace_id, decode_record)
+        return (self._records if tx is None else tx.for_view(self._records)).get_cached(namespace_id, decode_record)
 
     def get_child(self, parent_id: str, name: str, tx: Transaction | None = None) -> NamespaceRecord | None:
         """Return a child's record by its name, from the applied state or through `tx` if it is given."""
         if not is_valid_name(name):
             return None
         names = self.get_child_names_view(parent_id)
-        child_id = (names if tx is None else tx.at(names)).get_cached(name, bytes.decode)
+        child_id = (names if tx is None else tx.for_view(names)).get_cached(name, bytes.decode)
         return None if child_id is None else self.get(child_id, tx)
 
     def put(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Store a record."""
-        tx.at(self._records).put(record.id, msgspec.msgpack.encode(record))
-        tx.at(self.get_child_names_view(record.parent_id)).put(record.name, record.id.encode())
+        tx.for_view(self._records).put(record.id, msgspec.msgpack.encode(record))
+        tx.for_view(self.get_child_names_view(record.parent_id)).put(record.name, record.id.encode())
         self._scope.mark_changed(tx, _GENERATION)
 
     def delete(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Delete a record, which frees its name."""
-        tx.at(self._records).delete(record.id)
-        tx.at(self.get_child_names_view(record.parent_id)).delete(record.name)
+        tx.for_view(self._records).delete(record.id)
+        tx.for_view(self.get_child_names_view(record.parent_id)).delete(record.name)
         self._scope.mark_changed(tx, _GENERATION)
 
     # --- lookups

@@ -76,7 +76,7 @@ class TenantTokenStore(TokenStore):
         if local_entry is not None and (local_entry.type != SHADOW or local_entry.revoked):
             return local_entry
         for view in self._ancestors:
-            home_tx = tx.at(view)
+            home_tx = tx.for_view(view)
             owner = home_tx.get_cached("id/" + key, decode_entry)
             if owner is not None and owner.type != SHADOW:
                 if local_entry is None:

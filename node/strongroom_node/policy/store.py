@@ -132,7 +132,7 @@ class PolicyStore:
 
     def put_in_transaction(self, tx: Transaction, name: str, text: str) -> None:
         """Store a valid policy in the caller's transaction."""
-        tx.at(self._view).put(name, pack({"name": name, "text": text, "modified": int(self._now())}))
+        tx.for_view(self._view).put(name, pack({"name": name, "text": text, "modified": int(self._now())}))
 
     async def delete(self, name: str) -> None:
         """Delete a policy if it exists. Raises BadRequest for built-in policies."""
@@ -185,7 +185,7 @@ class PolicyStore:
             parse_password_policy(text)
         except PasswordPolicyInvalid as error:
             raise BadRequest(format_multierror(str(error))) from None
-        tx.at(self._passwords).put(name, pack({"text": text, "entropy_source": entropy_source}))
+        tx.for_view(self._passwords).put(name, pack({"text": text, "entropy_source": entropy_source}))
 
     async def delete_password_policy(self, name: str) -> None:
         """Delete a password policy if it exists."""

@@ -138,7 +138,7 @@ class QuotaStore:
         changes = None if packed is None else _decode_changes(packed)
         names = None if changes is None else self._list_changed_names(changes, generation)
         if names is None:
-            self._rules = self._view.table(_RULES_PREFIX, _decode_rate_limit, self._rules)
+            self._rules = self._view.load_records(_RULES_PREFIX, _decode_rate_limit, self._rules)
             self._limits = RateLimits(record.value for record in self._rules.values())
         else:
             for name in filter(None, names):

@@ -168,6 +168,48 @@ def renamed_members(**successors: str) -> Callable[[C], C]:
     return decorate
 
 
+def renamed_attributes(**successors: str) -> Callable[[C], C]:
+    """Keep the old names of a class's mutable attributes, for reading and writing.
+
+    The constructor rejects the old keywords, so use it only for a class that plugins receive and never construct.
+    """
+
+    def decorate(cls: C) -> C:
+        for name, successor in successors.items():
+            setattr(cls, name, _create_writable_alias(f"{cls.__name__}.{name}", successor))
+        return cls
+
+    return decorate
+
+
+def renamed_method(name: str, successor: str, /, **keyword_successors: str) -> Callable[[C], C]:
+    """Keep the old name of a method together with its old keywords.
+
+    Unlike `renamed_parameters`, this does not wrap the successor, so it suits a method that every request calls.
+    """
+    old_keywords = {current: old for old, current in keyword_successors.items()}
+
+    def decorate(cls: C) -> C:
+        method = vars(cls)[successor]
+
+        @functools.wraps(method)
+        def call_successor(instance: object, /, *args: Any, **kwargs: Any) -> Any:
+            _warn(f"{cls.__name__}.{name}", successor)
+            current_kwargs = {keyword_successors.get(keyword, keyword): value for keyword, value in kwargs.items()}
+            return getattr(instance, successor)(*args, **current_kwargs)
+
+        signature = inspect.signature(method)
+        parameters = [
+            parameter.replace(name=old_keywords.get(keyword, keyword))
+            for keyword, parameter in signature.parameters.items()
+        ]
+        vars(call_successor)["__signature__"] = signature.replace(parameters=parameters)
+        setattr(cls, name, call_successor)
+        return cls
+
+    return decorate
+
+
 def renamed_enum_members(**successors: str) -> Callable[[C], C]:
     """Keep the old names of an enum's members. The enum's metaclass must be `AliasedEnumType`."""
 
@@ -223,6 +265,14 @@ def _create_attribute_alias(name: str, successor: str) -> property:
         return getattr(instance, successor)
 
     return property(get_successor)
+
+
+def _create_writable_alias(name: str, successor: str) -> property:
+    def set_successor(instance: object, value: object) -> None:
+        _warn(name, successor)
+        setattr(instance, successor, value)
+
+    return _create_attribute_alias(name, successor).setter(set_successor)
 
 
 def _warn(name: str, successor: str) -> None:

@@ -3,28 +3,29 @@
 A node may stop at any instant. An account created just before that would remain in the external system, untracked. An
 engine therefore creates accounts in this order:
 
-    intent = engine.system.intend(request, Secret(SECRET.name, ttl=role.ttl, internal={"user": name}), wait_seconds=10)
+    secret = Secret(SECRET.name, ttl=role.ttl, internal={"user": name})
+    intent = engine.system.prepare_intent(request, secret, wait_seconds=10)
     async with Creation(intent) as creation:                # store what will be created, and how to revoke it
         await creation.send(lambda: add_user(name))         # check the intent, then change the external system
-    return await intent.settle({"username": name, "password": password})    # store the lease, build the response
+    return await intent.issue_lease({"username": name, "password": password})    # store the lease, build the response
 
-`intend` computes the lease and rejects callers who cannot hold one, so `lease_id`, `ttl` and `expire_time` are known
-before anything exists. `Creation` calls the intent's `begin`, `check` and `drop`. Work that changes nothing, such as a
-lookup or an uncommitted transaction, needs no `send` and overlaps with storing the intent.
+`prepare_intent` computes the lease and rejects callers who cannot hold one, so `lease_id`, `ttl` and `expire_time` are
+known before anything exists. `Creation` calls the intent's `begin`, `check` and `drop`. Work that changes nothing, such
+as a lookup or an uncommitted transaction, needs no `send` and overlaps with storing the intent.
 
-Errors need no cleanup code. If `settle` has not replaced the intent with a lease by its deadline (`DUE_SECONDS` by
+Errors need no cleanup code. If `issue_lease` has not replaced the intent with a lease by its deadline (`DUE_SECONDS` by
 default), the active node revokes the secret through the `revoke` handler of its `SecretType`. If it is certain that
 nothing was created, or that nothing remains, `Creation` deletes the intent and so avoids that revocation.
 
-The revoking node first claims the intent and then waits `wait_seconds`. After the claim, `check` and `settle` fail, and
-after the wait, any work that had already passed `check` has finished. A secret therefore cannot appear after its
-revocation. For a system that cannot time out a request by itself, set `second_revocation_seconds`: revocation runs a
-second time after that delay.
+The revoking node first claims the intent and then waits `wait_seconds`. After the claim, `check` and `issue_lease`
+fail, and after the wait, any work that had already passed `check` has finished. A secret therefore cannot appear after
+its revocation. For a system that cannot time out a request by itself, set `second_revocation_seconds`: revocation runs
+a second time after that delay.
 
 `revoke` must therefore be idempotent, and must succeed for a secret that never existed.
 
-A secret that the engine keeps in the store needs neither `begin` nor `check`: `settle` writes it atomically with the
-lease.
+A secret that the engine keeps in the store needs neither `begin` nor `check`: `issue_lease` writes it atomically with
+the lease.
 """
 
 import asyncio
@@ -33,6 +34,7 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Any, Final, Protocol, Self, TypeVar
 
+from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
@@ -52,6 +54,7 @@ Write = Callable[[Transaction], None]
 """Writes the engine's own records in the same commit. It receives the transaction scoped to the engine's view."""
 
 
+@renamed_members(settle="issue_lease")
 class Intent(Protocol):
     """A secret that is about to be created, with its future lease."""
 
@@ -78,9 +81,9 @@ class Intent(Protocol):
         """Raise Unavailable or NotActive unless the secret may still be created."""
 
     def shorten(self, ttl: float, reason: str) -> None:
-        """Reduce the lease's TTL before `settle`, for a secret that expires sooner. `reason` goes into a warning."""
+        """Reduce the TTL before `issue_lease`, for a secret that expires sooner. `reason` goes into a warning."""
 
-    async def settle(self, data: dict[str, Any], write: Write | None = None) -> Response:
+    async def issue_lease(self, data: dict[str, Any], write: Write | None = None) -> Response:
         """Replace the intent with a lease, and return a response with `data` and that lease.
 
         Stores the secret's current `internal` data. Raises Unavailable if the intent has been claimed for revocation,

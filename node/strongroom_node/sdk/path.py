@@ -39,12 +39,12 @@ _REMAINDER = r"(?P<{0}>.+)"
 _OPTIONAL_REMAINDER = r"(?P<{0}>.*)"
 
 
-@renamed_enum_members(OWN="LOCAL", USUAL="DEFAULT")
+@renamed_enum_members(OWN="LOCAL", USUAL="DEFAULT", ANY="ANY_NODE")
 class Where(Enum, metaclass=AliasedEnumType):
     """Which node of a cluster handles a path."""
 
     DEFAULT = "usual"  # the receiving node handles reads, the active node everything else
-    ANY = "any"  # the receiving node, for any operation: the path rarely or never writes
+    ANY_NODE = "any"  # the receiving node, for any operation: the path rarely or never writes
     LOCAL = "own"  # the receiving node, because the path concerns that node's state; never forwarded
     ACTIVE = "active"  # the active node: the state is only in its memory, or the effect is outside the store
 
@@ -53,7 +53,7 @@ class Where(Enum, metaclass=AliasedEnumType):
     answer="response_fields",
     again="rebuild_response",
     unrecorded="unaudited_fields",
-    opaque="hides_captures",
+    opaque="usage_omits_path_params",
     verbatim="allows_empty_segments",
     bodies="raw_content_types",
     writes="predict_write",
@@ -76,8 +76,8 @@ class Path:
     twice.
 
     `where` selects the node that handles the path. A request that opens a transaction on a standby is forwarded to the
-    active node anyway, so the choice is about cost and in-memory state. A `Where.ANY` path may write to storage for
-    some requests, such as a signing request whose role stores certificates. `predict_write` predicts this from the
+    active node anyway, so the choice is about cost and in-memory state. A `Where.ANY_NODE` path may write to storage
+    for some requests, such as a signing request whose role stores certificates. `predict_write` predicts this from the
     engine and the URL captures, so that those requests are forwarded immediately and no work starts twice. A wrong
     prediction only costs time.
 
@@ -92,8 +92,8 @@ class Path:
     the index instead of a key. `locate_listing` likewise returns the storage prefix that a LIST enumerates.
 
     `rebuild_response` builds the response to a write that another node committed before it failed. It uses
-    `request.written` and the store, and changes nothing. A path that declares it must have no effects outside the
-    store, because the request is retried if the write did not commit.
+    `request.committed_keys` and the store, and changes nothing. A path that declares it must have no effects outside
+    the store, because the request is retried if the write did not commit.
 
     `raw_content_types` lists media types that the handler reads itself from `request.body`; all others are decoded into
     fields. With `allows_empty_segments`, the rest of the path may have empty segments, as base64 in a URL does. No
@@ -138,7 +138,7 @@ class Path:
     locate_listing: Listing | None = None
     side_effects: bool = False
     in_namespaces: bool = False
-    hides_captures: bool = False
+    usage_omits_path_params: bool = False
     """Whether usage counters omit the URL captures.
 
     Set it if the captures are server-generated or private to a token. Also set it if they are a path in another mount,
@@ -210,8 +210,8 @@ class Path:
             raise ValueError(
                 f"{self.pattern} must be unauthenticated and end in {{name+}} to declare `allows_empty_segments`"
             )
-        if self.predict_write is not None and self.where is not Where.ANY:
-            raise ValueError(f"{self.pattern} must declare `where=Where.ANY` to declare `predict_write`")
+        if self.predict_write is not None and self.where is not Where.ANY_NODE:
+            raise ValueError(f"{self.pattern} must declare `where=Where.ANY_NODE` to declare `predict_write`")
         if self.locate_record is not None and self.read is None:
             raise ValueError(f"{self.pattern} has no read handler, so it cannot declare `locate_record`")
         if self.locate_listing is not None and self.list is None:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_attributes, renamed_members, renamed_method
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 
 if TYPE_CHECKING:
@@ -60,15 +60,17 @@ class Upload(Protocol):
         ...
 
 
+@renamed_method("is_one_of", "has_media_type", is_known="is_authenticated")
+@renamed_method("read", "decode", is_known="is_authenticated")
 @renamed_members(pass_on="read_forwarded_fields")
 class DeferredBody(Protocol):
-    """A request body that is decoded only after authentication. `is_known` means that the caller is authenticated."""
+    """A request body that is decoded only after authentication."""
 
-    def is_one_of(self, media_types: frozenset[str], *, is_known: bool) -> bool:
-        """Return whether the body has one of these media types. Raises RequestTooLarge, as `read` does."""
+    def has_media_type(self, media_types: frozenset[str], *, is_authenticated: bool) -> bool:
+        """Return whether the body has one of these media types. Raises RequestTooLarge, as `decode` does."""
         ...
 
-    async def read(self, *, is_known: bool) -> dict[str, Any]:
+    async def decode(self, *, is_authenticated: bool) -> dict[str, Any]:
         """Decode the body's fields. A caller without a valid token has a lower size limit. Raises RequestError."""
         ...
 
@@ -117,6 +119,7 @@ class Call(msgspec.Struct):
         return f"<{type(self).__name__} {self.id}: {self.operation} {self.path}>"
 
 
+@renamed_attributes(unread="deferred_body", audited="audit_state", lead="raft_term", written="committed_keys")
 class Request(Call):
     """A `Call` with the state that the pipeline's steps add.
 
@@ -126,7 +129,7 @@ class Request(Call):
 
     upload: Upload | None = None
     """Replaces `body` on the few paths that accept a body of any size."""
-    unread: DeferredBody | None = None
+    deferred_body: DeferredBody | None = None
     """The body that has yet to be decoded into `data`; None once `data` is complete."""
 
     resolved_namespace: Namespace = ROOT_NAMESPACE
@@ -145,18 +148,18 @@ class Request(Call):
     """The namespace of each granting policy; empty if all belong to the token's namespace."""
     page_limit: int = 0
     """The maximum number of names that policies allow in a list response; 0 for no limit."""
-    audited: Any = None
+    audit_state: Any = None
     """State that audit logging keeps between writing the request entry and the response entry."""
     secret_data: dict[str, Any] = {}
     """For RENEW and REVOKE: the internal data that the engine stored with the lease."""
     index: int = 0
     """The index of this request's latest write; 0 if it wrote nothing."""
-    lead: int = 0
+    raft_term: int = 0
     """The Raft term in which a forwarded request may write.
 
     The term is set only if the forwarding node can find the request's writes in the log. Otherwise it is 0.
     """
-    written: tuple[str, ...] = ()
+    committed_keys: tuple[str, ...] = ()
     """Storage keys that this request wrote on a node that then failed to respond; see `Path.rebuild_response`."""
     is_forwarded: bool = False
     """Whether another process handled the request."""

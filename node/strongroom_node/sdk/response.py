@@ -178,6 +178,16 @@ def build_plain_response(value: object, status: int = 200, headers: dict[str, st
     return Response(raw=EncodedResponse(status, msgspec.json.encode(value)), headers=headers or {})
 
 
+def build_top_level_response(data: dict[str, Any]) -> Response:
+    """Return a response whose envelope repeats the members of `data` at its top level, as in much of `sys/`."""
+    return Response(data=data, flat=True)
+
+
+def build_not_found_response(data: dict[str, Any] | None = None, warnings: list[str] | None = None) -> Response:
+    """Return a 404 that has a full envelope instead of an error, as for a deleted KV v2 version."""
+    return Response(data=data, warnings=warnings or [], missing=True)
+
+
 def listing(keys: list[str], key_info: dict[str, Any] | None = None) -> Response | None:
     """Build a LIST response. The core turns an empty list into a 404."""
     data: dict[str, Any] = {}

@@ -3,8 +3,8 @@
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
-from strongroom_node.sdk.connections import Connection
-from strongroom_node.sdk.deprecation import renamed_parameters
+from strongroom_node.sdk.connections import HealthTracker
+from strongroom_node.sdk.deprecation import renamed_members, renamed_parameters
 from strongroom_node.sdk.external_plugins import ExternalPlugins
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.namespace import Namespace
@@ -42,6 +42,9 @@ class EventSender(Protocol):
         """Commit an event on its own, without a storage write. Raises BadRequest, or NotActive on a standby."""
 
 
+@renamed_members(
+    intend="prepare_intent", connection="get_health_tracker", retry_removals="retry_revocations", task="get_task"
+)
 class SystemView(Protocol):
     """The node's services for an engine, scoped to one mount."""
 
@@ -107,7 +110,7 @@ class SystemView(Protocol):
         """
 
     @renamed_parameters(again_seconds="second_revocation_seconds")
-    def intend(
+    def prepare_intent(
         self,
         request: Request,
         secret: Secret,
@@ -133,7 +136,7 @@ class SystemView(Protocol):
     def has_lease(self, lease_id: str) -> bool:
         """Return whether a lease with this ID exists or is being created."""
 
-    def connection(self, system: str = "") -> Connection:
+    def get_health_tracker(self, system: str = "") -> HealthTracker:
         """Return the health tracker of an external system. Do not cache it. See `sdk/connections.py`."""
 
     async def require_active(self) -> None:
@@ -145,7 +148,7 @@ class SystemView(Protocol):
         See `Path.works_on_hold`.
         """
 
-    async def retry_removals(self, system: str = "") -> None:
+    async def retry_revocations(self, system: str = "") -> None:
         """Reset an external system's backoff, and retry revoking its irrevocable leases.
 
         Call this after a config or role write.
@@ -154,7 +157,7 @@ class SystemView(Protocol):
     def schedule(self, tx: Transaction, kind: str, name: str, at: float, system: str = "") -> None:
         """Set a task's due time to `at` (Unix seconds) in the transaction; 0 cancels it. See `sdk/tasks.py`."""
 
-    def task(self, kind: str, name: str) -> Task | None:
+    def get_task(self, kind: str, name: str) -> Task | None:
         """Return the current state of a task, or None if it is not scheduled."""
 
     def queue_sync(self, tx: Transaction, path: str) -> None:

@@ -30,7 +30,7 @@ TOKEN_FIELDS: Final[dict[str, Field]] = {
     "token_type": Text("service, batch or default.", ignores_null=True, options=("default", "service", "batch")),
 }
 
-REPLACED_FIELDS: Final[dict[str, Field]] = {
+DEPRECATED_TOKEN_FIELDS: Final[dict[str, Field]] = {
     "bound_cidrs": StringList("Use token_bound_cidrs.", deprecated=True),
     "max_ttl": Duration("Use token_max_ttl.", deprecated=True),
     "num_uses": Int("Use token_num_uses.", deprecated=True),
@@ -60,7 +60,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     ttl: float = 0.0
     type: str = "default"
     replaced: tuple[str, ...] = ()
-    """The parameters that were set through their deprecated name; see `REPLACED_FIELDS`."""
+    """The parameters that were set through their deprecated name; see `DEPRECATED_TOKEN_FIELDS`."""
     policies_as_given: tuple[str, ...] = ()
     """The policies in the operator's order and spelling, or empty if they equal `policies`.
 
@@ -122,7 +122,7 @@ def parse_token_params(request: ProvidedFields, before: TokenParams | None = Non
         if request.has(new_name):
             changes[name] = request.fields[new_name]
             replaced.discard(name)
-        elif name in REPLACED_FIELDS and request.has(name):
+        elif name in DEPRECATED_TOKEN_FIELDS and request.has(name):
             changes[name] = request.fields[name]
             replaced.add(name)
     if "bound_cidrs" in changes:
@@ -170,4 +170,4 @@ def sanitize_policies(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted({name.strip().lower() for name in names} - {""}))
 
 
-keep_released_names(__name__, Given="ProvidedFields")
+keep_released_names(__name__, REPLACED_FIELDS="DEPRECATED_TOKEN_FIELDS", Given="ProvidedFields")

@@ -201,7 +201,7 @@ class CoreSiteGate(SiteGate):
             return False
         if request.operation in READ_OPERATIONS:
             return not declaration.side_effects
-        return route.select_node(path, request.operation) is Where.ANY
+        return route.select_node(path, request.operation) is Where.ANY_NODE
 
     async def _wait_for_token(self, token: str) -> None:
         """If the token is unknown, wait until this site has replicated the primary's writes from before this call.

@@ -105,7 +105,7 @@ async def _revoke_leases(components: Components, revocations: LostRevocations) -
                     continue
                 due_lease = replace(lease, token="", expire_time=components.now(), due=DUE_IMMEDIATELY, is_held=False)
                 index.put(tx, replace(due_lease, is_irrevocable=False, attempts=0), None)
-                engine_tx = tx.at(components.scope.view(mount.storage_prefix))
+                engine_tx = tx.for_view(components.scope.view(mount.storage_prefix))
                 for key in reserved_keys.get(lease.id, ()):
                     name = key.removeprefix(mount.storage_prefix)
                     if name != key and engine_tx.get(name) is None:  # never overwrite another lease's reservation

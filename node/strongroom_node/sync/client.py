@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
-from strongroom_node.sdk.concurrency.loading import load
+from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sync.destination_types import DESTINATION_TYPES
@@ -79,7 +79,7 @@ def build_tags(destination: Destination, owner: str) -> dict[str, str]:
 async def create_client(destination: Destination, owner: str, system: SystemView) -> DestinationClient:
     """Create a destination's client, without a call to the cloud. Raises BadRequest for invalid settings."""
     module = DESTINATION_TYPES[destination.type].module
-    await load(module)
+    await import_in_thread(module)
     create: Callable[[Mapping[str, Any], dict[str, str], SystemView], Awaitable[DestinationClient]]
     create = sys.modules[module].create_client
     return await create(destination.settings, build_tags(destination, owner), system)

@@ -71,16 +71,16 @@ class SyncStore:
         self._now = now
 
     def _select_reader(self, tx: Transaction | None) -> StorageView | Transaction:
-        return self.view if tx is None else tx.at(self.view)
+        return self.view if tx is None else tx.for_view(self.view)
 
     def get_config(self, tx: Transaction | None = None) -> SyncConfig:
         """Return the cluster's settings."""
-        source = self._root_view if tx is None else tx.at(self._root_view)
+        source = self._root_view if tx is None else tx.for_view(self._root_view)
         return source.get_cached("config", _decode_config) or SyncConfig()
 
     def put_config(self, tx: Transaction, config: SyncConfig) -> None:
         """Write the cluster's settings. Only the root namespace may call this."""
-        tx.at(self.view).put("config", _encode(config))
+        tx.for_view(self.view).put("config", _encode(config))
 
     # --- destinations
 
@@ -94,11 +94,11 @@ class SyncStore:
 
     def put_destination(self, tx: Transaction, destination: Destination) -> None:
         """Write a destination."""
-        tx.at(self.view).put(f"destinations/{destination.key}", _encode(destination))
+        tx.for_view(self.view).put(f"destinations/{destination.key}", _encode(destination))
 
     def delete_destination(self, tx: Transaction, key: str) -> None:
         """Delete a destination that has no associations."""
-        tx.at(self.view).delete(f"destinations/{key}")
+        tx.for_view(self.view).delete(f"destinations/{key}")
 
     def start_resync(self, tx: Transaction, destination: Destination, *, is_forced: bool = False) -> None:
         """Write a destination, and start a resync, which queues all of its associations in the background."""
@@ -132,7 +132,7 @@ class SyncStore:
 
     def put_association(self, tx: Transaction, key: str, secret_id: str, association: Association | None) -> None:
         """Write an association with its index entries. None deletes it, and releases its remote names."""
-        tx, before = tx.at(self.view), self.get_association(key, secret_id, tx)
+        tx, before = tx.for_view(self.view), self.get_association(key, secret_id, tx)
         if before is not None and before.due_at:
             tx.delete(f"queue/{key}/{build_due_key(before.due_at, secret_id)}")
         if association is not None:
@@ -172,9 +172,9 @@ class SyncStore:
         """Write the claim to a remote name. None releases it."""
         path = f"remote/{key}/{compute_digest(name)}"
         if remote is None:
-            tx.at(self.view).delete(path)
+            tx.for_view(self.view).delete(path)
         else:
-            tx.at(self.view).put(path, _encode(remote))
+            tx.for_view(self.view).put(path, _encode(remote))
 
     def claim_name(self, tx: Transaction, key: str, name: str, secret_id: str) -> RemoteSecret:
         """Claim a remote name for a secret, idempotently. Raises BadRequest if another secret has claimed it."""

@@ -9,7 +9,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied, format_mult
 from strongroom_node.sdk.fields import StringList, Text, Unsupported
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, build_top_level_response
 from strongroom_node.sdk.token import TokenEntry
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list
             data[path] = await _lookup_capabilities(components, acl, relative_path)
     if len(paths) == 1:
         data["capabilities"] = data[paths[0]]
-    return Response(data=data, flat=True)
+    return build_top_level_response(data)
 
 
 async def _lookup_capabilities(components: Components, acl: ACL, path: str) -> list[str]:
@@ -93,14 +93,14 @@ PATHS = allow_in_namespaces(
         "capabilities",
         fields={**_PATHS_FIELDS, "token": Text("Token to check.", secret=True)},
         update=read_token_capabilities,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         help="List a token's capabilities on the given paths.",
     ),
     Path(
         "capabilities-accessor",
         fields={**_PATHS_FIELDS, "accessor": Text("Accessor of the token to check.")},
         update=read_accessor_capabilities,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         help="List the capabilities of an accessor's token on the given paths.",
     ),
     Path(
@@ -111,7 +111,7 @@ PATHS = allow_in_namespaces(
             "namespace": Unsupported("send the header X-Vault-Namespace instead.", default="root"),
         },
         update=read_self_capabilities,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         describes_caller=True,
         help="List the calling token's capabilities on the given paths.",
     ),

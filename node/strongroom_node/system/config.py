@@ -6,7 +6,7 @@ from strongroom_node.sdk.errors import BadRequest, NotFound, format_multierror
 from strongroom_node.sdk.fields import Bool, CasePreservingName, StringList, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.response import Response, build_top_level_response, listing
 from strongroom_node.sdk.treatment import OnSecondary
 
 if TYPE_CHECKING:
@@ -31,8 +31,8 @@ async def read_cors(engine: "SystemEngine", _request: Request) -> Response:
     """Return the CORS settings."""
     cors_settings = engine.components.settings.read("cors")
     if not cors_settings.get("enabled"):
-        return Response(data={"enabled": False}, flat=True)
-    return Response(data=cors_settings, flat=True)
+        return build_top_level_response({"enabled": False})
+    return build_top_level_response(cors_settings)
 
 
 async def write_cors(engine: "SystemEngine", request: Request) -> None:
@@ -105,7 +105,7 @@ async def delete_ui_header(engine: "SystemEngine", request: Request) -> None:
 
 async def list_audited_headers(engine: "SystemEngine", _request: Request) -> Response:
     """Return the request headers that are included in audit records."""
-    return Response(data={"headers": engine.components.settings.read("audited-headers")}, flat=True)
+    return build_top_level_response({"headers": engine.components.settings.read("audited-headers")})
 
 
 async def read_audited_header(engine: "SystemEngine", request: Request) -> Response:
@@ -114,7 +114,7 @@ async def read_audited_header(engine: "SystemEngine", request: Request) -> Respo
     setting: Any = engine.components.settings.read("audited-headers").get(name.lower())
     if setting is None:
         raise BadRequest("Could not find header in config")
-    return Response(data={name: setting}, flat=True)
+    return build_top_level_response({name: setting})
 
 
 async def write_audited_header(engine: "SystemEngine", request: Request) -> None:

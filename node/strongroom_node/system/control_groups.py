@@ -229,7 +229,7 @@ PATHS: Final = allow_in_namespaces(
         "control-group/request",
         fields=_ACCESSOR,
         update=read_request,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         describes_caller=True,
         help="Return the state of a request that needs approval.",
     ),

@@ -123,7 +123,7 @@ PATHS = allow_in_namespaces(
         fields={"path": Text("A path inside the mount.")},
         read=read_ui_mount,
         any_token=True,
-        hides_captures=True,
+        usage_omits_path_params=True,
         namespace_from=NamespaceFrom.MOUNT_PATH,
         help="Find the mount of a path.",
     ),

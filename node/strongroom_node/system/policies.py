@@ -10,7 +10,7 @@ from strongroom_node.sdk.errors import NotFound, format_multierror
 from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, CasePreservingName, Text
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.response import Response, build_top_level_response, listing
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -37,7 +37,7 @@ async def list_policies_by_prefix(engine: "SystemEngine", request: Request) -> R
 async def list_policies_legacy(engine: "SystemEngine", _request: Request) -> Response:
     """List the ACL policies under both keys that legacy clients read."""
     names = engine.components.policies.list_names()
-    return Response(data={"keys": names, "policies": names}, flat=True)
+    return build_top_level_response({"keys": names, "policies": names})
 
 
 async def read_policy(engine: "SystemEngine", request: Request) -> Response | None:
@@ -49,7 +49,7 @@ async def read_policy(engine: "SystemEngine", request: Request) -> Response | No
 async def read_policy_legacy(engine: "SystemEngine", request: Request) -> Response | None:
     """Return an ACL policy in the legacy format, with its text under `rules`."""
     policy = engine.components.policies.read(request.get("name"))
-    return None if policy is None else Response(data={"name": policy.name, "rules": policy.text}, flat=True)
+    return None if policy is None else build_top_level_response({"name": policy.name, "rules": policy.text})
 
 
 def _list_unknown_name_warnings(identity: IdentityStore, policy: Policy) -> list[str]:

@@ -111,7 +111,7 @@ PATHS = (
     ),
     Path(
         "raw/{path+}",
-        hides_captures=True,
+        usage_omits_path_params=True,
         fields=_FIELDS,
         read=read_entry,
         update=write_entry,

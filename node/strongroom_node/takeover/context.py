@@ -77,7 +77,7 @@ class MountConverter:
 
     `convert` converts the mount's records. The hooks run later, inside the item of a lease or token, and may raise
     Omitted or Obsolete. If the engine stores its own records for a lease, `convert_lease` writes them with
-    `item.tx.at(mount.view)`. `convert_login` returns the internal data that our auth method needs to renew the
+    `item.tx.for_view(mount.view)`. `convert_login` returns the internal data that our auth method needs to renew the
     token.
     """
 
@@ -139,7 +139,7 @@ class SourceMount(Section):
     """A mount. Keys are relative to its source storage. `view` and the table `entry` belong to the target."""
 
     def __init__(self, namespace: SourceNamespace, entry: Mount, backend_aware_uuid: str) -> None:
-        view = namespace.view.within(get_storage_prefix(entry))
+        view = namespace.view.sub_view(get_storage_prefix(entry))
         prefix = namespace.prefix + entry.storage_prefix
         super().__init__(namespace.store, namespace.report, prefix, namespace.path + entry.path, view)
         self.conversion = namespace.conversion

@@ -70,7 +70,7 @@ class TokenTree:
                 budget = TRANSACTION_COST_MAX
                 while stack and budget > 0:
                     tree = stack[-1].tree
-                    tree_tx = tx if tree is self else tx.at(tree._view)  # noqa: SLF001
+                    tree_tx = tx if tree is self else tx.for_view(tree._view)  # noqa: SLF001
                     budget -= tree._revoke_next(tree_tx, stack, budget)  # noqa: SLF001
             commits.add(tx)
         await commits.finish()
@@ -95,7 +95,7 @@ class TokenTree:
         if is_deleted:
             stack.pop()
             if parent_tree is not None:
-                tx.at(parent_tree._view).delete(index_key)  # noqa: SLF001
+                tx.for_view(parent_tree._view).delete(index_key)  # noqa: SLF001
         return cost
 
     async def revoke_orphan(self, key: str) -> None:
@@ -164,7 +164,7 @@ class TokenTree:
             self._mark_revoked(tx, key, REVOKE_CHILDREN, is_tree_root=True)
             return cost, False
         remaining_budget = budget - cost
-        cubbyhole_key_count = tx.at(self._cubbyholes).delete_tree(key, remaining_budget)
+        cubbyhole_key_count = tx.for_view(self._cubbyholes).delete_tree(key, remaining_budget)
         cost += cubbyhole_key_count + 1
         if cubbyhole_key_count >= remaining_budget:
             self._mark_revoked(tx, key, REVOKE_CHILDREN, is_tree_root=True)
@@ -228,7 +228,7 @@ class TokenTree:
                 count = (
                     0
                     if tx.get("id/" + key) is not None
-                    else tx.at(self._cubbyholes).delete_tree(key, TRANSACTION_COST_MAX)
+                    else tx.for_view(self._cubbyholes).delete_tree(key, TRANSACTION_COST_MAX)
                 )
             await tx.commit()
             removed_count, is_deleted = removed_count + count, count < TRANSACTION_COST_MAX

@@ -64,7 +64,7 @@ class TokenStore:
         self._inline_entries: dict[str, TokenEntry] = {}
         self._index = index
         self._view = scope.view("token/")
-        self._entries = self._view.within("id/")
+        self._entries = self._view.sub_view("id/")
         self._tree = TokenTree(scope, index, now, find_tree)
         self._views_from_root: Sequence[StorageView] = (self._view,)
         """The `token/` views from the root namespace's down to this one."""
@@ -269,7 +269,7 @@ class TokenStore:
         token expires `creation_ttl` after `creation_time`. Raises BadRequest if the token already exists or its parent
         does not.
         """
-        token_tx = tx.at(self._view)
+        token_tx = tx.for_view(self._view)
         self._salt = token_tx.get_cached("salt", bytes) or b""
         if not self._salt:
             raise Unavailable("the token store is not ready")
@@ -299,14 +299,14 @@ class TokenStore:
         """Store another cluster's token, whose key is from `compute_key`. Its parent must be stored already."""
         if entry.parent:
             self.register_owning_token(tx, entry.parent)
-        self._put_records(tx.at(self._view), entry)
+        self._put_records(tx.for_view(self._view), entry)
 
     def register_owning_token(self, tx: Transaction, key: str) -> None:
         """Allow a token to own child tokens or leases in this namespace. Raises PermissionDenied if it is not stored.
 
         The token may belong to this namespace or to an ancestor, and it may have expired.
         """
-        if self._prepare_owning_token(tx.at(self._view), key) is None:
+        if self._prepare_owning_token(tx.for_view(self._view), key) is None:
             raise PermissionDenied
 
     def _put_records(self, tx: Transaction, entry: TokenEntry) -> None:
@@ -408,18 +408,18 @@ class TokenStore:
 
         A use-limited token still counts as valid during the request that consumes its last use.
         """
-        entry = self._prepare_owning_token(tx.at(self._view), key)
+        entry = self._prepare_owning_token(tx.for_view(self._view), key)
         if entry is None or not is_alive_or_in_last_use(entry, self.now()):
             raise PermissionDenied
 
     def is_usable(self, tx: Transaction, key: str) -> bool:
         """Return whether the token is usable, as the caller's transaction sees it."""
-        packed = tx.at(self._view).get("id/" + key)
+        packed = tx.for_view(self._view).get("id/" + key)
         return packed is not None and is_alive(decode_entry(packed), self.now())
 
     def is_stored(self, tx: Transaction, key: str) -> bool:
         """Return whether the token has a record in any state, as the caller's transaction sees it."""
-        return tx.at(self._view).get("id/" + key) is not None
+        return tx.for_view(self._view).get("id/" + key) is not None
 
     # --- renewing
 
@@ -466,7 +466,7 @@ class TokenStore:
 
     def remove_in_transaction(self, tx: Transaction, key: str) -> None:
         """Revoke a token that can have neither children nor leases, in the caller's transaction (a wrapping token)."""
-        self._tree.remove(tx.at(self._view), key)
+        self._tree.remove(tx.for_view(self._view), key)
 
     async def tidy(self) -> int:
         """Delete index entries and cubbyholes whose token no longer exists. Return the count."""

@@ -156,7 +156,7 @@ class RequestCounter:
                 cell[0] += 1
                 return
             declaration = request.declaration
-            if declaration is not None and not (declaration.hides_captures or declaration.unauthenticated):
+            if declaration is not None and not (declaration.usage_omits_path_params or declaration.unauthenticated):
                 self._process.increment(counts, key)
                 return
         if self._process.is_enabled:
@@ -181,7 +181,7 @@ class RequestCounter:
             counts = self._process.get_counts(self._namespace_id, ANONYMOUS)
         else:
             counts = self._select_counts(entry, request.operation, is_allowed=request.is_allowed)
-        if entry is not None and declaration is not None and not declaration.hides_captures:
+        if entry is not None and declaration is not None and not declaration.usage_omits_path_params:
             path, kind = request.path, _EXACT
         else:  # a mistyped path may contain a credential, and anonymous callers must not be able to fill the table
             path, kind = "" if request.mount is None else request.mount.path, PathKind.PREFIX

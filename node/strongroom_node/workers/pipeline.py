@@ -86,7 +86,7 @@ class WorkerForwarder(RequestForwarder):
         """
         route = (None if request.namespace else self._router.find(request.path)) or self._find_route(request)[0]
         if route is not None and (route.type.secrets or route.type.name == "system"):
-            return self._select_node(request) is not Where.ANY
+            return self._select_node(request) is not Where.ANY_NODE
         return super()._should_forward(request, required_index)
 
 
@@ -181,7 +181,7 @@ def _declare_worker_system_type(shared: SharedSystemState, runtime: NamespaceRun
 def _build_worker_system_paths(*, is_root: bool) -> tuple[Path, ...]:
     """Adapt `sys/` to a worker: paths that need the node's status or in-memory state go to the core process."""
     paths = PATHS if is_root else TENANT_PATHS
-    return tuple(path if path.where is Where.ANY else replace(path, where=Where.ACTIVE) for path in paths)
+    return tuple(path if path.where is Where.ANY_NODE else replace(path, where=Where.ACTIVE) for path in paths)
 
 
 class WorkerResponder(Responder):

@@ -162,7 +162,7 @@ async def test_plugin_tasks_and_periodic_hooks_are_deferred_until_the_takeover_i
 @pytest.mark.parametrize("path", ["intent", "active"])
 async def test_takeover_hold_fails_a_plugin_read_with_undeclared_side_effects_before_its_external_call(node, path):
     async def begin(engine, request):
-        await engine.system.intend(request, Secret("account", ttl=60)).begin()
+        await engine.system.prepare_intent(request, Secret("account", ttl=60)).begin()
 
     async def check(engine, _request):
         await engine.system.require_active()

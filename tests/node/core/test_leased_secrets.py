@@ -21,11 +21,11 @@ async def rotating(node):
     log = {"ends": [], "rotated": []}
 
     async def issue(engine, request):
-        intent = engine.system.intend(request, Secret("creds", ttl=100), system="pg", wait_seconds=10)
+        intent = engine.system.prepare_intent(request, Secret("creds", ttl=100), system="pg", wait_seconds=10)
         await intent.begin()
         await intent.check()
         log["ends"].append(intent.expire_time)
-        return await intent.settle({})
+        return await intent.issue_lease({})
 
     async def renew(engine, request):
         return Response(secret=Secret("creds", ttl=100))
@@ -71,10 +71,10 @@ async def test_renewal_extends_the_expiry_in_the_external_system(node, rotating)
 async def test_scheduled_task_runs_on_the_active_node_when_due(node, rotating):
     await node.request("update", "db/roles")
     engine = node.core.components.router.find("db/roles").engine
-    assert engine.system.task("rotate", "app").at == node.time + 5
+    assert engine.system.get_task("rotate", "app").at == node.time + 5
     node.time += 11
     async with asyncio.timeout(60):
-        while engine.system.task("rotate", "app").at < node.time:
+        while engine.system.get_task("rotate", "app").at < node.time:
             node.core.components.expiration.start_tidy("leases")  # wakes the worker, because the fake clock does not
             await asyncio.sleep(0.05)
     assert rotating["rotated"] == ["app"]
@@ -95,8 +95,8 @@ async def test_task_does_not_run_while_its_mount_is_tainted(node, rotating):
 
 async def test_revoke_force_deletes_a_lease_whose_plugin_is_missing(node, monkeypatch):
     async def issue(engine, request):
-        intent = engine.system.intend(request, Secret("word", internal={"record": "a"}))
-        return await intent.settle({}, lambda tx: tx.put("a", b"1"))
+        intent = engine.system.prepare_intent(request, Secret("word", internal={"record": "a"}))
+        return await intent.issue_lease({}, lambda tx: tx.put("a", b"1"))
 
     word = SecretType("word", drop=lambda tx, lease: tx.delete(lease["record"]))
     kind = EngineType(name="words", summary="", create=Engine, paths=(Path("creds", read=issue),), secrets=(word,))

@@ -300,12 +300,12 @@ def create_leasing_engine(log):
     """Create an engine of leased secrets that logs what it issues and revokes."""
 
     async def issue(engine, request):
-        intent = engine.system.intend(request, Secret(kind="creds", internal={"user": "u"}))
+        intent = engine.system.prepare_intent(request, Secret(kind="creds", internal={"user": "u"}))
         await intent.begin()
         await intent.check()
         await log["before_issue"]()
         log["issued"].append(request.path)
-        return await intent.settle({"password": "p"})
+        return await intent.issue_lease({"password": "p"})
 
     async def revoke(engine, request):
         log["revoked"].append(request.secret_data["user"])
@@ -491,8 +491,8 @@ class RecordingBody:
     def __init__(self, data):
         self.data, self.read_as = data, []
 
-    async def read(self, *, is_known):
-        self.read_as.append(is_known)
+    async def decode(self, *, is_authenticated):
+        self.read_as.append(is_authenticated)
         return self.data
 
 
@@ -515,7 +515,7 @@ async def test_body_is_decoded_only_after_authentication_or_under_the_limits_for
     await node.request("update", "sys/auth/userpass", type="userpass")
     body = RecordingBody({"data": {"a": 1}})
     request = Request(Operation.UPDATE, path, id="r", token=token, remote_address="127.0.0.1", headers={}, query={})
-    request.unread = body
+    request.deferred_body = body
     with contextlib.suppress(errors.RequestError):
         await node.core.dispatcher.handle(request)
     assert body.read_as == read_as
@@ -528,12 +528,12 @@ async def test_write_fails_if_its_mount_is_upgraded_or_disabled_during_the_reque
 
     async def write_during(operation, path, **change):
         class InterruptedBody(RecordingBody):
-            async def read(self, *, is_known):
+            async def decode(self, *, is_authenticated):
                 await node.request(operation, path, **change)
                 return self.data
 
         request = Request(Operation.UPDATE, "kv/data/a", id="r", token="root", headers={}, query={})
-        request.unread = InterruptedBody({"data": {"v": 1}})
+        request.deferred_body = InterruptedBody({"data": {"v": 1}})
         await node.core.dispatcher.handle(request)
 
     await write_during("update", "sys/mounts/kv/tune", description="the same store")
@@ -568,13 +568,13 @@ async def test_write_fails_if_its_mount_is_replaced_by_one_of_the_same_type_duri
     await node.request("update", "sys/mounts/kv", type="kv")
 
     class InterruptedBody(RecordingBody):
-        async def read(self, *, is_known):
+        async def decode(self, *, is_authenticated):
             await node.request("delete", "sys/mounts/kv")
             await node.request("update", "sys/mounts/kv", type="kv")
             return self.data
 
     request = Request(Operation.UPDATE, "kv/a", id="r", token="root", headers={}, query={})
-    request.unread = InterruptedBody({"v": "1"})
+    request.deferred_body = InterruptedBody({"v": "1"})
     with pytest.raises(errors.NotFound, match="no handler for route"):
         await node.core.dispatcher.handle(request)
     assert isinstance(await node.expect_error("read", "kv/a"), errors.NotFound)
@@ -605,7 +605,7 @@ async def test_response_is_wrapped_if_the_engine_sets_a_wrap_ttl_and_the_client_
 async def test_body_one_byte_above_the_limit_of_its_path_is_not_decoded(node):
     await mount_responding(node, Response(data={}), body_bytes_max=8)
     fitting, large = (Request(Operation.UPDATE, "e/x", token="root", body=b" " * size) for size in (8, 9))
-    body = fitting.unread = large.unread = RecordingBody({})
+    body = fitting.deferred_body = large.deferred_body = RecordingBody({})
     await node.core.dispatcher.handle(fitting)
     with pytest.raises(errors.RequestTooLarge):
         await node.core.dispatcher.handle(large)

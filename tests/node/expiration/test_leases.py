@@ -71,9 +71,9 @@ async def test_intent_is_rejected_for_a_missing_token_or_a_token_on_its_last_use
     _, entry = await harness.token(num_uses=1)
     used = await harness.tokens.consume_use(entry)
     with pytest.raises(BadRequest, match="token had one use left"):
-        harness.intend(used)
+        harness.prepare_intent(used)
     with pytest.raises(PermissionDenied):
-        harness.intend(None)
+        harness.prepare_intent(None)
 
 
 async def test_lease_of_a_batch_token_is_bounded_by_the_token_and_its_parent(harness):

@@ -236,7 +236,7 @@ async def test_write_ahead_intents_left_by_crashes_do_not_delay_revocations_in_t
     harness.pause, harness.revoke_secret = pause, revoke
     harness.attach()
     for _ in range(5):
-        intent = harness.intend(owner, pending_creation=PendingCreation(wait_seconds=20.0), ttl=60)
+        intent = harness.prepare_intent(owner, pending_creation=PendingCreation(wait_seconds=20.0), ttl=60)
         await intent.begin()
         intents.append(intent.lease_id)
         harness.clock.advance(1)

@@ -188,7 +188,7 @@ async def test_tidy_runs_in_the_background_one_at_a_time(harness):
     with harness.index.view.transaction() as tx:
         tx.put("token/hgone/abc", b"gone/x")
         tx.put("id/auth/gone/hgone", encode_orphaned_token_lease())
-        tx.at(harness.tokens.view).delete("id/" + entry.key)
+        tx.for_view(harness.tokens.view).delete("id/" + entry.key)
     await tx.commit()
     assert harness.worker.start_tidy("leases")
     assert not harness.worker.start_tidy("leases")

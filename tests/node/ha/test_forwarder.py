@@ -306,7 +306,7 @@ async def test_standby_forwards_each_write_once() -> None:
 
 async def test_path_declaration_selects_the_handling_node() -> None:
     harness = ForwarderHarness()
-    harness.where = Where.ANY
+    harness.where = Where.ANY_NODE
     await harness.request("update")
     assert harness.events == ["read index", "run"]
     harness.events.clear()
@@ -457,11 +457,11 @@ async def test_forwarded_request_writes_only_in_the_term_that_its_sender_specifi
     """By a later term of this node, the sender may have resent the request to another node."""
     harness = ForwarderHarness(is_active=True)
     request = Request(Operation.UPDATE, "x", id="r")
-    request.lead = harness.active_term - 1
+    request.raft_term = harness.active_term - 1
     with pytest.raises(ForwardRejected):
         await harness.forwarder.handle_forwarded(request)
     assert not harness.events
-    request.lead = harness.active_term + 1
+    request.raft_term = harness.active_term + 1
 
     async def run(request):
         changes = CURRENT_WRITES.get()
@@ -509,7 +509,7 @@ async def test_internal_message_is_retried_until_the_active_node_accepts_it() ->
         (True, {"run": build_raising_handler(KeyError())}, "unknown"),
         (False, {"forward_results": [ForwardRejected("none")] * 100_000, "address": ""}, "rejected"),
         (False, {"forward_results": [ForwardOutcomeUnknown("lost")]}, "unknown"),
-        (False, {"where": Where.ANY, "is_cut_off": True}, "rejected"),
+        (False, {"where": Where.ANY_NODE, "is_cut_off": True}, "rejected"),
     ],
 )
 async def test_outcome_header_reports_rejected_only_if_the_request_had_no_effect(is_active, changes, outcome):
@@ -524,14 +524,14 @@ async def test_outcome_header_reports_rejected_only_if_the_request_had_no_effect
 async def test_standby_without_a_read_index_serves_no_request(monkeypatch, operation) -> None:
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 0.0)
     harness = ForwarderHarness()
-    harness.where, harness.is_cut_off = Where.ANY, True
+    harness.where, harness.is_cut_off = Where.ANY_NODE, True
     with pytest.raises(Unavailable, match="majority"):
         await harness.request(operation)
     assert harness.events == ["read index"]
 
 
 @pytest.mark.parametrize("is_active", [False, True])
-@pytest.mark.parametrize("where", [Where.DEFAULT, Where.ANY, Where.ACTIVE, Where.LOCAL])
+@pytest.mark.parametrize("where", [Where.DEFAULT, Where.ANY_NODE, Where.ACTIVE, Where.LOCAL])
 async def test_read_that_spans_a_restore_is_rejected_unless_it_is_node_local(is_active, where) -> None:
     harness = ForwarderHarness(is_active=is_active)
 
@@ -544,7 +544,7 @@ async def test_read_that_spans_a_restore_is_rejected_unless_it_is_node_local(is_
     assert result is None if where is Where.LOCAL else "snapshot was restored" in str(result)
 
 
-@pytest.mark.parametrize("where", [Where.DEFAULT, Where.ANY, Where.ACTIVE])
+@pytest.mark.parametrize("where", [Where.DEFAULT, Where.ANY_NODE, Where.ACTIVE])
 async def test_update_on_a_deposed_node_is_retried_only_if_its_path_can_run_on_any_node(monkeypatch, where) -> None:
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 60.0)
     harness = ForwarderHarness(is_active=True)
@@ -556,8 +556,8 @@ async def test_update_on_a_deposed_node_is_retried_only_if_its_path_can_run_on_a
 
     harness.run = depose
     (result,) = await asyncio.gather(harness.request("update"), return_exceptions=True)
-    assert isinstance(result, Unavailable) == (where is not Where.ANY)
-    assert harness.events == ["run", "prove", *(["read index", "run"] if where is Where.ANY else [])]
+    assert isinstance(result, Unavailable) == (where is not Where.ANY_NODE)
+    assert harness.events == ["run", "prove", *(["read index", "run"] if where is Where.ANY_NODE else [])]
 
 
 async def test_response_is_discarded_if_the_node_was_elected_again_during_the_request() -> None:
@@ -590,7 +590,7 @@ async def test_result_that_depends_on_a_lost_write_is_discarded_even_without_a_l
 
 async def test_forwarded_request_runs_in_the_term_that_its_sender_specified_and_never_on_a_standby() -> None:
     assert await ForwarderHarness(is_active=True).forwarder.handle_forwarded(
-        Request(Operation.READ, "x", id="r", lead=3)
+        Request(Operation.READ, "x", id="r", raft_term=3)
     )
     with pytest.raises(ForwardRejected):
         await ForwarderHarness().forwarder.handle_forwarded(Request(Operation.READ, "x"))

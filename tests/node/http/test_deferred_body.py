@@ -17,11 +17,11 @@ LARGE = b'{"a":"' + b"x" * UNAUTHENTICATED_BYTES_MAX + b'"}'
 
 async def test_only_an_authenticated_caller_may_send_a_large_body():
     body = DeferredBody(LARGE, "", JSONLimits())
-    assert await body.read(is_known=True)
+    assert await body.decode(is_authenticated=True)
     with pytest.raises(RequestTooLarge):
-        await body.read(is_known=False)
+        await body.decode(is_authenticated=False)
     with pytest.raises(BadRequest, match="entries"):
-        await DeferredBody(b'{"a":[1,2,3,4]}', "", JSONLimits(9, 9, 2)).read(is_known=True)
+        await DeferredBody(b'{"a":[1,2,3,4]}', "", JSONLimits(9, 9, 2)).decode(is_authenticated=True)
 
 
 async def test_checking_a_large_body_yields_to_the_event_loop():
@@ -45,7 +45,7 @@ async def test_forwarding_decodes_only_bodies_that_are_not_plain_json_objects():
     assert await DeferredBody(b'{"a":1}', "", JSONLimits()).read_forwarded_fields() == {}
     assert await DeferredBody(b"a=1", FORM, JSONLimits()).read_forwarded_fields() == {"a": "1"}
     assert await DeferredBody(b" " * 70 + b'{"a":1}', "", JSONLimits()).read_forwarded_fields() == {"a": 1}
-    assert await defer_forwarded_body(b'{"a":[1,2]}').read(is_known=True) == {"a": [1, 2]}
+    assert await defer_forwarded_body(b'{"a":[1,2]}').decode(is_authenticated=True) == {"a": [1, 2]}
     assert await DeferredBody(b"0\x03", "application/ocsp-request", JSONLimits()).read_forwarded_fields() == {}
     for invalid in (b"[1]", b'{"a":[[1]]}'):
         with pytest.raises(BadRequest):

@@ -18,7 +18,7 @@ class SlowBody:
         self.is_awaited = asyncio.Event()
         self.may_continue = asyncio.Event()
 
-    async def read(self, *, is_known):
+    async def decode(self, *, is_authenticated):
         self.is_awaited.set()
         await self.may_continue.wait()
         return self.data
@@ -27,7 +27,7 @@ class SlowBody:
 async def write_during(node, change, path, token="root"):
     """Send an update whose body arrives only after `change` has been awaited."""
     body = SlowBody(custom_metadata={"a": "b"})
-    request = Request(Operation.UPDATE, path, token=token, unread=body)
+    request = Request(Operation.UPDATE, path, token=token, deferred_body=body)
     writing = asyncio.create_task(node.core.dispatcher.handle(request))
     await body.is_awaited.wait()
     await change

@@ -3,13 +3,37 @@
 import importlib
 import inspect
 from dataclasses import replace
+from types import SimpleNamespace
 
+import msgspec
 import pytest
+from support.harness.clocks import FakeClock
+from support.harness.mounted import open_memory
 
+from strongroom_node.core.mounts.connections import ExternalSystem
+from strongroom_node.core.mounts.system_view import MountSystemView
+from strongroom_node.expiration.intents import LeaseIntent
+from strongroom_node.http.deferred_body import DeferredBody
+from strongroom_node.http.json_limits import UNAUTHENTICATED_BYTES_MAX
+from strongroom_node.http.settings import JSONLimits
 from strongroom_node.sdk import errors
-from strongroom_node.sdk.api import Engine, EngineType, Path, Records, Text, TokenParams, Where
+from strongroom_node.sdk.api import (
+    Engine,
+    EngineType,
+    Intent,
+    Operation,
+    Path,
+    Records,
+    Request,
+    Response,
+    SystemView,
+    Text,
+    TokenParams,
+    Where,
+)
 from strongroom_node.sdk.cloud.aws.client import AWS
 from strongroom_node.sdk.cloud.aws.rotation import KeyRotation
+from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.deprecation import MOVED_MODULES, renamed_parameters
 from strongroom_node.sdk.fields import CasePreservingName
@@ -18,7 +42,10 @@ from strongroom_node.sdk.ldap.connection import Connection
 from strongroom_node.sdk.names.username_functions import bind_functions
 from strongroom_node.sdk.names.validation import is_normalized_username
 from strongroom_node.sdk.reservations import Reservation
+from strongroom_node.sdk.response import build_not_found_response, build_top_level_response
 from strongroom_node.sdk.rotation import root
+from strongroom_node.sdk.rotation.cron import Schedule, read_schedule
+from strongroom_node.sdk.rotation.passwords import Account, Passwords
 from strongroom_node.sdk.web.response import WebRequestFailed, WebResponseTooLarge
 
 FIELDS = {"name": Text("The name.")}
@@ -39,8 +66,13 @@ def run_import(statement):
         ("cidr", "address_in", "parsing.cidr.is_address_allowed"),
         ("rotation", "rotate", "rotation.passwords.rotate"),
         ("rotation", "Keeper", "rotation.passwords.RotationTarget"),
+        ("connections", "Connection", "connections.HealthTracker"),
+        ("token_fields", "REPLACED_FIELDS", "token_fields.DEPRECATED_TOKEN_FIELDS"),
+        ("concurrency.loading", "load", "concurrency.loading.import_in_thread"),
+        ("loading", "load", "concurrency.loading.import_in_thread"),
+        ("parsing.byte_count", "count", "parsing.byte_count.count_byte_up_to"),
+        ("marks", "count", "parsing.byte_count.count_byte_up_to"),
     ],
-    ids=["renamed", "renamed type alias", "moved", "moved and renamed", "now a package", "now a package and renamed"],
 )
 def test_deprecated_name_is_an_alias_of_its_replacement_and_warns_on_import(module, name, successor):
     successor = f"strongroom_node.sdk.{successor}"
@@ -91,6 +123,8 @@ def test_deprecated_aws_rotation_records_keep_their_storage_prefix():
         (AWS.ask, "action"),
         (Records.change, "decide"),
         (Records.paths, "decide"),
+        (DeferredBody.read, "is_known"),
+        (MountSystemView.intend, "again_seconds"),
     ],
 )
 def test_function_signature_includes_the_deprecated_keyword(function, keyword):
@@ -134,8 +168,9 @@ def test_every_moved_module_is_importable_under_its_old_name_without_a_file():
         (Path, ["roles"], "answer", "response_fields", FIELDS),
         (Path, ["roles"], "again", "rebuild_response", print),
         (Path, ["roles"], "unrecorded", "unaudited_fields", frozenset({"key"})),
-        (Path, ["roles"], "opaque", "hides_captures", True),
+        (Path, ["roles"], "opaque", "usage_omits_path_params", True),
         (EngineType, ["notes", ""], "make", "create", Engine),
+        (Schedule, [], "line", "expression", "0 3 * * *"),
     ],
 )
 def test_deprecated_field_works_as_keyword_and_attribute_and_warns_at_the_caller(
@@ -171,7 +206,7 @@ def test_function_that_moved_to_the_client_accepts_its_deprecated_keyword():
         assert fault_in(b"", "ca.pem", wanted="CERTIFICATE").startswith("ca.pem")
 
 
-@pytest.mark.parametrize(("name", "member"), [("OWN", Where.LOCAL), ("USUAL", Where.DEFAULT)])
+@pytest.mark.parametrize(("name", "member"), [("OWN", Where.LOCAL), ("USUAL", Where.DEFAULT), ("ANY", Where.ANY_NODE)])
 def test_deprecated_enum_member_is_listed_and_warns_at_the_caller(name, member):
     with pytest.warns(DeprecationWarning, match=f"Where.{name} is deprecated: use {member.name}$") as caught:
         assert getattr(Where, name) is Where[name] is member
@@ -213,3 +248,92 @@ def test_function_accepts_a_deprecated_keyword_with_a_warning():
 def test_overriding_the_deprecated_tells_case_property_sets_has_case_sensitive_names(members, expected):
     plugin_class = type("Plugin", (Engine,), members)
     assert object.__new__(plugin_class).has_case_sensitive_names is expected
+
+
+@pytest.mark.parametrize(
+    ("classes", "name", "successor"),
+    [
+        ((SystemView, MountSystemView), "connection", "get_health_tracker"),
+        ((SystemView, MountSystemView), "intend", "prepare_intent"),
+        ((SystemView, MountSystemView), "retry_removals", "retry_revocations"),
+        ((SystemView, MountSystemView), "task", "get_task"),
+        ((HealthTracker, ExternalSystem), "require", "require_reachable"),
+        ((Intent, LeaseIntent), "settle", "issue_lease"),
+        ((DeferredBody,), "pass_on", "read_forwarded_fields"),
+        ((Schedule,), "is_open", "is_in_window"),
+    ],
+)
+def test_deprecated_method_of_a_protocol_and_its_implementation_calls_the_successor(classes, name, successor):
+    instance = SimpleNamespace(**{successor: lambda *args, **kwargs: (args, kwargs)})
+    for cls in classes:
+        with pytest.warns(DeprecationWarning, match=f"{cls.__name__}.{name} is deprecated: use {successor}$") as caught:
+            assert getattr(cls, name)(instance, 1, system="pg") == ((1,), {"system": "pg"})
+        assert [warning.filename for warning in caught] == [__file__]
+
+
+@pytest.fixture
+async def view():
+    store = await open_memory(FakeClock())
+    yield store.barrier.view("logical/")
+    await store.close()
+
+
+async def test_deprecated_storage_methods_work_and_warn_at_the_caller(view):
+    with pytest.warns(DeprecationWarning, match="StorageView.within is deprecated: use sub_view$") as caught:
+        nested = view.within(path="a/")
+    with view.transaction() as tx:
+        with pytest.warns(DeprecationWarning, match="Transaction.at is deprecated: use for_view$"):
+            tx.at(other=nested).put("k", b"value")
+        with pytest.warns(DeprecationWarning, match="Transaction.unapplied is deprecated: use list_unapplied_keys$"):
+            assert tx.unapplied(folder="a/") == ["k"]
+    await tx.commit()
+    with pytest.warns(DeprecationWarning, match="StorageView.table is deprecated: use load_records$"):
+        assert view.table(folder="a/", decode=bytes, known={})["k"].value == b"value"
+    assert [warning.filename for warning in caught] == [__file__]
+
+
+@pytest.mark.parametrize(
+    ("name", "successor"),
+    [("lead", "raft_term"), ("unread", "deferred_body"), ("written", "committed_keys"), ("audited", "audit_state")],
+)
+def test_deprecated_request_attribute_is_readable_and_writable_and_warns_at_the_caller(name, successor):
+    request = Request(Operation.READ, "a")
+    value = object()
+    message = f"Request.{name} is deprecated: use {successor}$"
+    with pytest.warns(DeprecationWarning, match=message) as by_write:
+        setattr(request, name, value)
+    with pytest.warns(DeprecationWarning, match=message) as by_read:
+        assert getattr(request, name) is getattr(request, successor) is value
+    assert [warning.filename for warning in (*by_write, *by_read)] == [__file__, __file__]
+
+
+async def test_deprecated_methods_of_a_deferred_body_accept_the_deprecated_keyword():
+    text = "a" * UNAUTHENTICATED_BYTES_MAX
+    body = DeferredBody(msgspec.json.encode({"a": text}), "application/json", JSONLimits(9, 9, 9))
+    with pytest.warns(DeprecationWarning, match="DeferredBody.read is deprecated: use decode$") as caught:
+        assert await body.read(is_known=True) == {"a": text}
+    with pytest.warns(DeprecationWarning, match="use has_media_type$"):
+        assert body.is_one_of(frozenset({"application/json"}), is_known=True)
+    with pytest.warns(DeprecationWarning, match="use has_media_type$"), pytest.raises(errors.RequestTooLarge):
+        body.is_one_of(frozenset({"application/json"}), is_known=False)
+    assert [warning.filename for warning in caught] == [__file__]
+
+
+def test_read_schedule_accepts_its_deprecated_keyword():
+    with pytest.warns(DeprecationWarning, match="use expression$"):
+        assert read_schedule(line="0 3 * * *", window_seconds=0, now=0) == Schedule("0 3 * * *")
+
+
+def test_passwords_keep_their_released_keywords_beside_the_properties():
+    current = Account(username="a")
+    inactive = Account(username="b")
+    passwords = Passwords(given=current, other=inactive, next="new", refusals=2)
+    assert (passwords.current_account, passwords.inactive_account) == (current, inactive)
+    assert (passwords.pending_password, passwords.rejection_count) == ("new", 2)
+    initial = Passwords.for_account(current, inactive_account=inactive)
+    assert initial.with_pending_password("new", rejection_count=2) == passwords
+
+
+def test_response_keeps_its_released_keywords_beside_the_constructor_functions():
+    assert build_top_level_response({"a": 1}) == Response(data={"a": 1}, flat=True)
+    assert build_not_found_response(warnings=["gone"]) == Response(warnings=["gone"], missing=True)

@@ -7,7 +7,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token_fields import (
-    REPLACED_FIELDS,
+    DEPRECATED_TOKEN_FIELDS,
     TOKEN_FIELDS,
     TokenParams,
     parse_token_params,
@@ -16,7 +16,9 @@ from strongroom_node.sdk.token_fields import (
 
 
 def parse(before=None, **data):
-    request = Request(Operation.UPDATE, "x", data=data, fields=coerce_fields(TOKEN_FIELDS | REPLACED_FIELDS, data))
+    request = Request(
+        Operation.UPDATE, "x", data=data, fields=coerce_fields(TOKEN_FIELDS | DEPRECATED_TOKEN_FIELDS, data)
+    )
     return parse_token_params(request, before)
 
 

@@ -330,7 +330,7 @@ async def test_login_is_redirected_even_if_its_path_declares_that_any_node_can_h
     await pair.east.request("update", "sys/auth/userpass", type="userpass")
     await pair.link()
     route = pair.west.core.components.router.find("auth/userpass/login/ann")
-    route.table = PathTable([replace(path, where=Where.ANY) for path in route.table.paths])
+    route.table = PathTable([replace(path, where=Where.ANY_NODE) for path in route.table.paths])
     error = await pair.west.expect_error("update", "auth/userpass/login/ann", password="wrong")
     assert isinstance(error, RedirectToActive)
 

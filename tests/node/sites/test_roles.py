@@ -231,12 +231,12 @@ async def test_lease_lost_in_a_failover_is_revoked_even_if_its_username_reservat
 
     async def create(engine, request):
         secret = Secret("user", ttl=600)
-        intent = engine.system.intend(request, secret)
+        intent = engine.system.prepare_intent(request, secret)
         reservation = Reservation(intent.lease_id, ["app"])
         secret.internal = reservation.encode()
         await intent.begin(partial(reservation.acquire, engine))
         existing.add("app")
-        return await intent.settle({})
+        return await intent.issue_lease({})
 
     async def revoke(engine, request):
         if Reservation.decode(request.secret_data).holds(engine, "app"):

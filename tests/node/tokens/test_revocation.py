@@ -129,7 +129,7 @@ async def test_dangling_index_entries_do_not_stop_a_revocation_and_are_tidied(ha
         tx.put(f"parent/{tokens[0][1].key}/hghost", b"")
         tx.put("parent/hghost/hghost2", b"")
         tx.delete(f"id/{tokens[1][1].key}")
-        tx.at(harness.barrier.view("cubbyhole/")).put("hghost/x", b"1")
+        tx.for_view(harness.barrier.view("cubbyhole/")).put("hghost/x", b"1")
     await tx.commit()
     await harness.tokens.revoke(tokens[0][1].key)
     assert await harness.tokens.tidy() == 1

@@ -79,7 +79,7 @@ class ExampleEngine(Engine):
         if config is None:
             raise BadRequest("config is missing")
         message = msgspec.json.encode({"key": config.key, "do": do, **account}) + b"\n"
-        with self.system.connection().track_call(do):
+        with self.system.get_health_tracker().track_call(do):
             async with asyncio.timeout(RESPONSE_TIMEOUT_SECONDS), self._lock:
                 error = (await self._exchange(config, message)).error
             if error == "wrong key":
@@ -128,7 +128,7 @@ def _parse_config(before: Config | None, request: Request) -> Config:
 
 async def _configure(engine: ExampleEngine, request: Request) -> Response | None:
     await CONFIG.change(engine, request, _parse_config)
-    await engine.system.retry_removals()
+    await engine.system.retry_revocations()
     return None
 
 
@@ -136,13 +136,15 @@ async def _create_account(engine: ExampleEngine, request: Request) -> Response |
     role = ROLES.find(engine, request)
     if role is None:
         raise BadRequest("unknown role")
-    engine.system.connection().require()
+    engine.system.get_health_tracker().require_reachable()
     username, password = f"v-{random_base62(20)}", random_base62(32)
     secret = Secret(ACCOUNT.name, ttl=role.ttl, renewable=False, internal={"username": username})
-    intent = engine.system.intend(request, secret, wait_seconds=RESPONSE_TIMEOUT_SECONDS, second_revocation_seconds=60)
+    intent = engine.system.prepare_intent(
+        request, secret, wait_seconds=RESPONSE_TIMEOUT_SECONDS, second_revocation_seconds=60
+    )
     async with Creation(intent) as creation:
         await creation.send(lambda: engine.send_command("add", name=username, password=password, group=role.group))
-    return await intent.settle({"username": username, "password": password})
+    return await intent.issue_lease({"username": username, "password": password})
 
 
 async def _revoke_account(engine: ExampleEngine, request: Request) -> Response | None:

@@ -131,6 +131,6 @@ async def run_due_task(node: Node, kind: str, name: str, seconds: float = 31.0, 
     engine = node.core.components.router.find(mount).engine
     node.time += seconds
     async with asyncio.timeout(60):
-        while (task := engine.system.task(kind, name)) is not None and task.at <= node.time:
+        while (task := engine.system.get_task(kind, name)) is not None and task.at <= node.time:
             node.core.components.expiration.start_tidy("leases")  # wakes the worker, whose clock is frozen here
             await asyncio.sleep(0.02)

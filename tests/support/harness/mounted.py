@@ -47,7 +47,7 @@ class DirectIntent:
     async def check(self) -> None:
         pass
 
-    async def settle(self, data: dict[str, Any], write: Write | None = None) -> Response:
+    async def issue_lease(self, data: dict[str, Any], write: Write | None = None) -> Response:
         await self.begin(write)
         self._secret.lease_id, self._secret.ttl = self.lease_id, self.ttl
         return Response(data=data, secret=self._secret)
@@ -124,14 +124,14 @@ class System:
         """There are no policies here: every caller is like the root token."""
         return True
 
-    def intend(self, request: Request, secret: Secret, **how: Any) -> "DirectIntent":
+    def prepare_intent(self, request: Request, secret: Secret, **how: Any) -> "DirectIntent":
         """Behave as the node does for a caller that may hold leases."""
         return DirectIntent(self.view, request, secret)
 
     def has_lease(self, lease_id: str) -> bool:
         return False
 
-    def connection(self, system: str = "") -> ExternalSystem:
+    def get_health_tracker(self, system: str = "") -> ExternalSystem:
         return self._connections.get_system(self._mount, system)
 
     async def require_active(self) -> None:
@@ -140,7 +140,7 @@ class System:
     def require_no_hold(self) -> None:
         pass
 
-    async def retry_removals(self, system: str = "") -> None:
+    async def retry_revocations(self, system: str = "") -> None:
         self.retried.append(system)
 
     def schedule(self, tx: Transaction, kind: str, name: str, at: float, system: str = "") -> None:
@@ -149,7 +149,7 @@ class System:
         if at:
             self.tasks[kind, name] = Task(at=at, system=system)
 
-    def task(self, kind: str, name: str) -> Task | None:
+    def get_task(self, kind: str, name: str) -> Task | None:
         return self.tasks.get((kind, name))
 
     def api_address(self) -> str:

@@ -82,12 +82,12 @@ class Accounts:
 
     async def _create(self, engine, request):
         secret = Secret("account", ttl=600, renewable=True)
-        intent = engine.system.intend(request, secret)
+        intent = engine.system.prepare_intent(request, secret)
         secret.internal = {"name": intent.lease_id}
         await intent.begin()
         await intent.check()
         self.existing.add(intent.lease_id)
-        return await intent.settle({})
+        return await intent.issue_lease({})
 
     async def _tear_down(self, engine):
         if self.is_tear_down_broken:

@@ -128,7 +128,7 @@ class TokenHarness:
         )
         return await self.tokens.create(draft)
 
-    def intend(
+    def prepare_intent(
         self,
         entry,
         path="db/creds/app",
@@ -142,11 +142,11 @@ class TokenHarness:
         request = Request(operation=Operation.READ, path=path, mount=mount, auth=entry)
         secret = Secret(kind="creds", **{"ttl": 600.0, **more})
         intents = IntentStore(self.barrier, self.index, self.tokens, self.clock, self.require_active, lambda: None)
-        return intents.intend(request, secret, limits, self.require_mounted, pending_creation, system)
+        return intents.prepare_intent(request, secret, limits, self.require_mounted, pending_creation, system)
 
     async def lease(self, entry, **more):
         """Register a secret's lease, and return the response."""
-        return await self.intend(entry, **more).settle({"password": "x"})
+        return await self.prepare_intent(entry, **more).issue_lease({"password": "x"})
 
     def require_mounted(self):
         """The harness never removes a mount."""

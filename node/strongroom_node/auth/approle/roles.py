@@ -10,7 +10,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
+from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
 from strongroom_storage.crypto.entropy import random_base62, random_bytes, random_uuid
 
 _PREFIX_CHARACTERS: Final = 20  # 119 bits, so no two roles share a storage prefix.
@@ -24,8 +24,8 @@ ROLE_FIELDS: Final[dict[str, Field]] = {
     "secret_id_ttl": Duration("TTL of a secret ID; 0 for no expiry.", common=True),
     **TOKEN_FIELDS,
     "bound_cidr_list": StringList("Use secret_id_bound_cidrs.", deprecated=True),
-    "period": REPLACED_FIELDS["period"],
-    "policies": REPLACED_FIELDS["policies"],
+    "period": DEPRECATED_TOKEN_FIELDS["period"],
+    "policies": DEPRECATED_TOKEN_FIELDS["policies"],
 }
 
 

@@ -14,7 +14,7 @@ from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Name, StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
+from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 
 PRINCIPALS_MAX: Final = 64
@@ -174,7 +174,7 @@ PATHS = (
             "disallow_reauthentication": Bool("Allow only one login per instance."),
             "role_tag": Text("Key of the EC2 tag that holds the role tag."),
             **TOKEN_FIELDS,
-            **REPLACED_FIELDS,
+            **DEPRECATED_TOKEN_FIELDS,
         },
         describe=_describe_role,
         write=write,

@@ -9,7 +9,7 @@ from strongroom_node.sdk.fields import Name, StringList
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
+from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
 
 _ENTIRE_TENANT_WARNING: Final = (
     "every application and user of the tenant can log in, including guests; bind specific IDs or a resource group"
@@ -51,7 +51,7 @@ async def _write_role(engine: AzureAuthEngine, request: Request) -> Response | N
 
 PATHS = ROLES.paths(
     "role/{name}",
-    fields={"name": Name("Name of the role."), **_BINDINGS, **TOKEN_FIELDS, **REPLACED_FIELDS},
+    fields={"name": Name("Name of the role."), **_BINDINGS, **TOKEN_FIELDS, **DEPRECATED_TOKEN_FIELDS},
     describe=_describe_role,
     write=_write_role,
     has_create=True,

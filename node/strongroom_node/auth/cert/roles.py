@@ -12,7 +12,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Name, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
+from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
 
 CERTIFICATES_MAX: Final = 64
 """Maximum number of certificates in each PEM bundle of a role. Every login searches the trusted certificates."""
@@ -81,7 +81,7 @@ PATHS = ROLES.paths(
         "name": Name("Name of the role."),
         **_FIELDS,
         **TOKEN_FIELDS,
-        **{name: REPLACED_FIELDS[name] for name in ("bound_cidrs", "max_ttl", "period", "policies", "ttl")},
+        **{name: DEPRECATED_TOKEN_FIELDS[name] for name in ("bound_cidrs", "max_ttl", "period", "policies", "ttl")},
     },
     describe=Role.describe,
     build_record=update_role,

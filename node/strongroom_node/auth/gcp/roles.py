@@ -24,7 +24,7 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import RecordBuilder, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
+from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
 
 GROUPS_MAX: Final = 32
 """Maximum number of bound instance groups in a role. A login may need two calls for each group."""
@@ -184,7 +184,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "bound_labels": _Labels("gce roles: labels that the instance must have, as key:value.", max_items=LABELS_MAX),
     **{old_name: StringList(f"Use {name}.", deprecated=True) for old_name, name in _DEPRECATED_NAMES.items()},
     **TOKEN_FIELDS,
-    **{name: REPLACED_FIELDS[name] for name in ("policies", "ttl", "max_ttl", "period")},
+    **{name: DEPRECATED_TOKEN_FIELDS[name] for name in ("policies", "ttl", "max_ttl", "period")},
 }
 
 PATHS = (

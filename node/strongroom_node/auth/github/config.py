@@ -11,7 +11,7 @@ from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
+from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
 
 MISSING_ID_WARNING: Final = (
     "organization_id is not set and could not be looked up ({reason}): the first login will set it. "
@@ -78,8 +78,8 @@ PATHS = CONFIG.paths(
         "organization_id": Int("ID of the organization, which does not change when it is renamed."),
         "base_url": Text("Base URL of the API, for GitHub Enterprise: https://HOST/api/v3"),
         **TOKEN_FIELDS,
-        "ttl": REPLACED_FIELDS["ttl"],
-        "max_ttl": REPLACED_FIELDS["max_ttl"],
+        "ttl": DEPRECATED_TOKEN_FIELDS["ttl"],
+        "max_ttl": DEPRECATED_TOKEN_FIELDS["max_ttl"],
     },
     describe=_describe_config,
     write=write,

@@ -138,7 +138,7 @@ PATHS = (
         },
         update=create_auth_url,
         unauthenticated=True,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         help="Get the authorization URL that starts an OIDC login.",
     ),
     # An authorization code can be exchanged only once, so the node that exchanges it must be able to write.

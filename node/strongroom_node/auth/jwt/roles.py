@@ -18,7 +18,7 @@ from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, Map
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
+from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
 
 VERBOSE_LOGGING_WARNING: Final = (
     "verbose_oidc_logging has been enabled for this role. This is not recommended in production since sensitive "
@@ -150,7 +150,7 @@ PATHS = ROLES.paths(
         ),
         **_FIELDS,
         **TOKEN_FIELDS,
-        **REPLACED_FIELDS,
+        **DEPRECATED_TOKEN_FIELDS,
     },
     describe=_describe_role,
     write=write,

@@ -9,7 +9,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, StringList, Text
 from strongroom_node.sdk.kubernetes.selector import parse_selector
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
+from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
 
 _ATTRIBUTES_BY_FIELD: Final = {
     "bound_service_account_names": "account_names",
@@ -84,7 +84,7 @@ PATHS = ROLES.paths(
             options=("serviceaccount_uid", "serviceaccount_name"),
         ),
         **TOKEN_FIELDS,
-        **REPLACED_FIELDS,
+        **DEPRECATED_TOKEN_FIELDS,
     },
     describe=_describe_role,
     build_record=update_role,

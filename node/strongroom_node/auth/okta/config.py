@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from strongroom_node.auth.okta.engine import CONFIG, Config
 from strongroom_node.sdk.api import TOKEN_FIELDS, BadRequest, Bool, Request, Text, parse_token_params
-from strongroom_node.sdk.token_fields import REPLACED_FIELDS
+from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS
 
 _HOSTNAME: Final = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)*")
 
@@ -21,7 +21,7 @@ _FIELDS: Final = {
     "organization": Text("Deprecated alias of org_name."),
     "token": Text("Deprecated alias of api_token.", secret=True),
     "production": Bool("Deprecated in favor of base_url; false selects oktapreview.com."),
-    **{name: REPLACED_FIELDS[name] for name in ("ttl", "max_ttl")},
+    **{name: DEPRECATED_TOKEN_FIELDS[name] for name in ("ttl", "max_ttl")},
 }
 
 

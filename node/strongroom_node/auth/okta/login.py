@@ -198,7 +198,7 @@ PATHS = (
         read=_read_challenge,
         unauthenticated=True,
         where=Where.ACTIVE,
-        hides_captures=True,
+        usage_omits_path_params=True,
         response_fields={"correct_answer": Int("The number to select in Okta Verify.")},
         help="Read the number challenge of a login in flight.",
     ),

@@ -17,7 +17,7 @@ from strongroom_node.sdk.fields import Field, Name, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.sdk.token_fields import REPLACED_FIELDS, TOKEN_FIELDS, parse_token_params
+from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
 
 _PASSWORD_MISSING_MESSAGE: Final = "must provide either password or password_hash"
 
@@ -98,7 +98,7 @@ PATHS = (
             **_USER_FIELD,
             **_PASSWORD_FIELDS,
             **TOKEN_FIELDS,
-            **{name: REPLACED_FIELDS[name] for name in ("policies", "ttl", "max_ttl", "bound_cidrs")},
+            **{name: DEPRECATED_TOKEN_FIELDS[name] for name in ("policies", "ttl", "max_ttl", "bound_cidrs")},
         },
         describe=_describe_user,
         write=write,
@@ -117,7 +117,7 @@ PATHS = (
         "users/{username}/policies",
         fields={
             **_USER_FIELD,
-            "policies": REPLACED_FIELDS["policies"],
+            "policies": DEPRECATED_TOKEN_FIELDS["policies"],
             "token_policies": TOKEN_FIELDS["token_policies"],
         },
         update=write_policies,

@@ -105,7 +105,7 @@ class ApprovalStore:
         """Return a request as the transaction sees it, or None if its token is gone."""
         if not self._tokens.is_usable(tx, key):
             return None
-        return tx.at(self._cubbyholes).get_cached(key + _RECORD_SUFFIX, decode_pending)
+        return tx.for_view(self._cubbyholes).get_cached(key + _RECORD_SUFFIX, decode_pending)
 
     def create_in_transaction(
         self, tx: Transaction, draft: PendingRequest, ttl: float, encoded_request: bytes, data: dict[str, Any]
@@ -119,7 +119,7 @@ class ApprovalStore:
             tx, WrapRecord(self._now(), ttl, draft.path), CONTROL_GROUP_POLICY
         )
         pending = replace(draft, key=entry.key, accessor=entry.accessor, expire_time=entry.expire_time)
-        cubbyhole_tx = tx.at(self._cubbyholes)
+        cubbyhole_tx = tx.for_view(self._cubbyholes)
         cubbyhole_tx.put(entry.key + _REQUEST_SUFFIX, encrypt_request(info.token, encoded_request))
         cubbyhole_tx.put(entry.key + _DATA_SUFFIX, msgspec.json.encode(data))
         self.put_in_transaction(tx, pending)
@@ -128,7 +128,7 @@ class ApprovalStore:
 
     def put_in_transaction(self, tx: Transaction, pending: PendingRequest) -> None:
         """Store the new state of a request. A denial also deletes the encoded request and its data."""
-        cubbyhole_tx = tx.at(self._cubbyholes)
+        cubbyhole_tx = tx.for_view(self._cubbyholes)
         cubbyhole_tx.put(pending.key + _RECORD_SUFFIX, msgspec.json.encode(pending))
         if pending.denial is not None:
             cubbyhole_tx.delete(pending.key + _REQUEST_SUFFIX)

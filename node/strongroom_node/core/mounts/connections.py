@@ -37,9 +37,9 @@ ERROR_CHARACTERS_MAX: Final = 512
 _MILLISECONDS_PER_SECOND: Final = 1000.0
 
 
-@renamed_members(asking="track_call", waiting="track_waiting")
+@renamed_members(asking="track_call", waiting="track_waiting", require="require_reachable")
 class ExternalSystem:
-    """The health tracker of one external system. Implements `sdk.connections.Connection`.
+    """The health tracker of one external system. Implements `sdk.connections.HealthTracker`.
 
     `state` is "unused", "ok", "slow", `STATE_REJECTED` or `STATE_UNREACHABLE`.
     `state_changed_at` is when the state was entered, in Unix seconds. `error` gives the reason for a failure state.
@@ -64,7 +64,7 @@ class ExternalSystem:
         """Return the time of the next probe in Unix seconds, or None if all requests are allowed."""
         return self._reachability.probe_at if self._reachability.is_unreachable else None
 
-    def require(self) -> None:
+    def require_reachable(self) -> None:
         """Raise SystemUnreachable while the system is unreachable. One caller is let through when a probe is due."""
         if not self._reachability.is_unreachable:
             return

@@ -171,7 +171,7 @@ class ExternalCatalog:
         self, tx: Transaction, kind: str, name: str, change: Callable[[PluginRegistration], PluginRegistration]
     ) -> None:
         """Change a plugin's registration, and delete it along with its last version. Raises BadRequest."""
-        tx = tx.at(self._view)
+        tx = tx.for_view(self._view)
         key = f"{kind}/{name}"
         registration = change(tx.get_cached(key, _decode_registration) or PluginRegistration())
         if not registration.versions:

@@ -19,8 +19,8 @@ from strongroom_node.external_keys.service import ExternalKeyService, MountExter
 from strongroom_node.lease_index.lease import PendingCreation
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.policy.template import render_template
-from strongroom_node.sdk.connections import Connection
-from strongroom_node.sdk.deprecation import renamed_parameters
+from strongroom_node.sdk.connections import HealthTracker
+from strongroom_node.sdk.deprecation import renamed_members, renamed_parameters
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
@@ -58,6 +58,9 @@ class EngineServices:
     events: ScopedEventSender
 
 
+@renamed_members(
+    intend="prepare_intent", connection="get_health_tracker", retry_removals="retry_revocations", task="get_task"
+)
 class MountSystemView:
     """Implements `sdk.system.SystemView` for one mount."""
 
@@ -122,7 +125,7 @@ class MountSystemView:
         return decision.is_allowed_with(request.met_conditions) and (decision.sudo or not request.declaration.sudo)
 
     @renamed_parameters(again_seconds="second_revocation_seconds")
-    def intend(
+    def prepare_intent(
         self,
         request: Request,
         secret: Secret,
@@ -136,7 +139,7 @@ class MountSystemView:
         mounts, mount = self._services.mounts, self._mount
         require_mounted = partial(mounts.require_mounted, mount, request.path)
         pending_creation = PendingCreation(wait_seconds, second_revocation_seconds)
-        return self._services.intents.intend(
+        return self._services.intents.prepare_intent(
             request, secret, mounts.get_mount_ttl_limits(mount), require_mounted, pending_creation, system, due_seconds
         )
 
@@ -155,7 +158,7 @@ class MountSystemView:
         """Return whether a lease with this ID exists or is being created."""
         return self._services.intents.is_stored(lease_id)
 
-    def connection(self, system: str = "") -> Connection:
+    def get_health_tracker(self, system: str = "") -> HealthTracker:
         """Return the health tracker of an external system."""
         return self._services.connections.get_system(self._mount, system)
 
@@ -167,7 +170,7 @@ class MountSystemView:
         """Raise ClusterOnHold while changes to external systems are suspended after a takeover from Vault."""
         self._services.hold.require_no_hold()
 
-    async def retry_removals(self, system: str = "") -> None:
+    async def retry_revocations(self, system: str = "") -> None:
         """Probe an external system at the next request, and retry the revocation of its irrevocable leases now."""
         self._services.connections.get_system(self._mount, system).retry()
         await self._services.intents.retry_irrevocable_leases(self._mount.accessor, system)
@@ -177,7 +180,7 @@ class MountSystemView:
         key = build_task_key(self._mount.accessor, kind, name)
         self._services.tasks.put(tx, key, Task(at=at, system=system) if at else None)
 
-    def task(self, kind: str, name: str) -> Task | None:
+    def get_task(self, kind: str, name: str) -> Task | None:
         """Return the current state of a task, or None."""
         return self._services.tasks.get(build_task_key(self._mount.accessor, kind, name))
 

@@ -85,7 +85,7 @@ class MountTable:
         generation = self._scope.generation("mounts")
         if generation != self._generation:
             self._cached_records = {
-                prefix: self._view.table(prefix, _decode_mount, cached)
+                prefix: self._view.load_records(prefix, _decode_mount, cached)
                 for prefix, cached in self._cached_records.items()
             }
             entries = (entry.value for table in self._cached_records.values() for entry in table.values())
@@ -147,17 +147,19 @@ class MountTable:
         if (
             self._child_namespace_names is not None
             and name.isascii()
-            and tx.at(self._child_namespace_names).get(name) is not None
+            and tx.for_view(self._child_namespace_names).get(name) is not None
         ):
             raise BadRequest(_NAMESPACE_CONFLICT_MESSAGE.format(name))
-        tx.at(self._view).put(_build_storage_key(mount), msgspec.msgpack.encode(mount))
+        tx.for_view(self._view).put(_build_storage_key(mount), msgspec.msgpack.encode(mount))
 
     def require_path_available_in_transaction(self, tx: Transaction, path: str, own_uuid: str = "") -> None:
         """Raise BadRequest if an applied or in-flight mount other than `own_uuid` is at, above or below `path`."""
-        tx = tx.at(self._view)
+        tx = tx.for_view(self._view)
         mounts_by_uuid: dict[str, Mount | None] = {other.uuid: other for other in self.all().values()}
         for prefix in _STORAGE_PREFIXES:
-            mounts_by_uuid |= {uuid: tx.get_cached(prefix + uuid, _decode_mount) for uuid in tx.unapplied(prefix)}
+            mounts_by_uuid |= {
+                uuid: tx.get_cached(prefix + uuid, _decode_mount) for uuid in tx.list_unapplied_keys(prefix)
+            }
         mounts_by_uuid.pop(own_uuid, None)
         _require_free_path(path, (other.path for other in mounts_by_uuid.values() if other is not None))
 

@@ -38,7 +38,7 @@ class MountTrash:
 
     def list_entries(self) -> list[TrashedMount]:
         """Return all entries, including expired ones, the most recently disabled first."""
-        self._cached = self._view.table("", _decode_entry, self._cached)
+        self._cached = self._view.load_records("", _decode_entry, self._cached)
         return sorted((cached.value for cached in self._cached.values()), key=lambda entry: -entry.disabled_at)
 
     def contains(self, accessor: str) -> bool:
@@ -47,11 +47,11 @@ class MountTrash:
 
     def put(self, tx: Transaction, entry: TrashedMount) -> None:
         """Write an entry in the caller's transaction, which may belong to any storage view."""
-        tx.at(self._view).put(entry.mount.accessor, msgspec.msgpack.encode(entry))
+        tx.for_view(self._view).put(entry.mount.accessor, msgspec.msgpack.encode(entry))
 
     def delete_if_unchanged(self, tx: Transaction, entry: TrashedMount) -> None:
         """Delete an entry in the caller's transaction. Raises BadRequest if it has changed since it was read."""
-        trash_tx = tx.at(self._view)
+        trash_tx = tx.for_view(self._view)
         if trash_tx.get_cached(entry.mount.accessor, _decode_entry) != entry:
             raise BadRequest(f'the disabled mount "{entry.mount.path}" was restored or erased concurrently')
         trash_tx.delete(entry.mount.accessor)

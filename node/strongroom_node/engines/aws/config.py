@@ -50,7 +50,7 @@ def update_root(before: RootConfig | None, request: Request) -> RootConfig:
 
 async def _write_root(engine: AWSSecretsEngine, request: Request) -> Response | None:
     await ROOT.change(engine, request, update_root)
-    await engine.system.retry_removals()
+    await engine.system.retry_revocations()
     return None
 
 

@@ -20,7 +20,7 @@ async def _issue_credentials(engine: AWSSecretsEngine, request: Request) -> Resp
         raise BadRequest(f'Role "{name[:64]}" not found')
     if error_message := describe_missing_setting(role):
         raise BadRequest(error_message)
-    engine.system.connection().require()
+    engine.system.get_health_tracker().require_reachable()
     create_credentials = create_user if role.credential_type == IAM_USER else create_session
     response = await create_credentials(engine, request, name, role)
     for field, credential_type in (("iam_tags", IAM_USER), ("mfa_serial_number", SESSION_TOKEN)):

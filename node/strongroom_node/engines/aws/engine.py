@@ -141,7 +141,7 @@ class AWSSecretsEngine(RootKeyEngine):
         every rejection is an AWSErrorResponse.
         """
         endpoints = _list_endpoints(root, service)
-        with self.system.connection().track_call(operation):
+        with self.system.get_health_tracker().track_call(operation):
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                 aws = AWS(await self._resolve_credentials(root), self.system.now, max_retries=root.max_retries)
                 try:

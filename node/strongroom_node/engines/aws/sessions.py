@@ -26,13 +26,13 @@ DURATION_DEFAULT_SECONDS: Final = 3600.0
 async def create_session(engine: AWSSecretsEngine, request: Request, name: str, role: Role) -> Response:
     """Issue STS credentials: an access key, a secret key and a session token.
 
-    The intent is a pending lease, which determines the TTL before STS is called. `settle` turns it into the lease.
+    The intent is a pending lease, which determines the TTL before STS is called. `issue_lease` turns it into the lease.
     """
     ttl = request.fields.get("ttl") or role.default_sts_ttl or DURATION_DEFAULT_SECONDS
     ttl = min(ttl, role.max_sts_ttl or ttl)
     if ttl < DURATION_SECONDS_MIN:
         raise BadRequest(f"AWS requires a session duration of at least {DURATION_SECONDS_MIN} seconds")
-    intent = engine.system.intend(request, Secret(SESSION.name, ttl=ttl, renewable=False))
+    intent = engine.system.prepare_intent(request, Secret(SESSION.name, ttl=ttl, renewable=False))
     duration_seconds = str(max(DURATION_SECONDS_MIN, int(intent.ttl)))
     try:
         if role.credential_type == ASSUMED_ROLE:
@@ -53,7 +53,7 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
         "session_token": keys.session_token,
         "ttl": int(intent.ttl),
     }
-    response = await intent.settle(response_data | ({"arn": arn} if arn else {}))
+    response = await intent.issue_lease(response_data | ({"arn": arn} if arn else {}))
     if intent.ttl < DURATION_SECONDS_MIN:
         response.warn(
             "the credentials remain valid after their lease expires: AWS requires a session duration of at least "

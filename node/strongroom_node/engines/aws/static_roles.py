@@ -88,7 +88,7 @@ async def _write_role(engine: AWSSecretsEngine, request: Request) -> Response | 
     name = STATIC_ROLES.key(request)
     role = build_role(STATIC_ROLES.get(engine.view, name), request)
     if not role.access_key:
-        engine.system.connection().require()
+        engine.system.get_health_tracker().require_reachable()
         await _call_iam(engine, "GetUser", role.username)
     with engine.view.transaction() as tx:
         before = STATIC_ROLES.get(tx, name)

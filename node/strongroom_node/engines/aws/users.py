@@ -64,7 +64,7 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
         max_ttl=lease_config.lease_max,
         internal={"username": user, CREATED_AT_KEY: created_at},
     )
-    intent = engine.system.intend(
+    intent = engine.system.prepare_intent(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     undo = partial(_delete_user, engine, user, created_at)
@@ -78,7 +78,7 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
     response_data = {
         field: iam_response.findtext(f".//{{*}}AccessKey/{{*}}{name}", "") for field, name in element_by_field.items()
     }
-    return await intent.settle({**response_data, "security_token": None, "session_token": None})
+    return await intent.issue_lease({**response_data, "security_token": None, "session_token": None})
 
 
 async def _send_creation_call(

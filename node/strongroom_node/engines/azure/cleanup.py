@@ -49,7 +49,7 @@ async def delete_application(engine: AzureSecretsEngine, application: Applicatio
     client, now = engine.get_client(), engine.system.now()
     application = APPLICATIONS.get(engine.view, application.name) or application
     is_recent = now < application.changed_at + CLEANUP_RETRY_DELAY_SECONDS
-    with engine.system.connection().track_call(OPERATION_REVOKE):
+    with engine.system.get_health_tracker().track_call(OPERATION_REVOKE):
         existing = await applications.find_application(client, application)
     if existing is None:
         require_same_tenant(engine, application.tenant_id)
@@ -57,7 +57,7 @@ async def delete_application(engine: AzureSecretsEngine, application: Applicatio
         application, is_recent = replace(existing, changed_at=now), True
     if is_recent:
         await commit_scheduled_cleanup(engine, application)
-    with engine.system.connection().track_call(OPERATION_REVOKE):
+    with engine.system.get_health_tracker().track_call(OPERATION_REVOKE):
         deletion = await applications.delete_application(client, application)
     if deletion.is_complete or not is_recent:
         await _complete_cleanup(engine, application.name, None)
@@ -91,7 +91,7 @@ async def _remove_surplus_grants(engine: AzureSecretsEngine, application: Applic
         group_ids=tuple(grant_id for grant_id in application.group_ids if grant_id.lower() not in planned_ids),
     )
     client = engine.get_client()
-    with engine.system.connection().track_call(OPERATION_REVOKE):
+    with engine.system.get_health_tracker().track_call(OPERATION_REVOKE):
         is_complete = await applications.remove_grants(client, surplus_grants)
     if is_complete or engine.system.now() >= application.changed_at + CLEANUP_RETRY_DELAY_SECONDS:
         await _complete_cleanup(engine, application.name, planned)

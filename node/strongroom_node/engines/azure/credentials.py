@@ -68,7 +68,7 @@ async def _create_credentials(engine: AzureSecretsEngine, request: Request) -> R
             f"the application of role '{name}' was deleted when the mount was disabled; write the role again"
         )
     client, now = engine.get_client(), engine.system.now()
-    engine.system.connection().require()
+    engine.system.get_health_tracker().require_reachable()
     lease = AzureLease(
         role=name,
         tenant_id=client.credentials.tenant_id,
@@ -80,7 +80,7 @@ async def _create_credentials(engine: AzureSecretsEngine, request: Request) -> R
     )
     secret_type = PASSWORD if lease.application is None else SERVICE_PRINCIPAL
     secret = Secret(secret_type.name, ttl=role.ttl, max_ttl=lease.max_ttl, internal=msgspec.to_builtins(lease))
-    intent = engine.system.intend(
+    intent = engine.system.prepare_intent(
         request,
         secret,
         wait_seconds=IN_FLIGHT_SECONDS_MAX,
@@ -90,7 +90,7 @@ async def _create_credentials(engine: AzureSecretsEngine, request: Request) -> R
     lease, password = await _create_objects(engine, client, intent, lease, role)
     secret.internal = msgspec.to_builtins(lease)
     client_id = role.client_id if lease.application is None else lease.application.client_id
-    return await intent.settle({"client_id": client_id, "client_secret": password})
+    return await intent.issue_lease({"client_id": client_id, "client_secret": password})
 
 
 async def _create_objects(
@@ -99,7 +99,7 @@ async def _create_objects(
     """Create the lease's Azure objects. Return the lease with Azure's IDs, and the password."""
     application, expires_at = lease.application, lease.created_at + lease.max_ttl + EXPIRY_MARGIN_SECONDS
     async with Creation(intent, rejections=_REJECTIONS) as creation:
-        with engine.system.connection().track_call(OPERATION_CREATE):
+        with engine.system.get_health_tracker().track_call(OPERATION_CREATE):
             if application is not None:
                 application = await applications.create_application(client, creation.send, application, role)
                 application = await applications.add_grants(client, creation.send, application, role)
@@ -148,7 +148,7 @@ async def _revoke_lease(engine: AzureSecretsEngine, request: Request) -> Respons
     else:
         client = engine.get_client()
         async with engine.get_password_lock(lease.object_id):
-            with engine.system.connection().track_call(OPERATION_REVOKE):
+            with engine.system.get_health_tracker().track_call(OPERATION_REVOKE):
                 did_exist = await azure_passwords.remove_password(
                     client, lease.object_id, lease.password_name, lease.key_id
                 )

@@ -36,7 +36,7 @@ async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response 
             engine.get_client(),
             engine.require_setting(CONFIG.get(engine.view), "subscription_id"),
         )
-        with engine.system.connection().track_call(OPERATION_CREATE):
+        with engine.system.get_health_tracker().track_call(OPERATION_CREATE):
             role = await resolve_role(client, subscription_id, role)
         application = await _provision_application(engine, name, before, role) if role.persist_app else None
         with engine.view.transaction() as tx:
@@ -70,7 +70,7 @@ async def _provision_application(engine: AzureSecretsEngine, name: str, before: 
     else:
         application = replace(applications.plan_grants(stored, role), changed_at=now)
     await cleanup.commit_scheduled_cleanup(engine, application)
-    with engine.system.connection().track_call(OPERATION_CREATE):
+    with engine.system.get_health_tracker().track_call(OPERATION_CREATE):
         if stored is None:
             application = await applications.create_application(client, send, application, role)
         elif before is None or (before.tags, before.sign_in_audience) != (role.tags, role.sign_in_audience):
@@ -121,7 +121,7 @@ async def _delete_applications(engine: AzureSecretsEngine) -> None:
                     cleanup.schedule_cleanup(engine, tx, APPLICATIONS.get(tx, name) or application)
             await tx.commit()
             try:
-                engine.system.connection().require()
+                engine.system.get_health_tracker().require_reachable()
                 await cleanup.clean_up(engine, name)
             except RequestError as error:
                 failures.append(f"{name} ({error})")

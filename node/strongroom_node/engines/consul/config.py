@@ -71,14 +71,14 @@ async def _write_config(engine: ConsulEngine, request: Request) -> Response | No
         is_same_agent = before is not None and (before.address, before.scheme) == (config.address, config.scheme)
         config = replace(config, token=before.token if before and is_same_agent else await _bootstrap(engine, config))
     await ACCESS_CONFIG.change(engine, request, lambda _before, _request: config)
-    await engine.system.retry_removals()
+    await engine.system.retry_revocations()
     return Response(warnings=warnings) if warnings else None
 
 
 async def _bootstrap(engine: ConsulEngine, config: Config) -> str:
     """Bootstrap Consul's ACLs, and return the management token. Consul allows this only once."""
     await engine.system.require_active()
-    with engine.system.connection().track_call("login"):
+    with engine.system.get_health_tracker().track_call("login"):
         response = await engine.send_request(config, "PUT", "acl/bootstrap", {})
     with suppress(WebRequestFailed, KeyError, TypeError):
         if response.status == 200:

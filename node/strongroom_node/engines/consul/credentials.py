@@ -51,10 +51,10 @@ async def _issue_token(engine: ConsulEngine, request: Request) -> Response | Non
     if role is None:
         raise BadRequest(f'role "{name[:64]}" not found')
     config = engine.get_config()
-    engine.system.connection().require()
+    engine.system.get_health_tracker().require_reachable()
     internal = {"accessor": random_uuid(), "role": name, "ns": role.consul_namespace, "partition": role.partition}
     secret = Secret(TOKEN.name, ttl=role.ttl, max_ttl=role.max_ttl, internal=internal)
-    intent = engine.system.intend(
+    intent = engine.system.prepare_intent(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     display_name = "" if request.auth is None else request.auth.display_name
@@ -67,7 +67,7 @@ async def _issue_token(engine: ConsulEngine, request: Request) -> Response | Non
     async with Creation(intent, rejections=(TokenRejected, SystemRejected)) as creation:
         token = await creation.send(partial(_create_token, engine, config, internal, body))
     scope = {"consul_namespace": token.get("Namespace", ""), "partition": token.get("Partition", "")}
-    return await intent.settle(
+    return await intent.issue_lease(
         {"token": token["SecretID"], "accessor": body["AccessorID"], "local": role.local, **scope}
     )
 
@@ -80,7 +80,7 @@ async def _create_token(
     engine: ConsulEngine, config: Config, internal: Mapping[str, Any], body: dict[str, Any]
 ) -> dict[str, Any]:
     """Create a token and return Consul's object. After a BadRequest other than TokenRejected, the token may exist."""
-    with engine.system.connection().track_call(OPERATION_CREATE):
+    with engine.system.get_health_tracker().track_call(OPERATION_CREATE):
         response = await engine.send_request(config, "PUT", "acl/token", _build_namespace_query(internal), body)
         if response.status not in {200, 400, 500}:
             raise build_rejection_error(response, config)
@@ -107,7 +107,7 @@ def _decode_object(response: WebResponse) -> dict[str, Any]:
 async def _revoke_token(engine: ConsulEngine, request: Request) -> Response | None:
     """Delete a token. The status alone does not prove success, because the response may not come from Consul."""
     config, internal = engine.get_config(), request.secret_data
-    with engine.system.connection().track_call(OPERATION_REVOKE):
+    with engine.system.get_health_tracker().track_call(OPERATION_REVOKE):
         path = f"acl/token/{internal['accessor']}"
         response = await engine.send_request(config, "DELETE", path, _build_namespace_query(internal))
         if response.status == 200 and response.body.strip() == b"true":

@@ -92,14 +92,14 @@ PATHS: Final = (
         delete=delete,
         exists=secret_exists,
         accepts_any_fields=True,
-        hides_captures=True,
+        usage_omits_path_params=True,
         help="Read, write or delete in the token's own storage.",
     ),
     Path(
         "{path*}",
         fields={**_PATH_FIELDS, **PAGE_FIELDS},
         list=list_names,
-        hides_captures=True,
+        usage_omits_path_params=True,
         help="List the token's own storage.",
     ),
 )

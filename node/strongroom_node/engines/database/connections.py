@@ -152,20 +152,24 @@ def update_connection(before: Config | None, request: Request, *, may_percent_de
     url = parse_address(config)
     if url.unsupported and (before is None or before.connection_url != url.template):
         raise BadRequest(url.unsupported)
-    current_account = config.root.given
+    current_account = config.root.current_account
     username, password = _choose_credentials(url, request, config, may_percent_decode=may_percent_decode)
     if username != current_account.username or not (password is None or config.is_rotated_out_password(password)):
         account = Account(username=username, password=current_account.password if password is None else password)
         config = replace(
             config,
-            root=config.root if account == current_account else Passwords(given=account),
+            root=config.root if account == current_account else Passwords.for_account(account),
             replaced_password_hash=b"",
         )
     if before is not None and before.hide_root:
         config = replace(config, hide_root=True)
     # A stored password must not reach another server. This includes the new password of a pending rotation
-    # (`root.next`), because it is sent to the server after a failed login.
-    if before is not None and not before.is_external and (password != config.root.given.password or config.root.next):
+    # (`root.pending_password`), because it is sent to the server after a failed login.
+    if (
+        before is not None
+        and not before.is_external
+        and (password != config.root.current_account.password or config.root.pending_password)
+    ):
         _require_same_server(before, config)
     if config.host and not config.username:
         raise BadRequest("error creating database object: username cannot be empty")
@@ -195,7 +199,7 @@ def _choose_credentials(
     url: ConnectionURL, request: Request, config: Config, *, may_percent_decode: bool
 ) -> tuple[str, str | None]:
     """Return the username, and the password if provided. Values in the URL override the fields, as in Vault."""
-    username, password = request.get("username", config.root.given.username), request.get("password")
+    username, password = request.get("username", config.root.current_account.username), request.get("password")
     vault_skips_escaping = url.is_never_escaped or (url.is_percent_encoded and config.disable_escaping)
     is_encoded = may_percent_decode and url.password == PASSWORD and vault_skips_escaping
     # Earlier releases stored the password without percent-decoding it. If a client sends that password again, it is
@@ -203,7 +207,7 @@ def _choose_credentials(
     if (
         password
         and is_encoded
-        and password != config.root.given.password
+        and password != config.root.current_account.password
         and not config.is_rotated_out_password(password)
     ):
         password = unquote(password)  # Vault inserts the password unescaped, so its driver percent-decodes it
@@ -259,7 +263,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         )
         _put_connection(engine, tx, name, before, config)
     await tx.commit()
-    await engine.system.retry_removals(name)
+    await engine.system.retry_revocations(name)
     warnings.append(check_password_policy(engine.system, config.password_policy))
     warnings += _list_setting_warnings(request, config, database.plugin.dialect)
     if request.get("plugin_version"):
@@ -282,7 +286,7 @@ async def _write_external(
         _put_connection(engine, tx, name, before, config)
     await tx.commit()
     engine.evict_connection(name)
-    await engine.system.retry_removals(name)
+    await engine.system.retry_revocations(name)
     request.uses_all_data = True
     warning = check_password_policy(engine.system, config.password_policy)
     return build_warning_response(warning) if warning else None
@@ -295,7 +299,7 @@ def _put_connection(engine: DatabaseEngine, tx: Transaction, name: str, before: 
     if before is None or (before.root, before.rotation_times) != (config.root, config.rotation_times):
         now = engine.system.now()
         next_rotation = config.rotation_times.compute_due_time_after_step(config.root, now)
-        task = engine.system.task(ROTATION_TASK.name, name)
+        task = engine.system.get_task(ROTATION_TASK.name, name)
         if before and before.root == config.root and task and task.at <= now + ROTATE_AFTER_READ_SECONDS:
             # Do not postpone an imminent rotation, because `root-creds` may have disclosed the password.
             next_rotation = min(next_rotation or task.at, task.at)
@@ -383,7 +387,7 @@ async def _reset_connection(engine: DatabaseEngine, request: Request) -> Respons
     """Close a connection's session and retry its pending revocations. The next operation reconnects."""
     engine.get_config(CONFIGS.key(request), include_deleted=True)
     engine.evict_connection(CONFIGS.key(request))
-    await engine.system.retry_removals(CONFIGS.key(request))
+    await engine.system.retry_revocations(CONFIGS.key(request))
     await send_events(engine, CONFIGS.key(request), "reset")
     return None
 
@@ -395,7 +399,7 @@ async def _reset_plugin_connections(engine: DatabaseEngine, request: Request) ->
     names = [name for name, config in configs.items() if config.plugin_name == plugin_name]
     for name in names:
         engine.evict_connection(name)
-        await engine.system.retry_removals(name)
+        await engine.system.retry_revocations(name)
     if names:
         await send_events(engine, plugin_name, "reload")
     return Response(data={"connections": names, "count": len(names)})

@@ -89,7 +89,7 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     statement_count = len(_parse_creation_statements(role, database))
     if not statement_count:
         raise BadRequest(format_multierror("empty creation statements"))
-    engine.system.connection(role.db_name).require()
+    engine.system.get_health_tracker(role.db_name).require_reachable()
     server = await database.get_server_info()
 
     display_name = request.auth.display_name if request.auth else ""
@@ -103,7 +103,7 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     may_outlast_timeout = server.may_outlast_timeout or statement_count > AWAITED_STATEMENTS_MAX
     wait_seconds = statement_timeout * (min(statement_count, AWAITED_STATEMENTS_MAX) + EXTRA_STATEMENT_TIMEOUTS)
     delay_seconds = max(SECOND_REVOCATION_DELAY_SECONDS, statement_timeout * statement_count)
-    intent = engine.system.intend(
+    intent = engine.system.prepare_intent(
         request,
         secret,
         system=role.db_name,
@@ -138,7 +138,7 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     build_change = partial(_build_creation_change, engine, database, role, values, verifier)
     await _create_user(database, creation, build_change, mark)
     secret.internal.pop(_OWNERSHIP_MARK_KEY, None)
-    response = await intent.settle(
+    response = await intent.issue_lease(
         {"password": password, "username": username}, lambda tx: emit_events(engine, tx, role_name, "creds-create")
     )
     if await engine.uses_scram_verifier(database):

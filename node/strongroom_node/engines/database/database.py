@@ -15,7 +15,7 @@ from strongroom_node.engines.database.plugins.port import (
     StatementRejected,
 )
 from strongroom_node.engines.database.records import Config
-from strongroom_node.sdk.connections import Connection
+from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.errors import RequestError, SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.rotation.passwords import Account
 
@@ -47,7 +47,7 @@ class Database:
     """
 
     def __init__(
-        self, config: Config, plugin: DatabasePlugin, address: DatabaseAddress, get_health: Callable[[], Connection]
+        self, config: Config, plugin: DatabasePlugin, address: DatabaseAddress, get_health: Callable[[], HealthTracker]
     ) -> None:
         """Initialize without connecting. `get_health` returns the node's health record for the database."""
         self.config = config
@@ -150,15 +150,15 @@ class Database:
     async def log_in(self) -> DatabaseSession:
         """Log in as the root user. Raises the same errors as `connect`.
 
-        Try the current credentials (`root.given`) first. During a rotation, also try the new password (`root.next`).
+        Try the current credentials first. During a rotation, also try the pending password.
         """
         root = self.config.root
         try:
-            return await self.connect(root.given)
+            return await self.connect(root.current_account)
         except SystemRejected:
-            if not root.next:
+            if not root.pending_password:
                 raise
-            return await self.connect(Account(username=root.given.username, password=root.next))
+            return await self.connect(Account(username=root.current_account.username, password=root.pending_password))
 
     async def connect(self, account: Account) -> DatabaseSession:
         """Open a separate session. Raises OSError, SystemUnreachable or SystemRejected."""

@@ -91,7 +91,7 @@ class DatabaseEngine(Engine):
             self.system.require_host_identity("set a TCP host in connection_url")
         if "postgresql" in config.plugin_name and uses_default_client_certificate(address.tls, config.tls_files):
             self.system.require_host_identity("set sslmode in connection_url to disable, require or verify-full")
-        return Database(config, plugin, address, lambda: self.system.connection(name))
+        return Database(config, plugin, address, lambda: self.system.get_health_tracker(name))
 
     def get_external_database(self, name: str, *, include_deleted: bool = False) -> ExternalDatabase:
         """Return the cached client of a connection's external plugin. Raises BadRequest for an unknown name."""
@@ -115,7 +115,7 @@ class DatabaseEngine(Engine):
             config.external_version,
             self.mount.accessor,
         )
-        return ExternalDatabase(config, open_plugin, lambda: self.system.connection(name))
+        return ExternalDatabase(config, open_plugin, lambda: self.system.get_health_tracker(name))
 
     # --- helpers for request handlers
 
@@ -211,5 +211,5 @@ class DatabaseEngine(Engine):
 
 def _extract_session_config(config: Config) -> Config:
     """Return the part of a configuration that a session depends on. A new root password keeps the session open."""
-    user = Passwords(given=Account(username=config.username))
+    user = Passwords.for_account(Account(username=config.username))
     return msgspec.structs.replace(config, root=user, allowed_roles=(), replaced_password_hash=b"")

@@ -1,6 +1,6 @@
 """Build and verify the configuration of a connection that an external plugin serves.
 
-`config.root.given` is the current root account. `config.root.next` is the pending password of an unfinished rotation.
+`config.root` holds the current root account, and the pending password of an unfinished rotation.
 """
 
 from typing import Any, Final
@@ -58,9 +58,9 @@ def update_external_connection(before: Config | None, request: Request, version:
     stored = build_connection_details(config)
     details = {name: value for name, value in request.data.items() if name not in _NON_PLUGIN_FIELDS}
     updated = apply_connection_details(replace(config, external_version=version, **changes), stored | details)
-    password = config.root.given.password
-    is_password_protected = config.hide_root and password and updated.root.given.password == password
-    is_password_provided = details.get("password") == password and not config.root.next
+    password = config.root.current_account.password
+    is_password_protected = config.hide_root and password and updated.root.current_account.password == password
+    is_password_provided = details.get("password") == password and not config.root.pending_password
     if is_password_protected and not is_password_provided and updated.details != config.details:
         # Any changed setting counts as a change of host, because the engine cannot tell which one holds the address.
         raise BadRequest(
@@ -77,9 +77,9 @@ async def initialize_connection(engine: DatabaseEngine, name: str, config: Confi
         try:
             details = await database.initialize_temporary_instance(verify=config.verify_connection)
         except PluginRejected:
-            if not config.root.next:
+            if not config.root.pending_password:
                 raise
-            details = await database.initialize_temporary_instance(verify=True, password=config.root.next)
+            details = await database.initialize_temporary_instance(verify=True, password=config.root.pending_password)
     except (BadRequest, Internal, SystemUnreachable) as error:
         raise BadRequest(f"error creating database object: {'; '.join(error.messages)}") from None
-    return apply_connection_details(config, details | {"password": config.root.given.password})
+    return apply_connection_details(config, details | {"password": config.root.current_account.password})

@@ -41,8 +41,8 @@ async def issue_credentials(
     engine: DatabaseEngine, request: Request, role: Role, secret: Secret, grace_seconds: float
 ) -> Response:
     """Create a database user and a lease for `secret`. The user expires `grace_seconds` after the lease does."""
-    engine.system.connection(role.db_name).require()
-    intent = engine.system.intend(request, secret, system=role.db_name)
+    engine.system.get_health_tracker(role.db_name).require_reachable()
+    intent = engine.system.prepare_intent(request, secret, system=role.db_name)
     username_config = messages.UsernameConfig(
         sanitize_display_name(request.auth.display_name if request.auth else ""), secret.internal["role"]
     )
@@ -106,7 +106,7 @@ async def _create_user(
         emit_events(engine, tx, secret.internal["role"], "creds-create")
 
     try:
-        return await intent.settle({**data, "username": username}, record_user)
+        return await intent.issue_lease({**data, "username": username}, record_user)
     except Exception:
         try:
             await _delete_user(database, username, secret.internal["revocation_statements"])

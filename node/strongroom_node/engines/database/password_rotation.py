@@ -2,8 +2,6 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-from msgspec.structs import replace
-
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins.port import PartlyApplied, StatementRejected
@@ -50,11 +48,11 @@ class PasswordRotation:
     async def run(self, passwords: Passwords) -> Passwords:
         """Rotate the password, or resume a rotation. Raises BadRequest if the database rejects it."""
         self._old_account = passwords.next_account
-        # `next` is the pending password, and `refusals` counts the database's rejections. A rejected one was not set.
-        if passwords.next and passwords.refusals and self._old_account.password:
-            rejected_passwords, passwords = passwords, replace(passwords, next="", refusals=0)
+        # A pending password that the database rejected was not set.
+        if passwords.pending_password and passwords.rejection_count and self._old_account.password:
+            rejected_passwords, passwords = passwords, passwords.with_pending_password("")
             await self.store(rejected_passwords, passwords)
-        self._is_resumed = bool(passwords.next)
+        self._is_resumed = bool(passwords.pending_password)
         try:
             return await rotate(passwords, self, self._engine.system.now)
         except RotationRejected as error:

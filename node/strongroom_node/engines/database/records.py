@@ -26,7 +26,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     plugin_name: str = ""
     connection_url: str = ""
     """The URL as provided, with the password replaced by `{{password}}`."""
-    root: Passwords = Passwords(given=Account(username=""))
+    root: Passwords = Passwords.for_account(Account(username=""))
     allowed_roles: tuple[str, ...] = ()
     password_policy: str = ""
     root_rotation_statements: tuple[str, ...] = ()
@@ -75,7 +75,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def username(self) -> str:
         """Return the name of the root user, which creates the other users."""
-        return self.root.given.username
+        return self.root.current_account.username
 
     @property
     def rotation_times(self) -> RotationTimes:
@@ -107,8 +107,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def with_rotation_step(self, root: Passwords) -> "Config":
         """Return the configuration after one step of a root rotation."""
         password_hash = self.replaced_password_hash
-        if not password_hash and root.given != self.root.given:
-            password_hash = hash_with_salt(self.root.given.password, random_bytes(SALT_BYTES))
+        if not password_hash and root.current_account != self.root.current_account:
+            password_hash = hash_with_salt(self.root.current_account.password, random_bytes(SALT_BYTES))
         return msgspec.structs.replace(self, root=root, replaced_password_hash=password_hash)
 
     def __repr__(self) -> str:
@@ -148,7 +148,7 @@ class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     rotation_statements: tuple[str, ...] = ()
     credential_type: str = "password"
     credential_config: dict[str, str] = {}
-    passwords: Passwords = Passwords(given=Account(username=""))
+    passwords: Passwords = Passwords.for_account(Account(username=""))
     skip_import_rotation: bool = False
 
     @property

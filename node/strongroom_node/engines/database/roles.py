@@ -116,7 +116,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         emit_events(engine, tx, name, "role-create" if before is None else "role-update")
     await tx.commit()
     # Retry the connection's irrevocable leases, because the role's revocation statements may have been fixed.
-    await engine.system.retry_removals(role.db_name)
+    await engine.system.retry_revocations(role.db_name)
     return build_warning_response("; ".join(warnings)) if warnings else None
 
 

@@ -64,12 +64,12 @@ async def _read_password_and_schedule_rotation(engine: DatabaseEngine, request: 
         raise NotFound
     if config.hide_root:
         raise BadRequest("the root password cannot be read: hide_root is set for this connection")
-    task, rotate_at = engine.system.task(ROTATION_TASK.name, name), engine.system.now() + ROTATE_AFTER_READ_SECONDS
+    task, rotate_at = engine.system.get_task(ROTATION_TASK.name, name), engine.system.now() + ROTATE_AFTER_READ_SECONDS
     if task is None or task.at > rotate_at:  # repeated reads must not postpone the rotation
         with engine.view.transaction() as tx:
             engine.system.schedule(tx, ROTATION_TASK.name, name, rotate_at, name)
         await tx.commit()
-    current_account, next_password = config.root.given, config.root.next
+    current_account, next_password = config.root.current_account, config.root.pending_password
     data = {"username": current_account.username, "password": current_account.password}
     return Response(data={**data, "next_password": next_password} if next_password else data)
 

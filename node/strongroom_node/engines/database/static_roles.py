@@ -130,9 +130,12 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
             account = Account(
                 username=role.username, password="" if needs_initial_rotation else request.get("password", "")
             )
-            other = Account(username=role.second_username) if role.second_username else None
+            inactive_account = Account(username=role.second_username) if role.second_username else None
             role = replace(
-                role, passwords=Passwords(given=account, other=other, changed_at=0.0 if needs_initial_rotation else now)
+                role,
+                passwords=Passwords.for_account(
+                    account, inactive_account=inactive_account, changed_at=0.0 if needs_initial_rotation else now
+                ),
             )
         SCHEDULER.put(engine, tx, name, role)
         emit_events(engine, tx, name, "static-role-create" if before is None else "static-role-update")

@@ -300,7 +300,7 @@ async def clean_up_mount(engine: GCPSecretsEngine) -> None:
 
 async def _run_task(engine: GCPSecretsEngine, email: str) -> float | None:
     async with engine.lock(email):
-        with engine.system.connection().track_call(OPERATION_REVOKE):
+        with engine.system.get_health_tracker().track_call(OPERATION_REVOKE):
             return None if await clean_up(engine, email) else engine.system.now() + POLL_INTERVAL_SECONDS
 
 

@@ -46,7 +46,7 @@ class GCPSecretsEngine(GCPMount):
         A caller that needs both locks takes the record's lock first.
         """
         lock = self._locks.setdefault(name, asyncio.Lock())
-        with self.system.connection().track_waiting():
+        with self.system.get_health_tracker().track_waiting():
             await lock.acquire()
         try:
             yield
@@ -56,10 +56,10 @@ class GCPSecretsEngine(GCPMount):
     @contextmanager
     def track_request(self, operation: str) -> Iterator[None]:
         """Record whether GCP is reachable during a client's request, and translate CloudError to BadRequest."""
-        connection = self.system.connection()
-        connection.require()
+        health_tracker = self.system.get_health_tracker()
+        health_tracker.require_reachable()
         try:
-            with connection.track_call(operation):
+            with health_tracker.track_call(operation):
                 yield
         except CloudError as error:
             raise BadRequest(str(error)) from None

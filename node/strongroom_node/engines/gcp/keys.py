@@ -125,7 +125,7 @@ async def _create_leased_key(
     )
     ttl = request.get("ttl", 0.0) or config.ttl
     secret = Secret(KEY_SECRET_TYPE.name, ttl=ttl, max_ttl=config.max_ttl, internal=msgspec.to_builtins(lease))
-    intent = engine.system.intend(request, secret, due_seconds=REQUEST_DURATION_SECONDS_MAX)
+    intent = engine.system.prepare_intent(request, secret, due_seconds=REQUEST_DURATION_SECONDS_MAX)
     options = [request.get(field) or choices[0] for field, choices in _CHOICES.items()]
     async with Creation(intent, rejections=REJECTIONS) as creation:
         send = partial(creation.send, partial(create_key, engine, account.name, *options))
@@ -142,7 +142,7 @@ async def _create_leased_key(
         "key_type": key.private_key_type,
     }
     try:
-        return await intent.settle(data, lambda tx: engine.edit_inventory(tx, account.name, add_lease))
+        return await intent.issue_lease(data, lambda tx: engine.edit_inventory(tx, account.name, add_lease))
     except RequestError:
         with suppress(RequestError):
             await _delete_leased_key(engine, lease)  # the intent does not have the key's ID
@@ -163,7 +163,7 @@ async def _delete_leased_key(engine: GCPSecretsEngine, lease: KeyLease) -> None:
         )
 
     if lease.key_id:
-        with engine.system.connection().track_call(OPERATION_REVOKE):
+        with engine.system.get_health_tracker().track_call(OPERATION_REVOKE):
             if (
                 await gcp_iam.delete_key(engine.gcp, lease.account, lease.key_id)
                 or engine.system.now() >= consistent_at

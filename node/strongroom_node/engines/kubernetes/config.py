@@ -43,7 +43,7 @@ def update_config(before: Config | None, request: Request) -> Config:
 async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the API."""
     await CONFIG.change(engine, request, update_config)
-    await engine.system.retry_removals()
+    await engine.system.retry_revocations()
     return None
 
 

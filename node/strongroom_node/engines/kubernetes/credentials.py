@@ -59,13 +59,13 @@ async def _issue_token(engine: KubernetesSecretsEngine, request: Request) -> Res
     secret = Secret(
         TOKEN.name, ttl=request.get("ttl") or role.token_default_ttl, max_ttl=role.token_max_ttl, renewable=False
     )
-    intent = engine.system.intend(
+    intent = engine.system.prepare_intent(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     if intent.ttl < TOKEN_TTL_SECONDS_MIN:
         raise BadRequest(f"Kubernetes requires a token TTL of at least 10 minutes, but the TTL is {intent.ttl:.0f} s")
     client = engine.build_client()
-    engine.system.connection().require()
+    engine.system.get_health_tracker().require_reachable()
     namespace = await _select_namespace(engine, client, role, request.get("kubernetes_namespace", ""))
     display_name = "" if request.auth is None else request.auth.display_name
     name = role.service_account_name or generate_name(role, display_name, engine.system.now())
@@ -91,7 +91,7 @@ async def _issue_token(engine: KubernetesSecretsEngine, request: Request) -> Res
         token, token_ttl = await request_token()
     if token_ttl < int(intent.ttl):
         intent.shorten(token_ttl, "the Kubernetes API limits the lifetime of tokens")
-    return await intent.settle(
+    return await intent.issue_lease(
         {"service_account_namespace": namespace, "service_account_name": name, "service_account_token": token}
     )
 

@@ -133,7 +133,7 @@ class KubernetesSecretsEngine(Engine):
 
         Raises CallRejected, SystemRejected for wrong settings, and SystemUnreachable.
         """
-        with self.system.connection().track_call(operation):
+        with self.system.get_health_tracker().track_call(operation):
             try:
                 response = await _send_with_retries(
                     client, method, path, None if body is None else msgspec.json.encode(body)

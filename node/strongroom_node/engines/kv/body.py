@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.parsing.byte_count import count
+from strongroom_node.sdk.parsing.byte_count import count_byte_up_to
 from strongroom_node.sdk.request import Request
 
 BODY_BYTES_MAX: Final = (1 << 20) - 64
@@ -61,8 +61,10 @@ def validate_secret_json(raw: bytes) -> bytes:
         raise BadRequest(f"the secret is larger than {BODY_BYTES_MAX} bytes")
     # Parse only if a limit may be exceeded. The number of opening brackets is an upper bound on the depth. The number
     # of commas and opening brackets is an upper bound on the number of keys and list items.
-    brackets = count(raw, b"{", DEPTH_MAX + 1) + count(raw, b"[", DEPTH_MAX + 1)
-    if brackets > DEPTH_MAX or (len(raw) > KEYS_MAX and count(raw, b",", KEYS_MAX + 1) + brackets > KEYS_MAX):
+    brackets = count_byte_up_to(raw, b"{", DEPTH_MAX + 1) + count_byte_up_to(raw, b"[", DEPTH_MAX + 1)
+    if brackets > DEPTH_MAX or (
+        len(raw) > KEYS_MAX and count_byte_up_to(raw, b",", KEYS_MAX + 1) + brackets > KEYS_MAX
+    ):
         _check_depth_and_keys(raw)
     return raw
 

@@ -15,7 +15,7 @@ from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, build_not_found_response
 
 
 async def read_config(engine: KVEngine, _request: Request) -> Response | None:
@@ -67,7 +67,7 @@ async def reject_unversioned_path(_engine: KVEngine, request: Request) -> Respon
         "Invalid path for a versioned K/V secrets engine. See the API docs for the appropriate API endpoints to use. "
         f"If using the Vault CLI, use 'vault kv {command}' for this operation."
     )
-    return Response(warnings=[warning], missing=True)
+    return build_not_found_response(warnings=[warning])
 
 
 PATHS = (

@@ -27,7 +27,7 @@ from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, FieldInvalid, Int, Map, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import WRITES, Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, build_not_found_response
 from strongroom_storage.transaction import Transaction
 
 _CAS = Int()
@@ -63,7 +63,7 @@ async def read(engine: KVEngine, request: Request) -> Response | None:
     secret, version_number, version = resolve_requested_version(engine, request)
     metadata = secret.describe_version(version_number, version)
     if version.destroyed or (version.deletion_time and version.is_deleted(engine.now())):
-        return Response(data={"data": None, "metadata": metadata}, missing=True)
+        return build_not_found_response(data={"data": None, "metadata": metadata})
     data = {"data": msgspec.Raw(load_version_data(engine, secret, version_number)), "metadata": metadata}
     return Response(data=data, source=secret if version_number == secret.current_version else None)
 
@@ -135,7 +135,7 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
         if secret is None or not secret.versions:
             raise NotFound
         if secret.versions[-1].is_deleted_or_destroyed(now):
-            return Response(data=_describe_latest_version(secret), missing=True)
+            return build_not_found_response(data=_describe_latest_version(secret))
         check_cas(config, secret, cas)
         before = tx.get(build_data_key(secret, secret.current_version))
         if before is None:
@@ -180,7 +180,9 @@ async def rebuild_response(engine: KVEngine, request: Request) -> Response | Non
 
 async def reject_missing_secret_path(_engine: KVEngine, _request: Request) -> Response | None:
     """Respond with a 404 and a warning to a request that has no secret path, such as `data/`."""
-    return Response(warnings=["Non-listing operations on the root of a K/V v2 mount are not supported."], missing=True)
+    return build_not_found_response(
+        warnings=["Non-listing operations on the root of a K/V v2 mount are not supported."]
+    )
 
 
 PATHS = (

@@ -10,7 +10,7 @@ from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, build_not_found_response
 
 
 def strip_values(value: dict[str, Any], depth: int) -> dict[str, Any]:
@@ -29,7 +29,7 @@ async def read(engine: KVEngine, request: Request) -> Response | None:
     secret, number, version = resolve_requested_version(engine, request)
     metadata = secret.describe_version(number, version)
     if version.is_deleted_or_destroyed(engine.now()):
-        return Response(data={"subkeys": None, "metadata": metadata}, missing=True)
+        return build_not_found_response(data={"subkeys": None, "metadata": metadata})
     data = msgspec.json.decode(load_version_data(engine, secret, number))
     subkeys = strip_values(data, max(0, int(request.get("depth", 0))))
     return Response(data={"subkeys": subkeys, "metadata": metadata})

@@ -119,7 +119,7 @@ class AccountRotation:
 
     async def run(self, passwords: Passwords) -> None:
         """Rotate the password, or resume a rotation. Raises BadRequest if the directory rejects it."""
-        self.is_resumed = bool(passwords.next)
+        self.is_resumed = bool(passwords.pending_password)
         try:
             await rotate(passwords, self, self.engine.system.now)
         except RotationRejected:
@@ -178,5 +178,5 @@ class AccountRotation:
 
     async def _is_password_accepted(self, password: str) -> bool:
         config = self.engine.get_config()
-        with self.engine.system.connection().track_call("login"):
+        with self.engine.system.get_health_tracker().track_call("login"):
             return await is_bind_accepted(config, config.bind_name if self.is_root else self.dn, password)

@@ -48,7 +48,7 @@ async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | 
     account = next((account for account in accounts.values() if account.is_available), None)
     if account is None:
         raise BadRequest("No service accounts available for check-out.")
-    username = account.passwords.given.username
+    username = account.passwords.current_account.username
     token_hash, entity_id = _identify_caller(request)
     check_out = CheckOut(id=random_uuid(), token_hash=token_hash, entity_id=entity_id)
 
@@ -59,11 +59,11 @@ async def _check_out(engine: LDAPSecretsEngine, request: Request) -> Response | 
 
     ttl = min(filter(None, (request.get("ttl"), library_set.ttl)), default=0.0)
     internal = {"set_name": name, "service_account_name": username, "check_out": check_out.id}
-    intent = engine.system.intend(
+    intent = engine.system.prepare_intent(
         request, Secret(CHECK_OUT.name, ttl=ttl, max_ttl=library_set.max_ttl, internal=internal)
     )
-    return await intent.settle(
-        {"service_account_name": username, "password": account.passwords.given.password}, record_check_out
+    return await intent.issue_lease(
+        {"service_account_name": username, "password": account.passwords.current_account.password}, record_check_out
     )
 
 
@@ -90,7 +90,7 @@ async def _check_in(engine: LDAPSecretsEngine, request: Request, *, is_forced: b
             'when multiple service accounts are checked out, the "service_account_names" to check in must be provided'
         )
     for username, check_out in to_check_in.items():
-        engine.system.connection().require()
+        engine.system.get_health_tracker().require_reachable()
         await rotate_account(engine, hash_name(username), check_out_id=check_out.id)
     return Response(data={"check_ins": list(to_check_in)})
 

@@ -134,14 +134,14 @@ def update_config(before: Config | None, request: Request, now: float) -> Config
         new_settings = replace(new_settings, userattr=USER_ATTRIBUTES[config.schema])
     if not _ATTRIBUTE.fullmatch(new_settings.userattr):
         raise BadRequest("userattr must be the name of an attribute, such as cn")
-    if not new_settings.binddn or not (new_settings.bindpass or config.passwords.given.password):
+    if not new_settings.binddn or not (new_settings.bindpass or config.passwords.current_account.password):
         raise BadRequest("binddn and bindpass are required")
     config = replace(config, settings=replace(new_settings, bindpass=""))
     has_new_server = before is not None and not config.servers <= before.servers
     if has_new_server and not new_settings.bindpass:
         raise BadRequest(_NEW_SERVER_MESSAGE)
-    if has_new_server or (new_settings.bindpass and new_settings.bindpass != config.passwords.given.password):
-        passwords = Passwords(given=Account(username=new_settings.binddn, password=new_settings.bindpass))
+    if has_new_server or (new_settings.bindpass and new_settings.bindpass != config.passwords.current_account.password):
+        passwords = Passwords.for_account(Account(username=new_settings.binddn, password=new_settings.bindpass))
         return replace(
             config, passwords=passwords, fallback_password="" if has_new_server else config.fallback_password
         )
@@ -154,7 +154,7 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
     Returns the configuration to store, and a warning or "".
     Raises BadRequest if the rotated password would be lost, and SystemUnreachable.
     """
-    was_rotated = before.passwords.changed_at or before.passwords.next
+    was_rotated = before.passwords.changed_at or before.passwords.pending_password
     is_same_account = normalize_dn(before.bind_name) == normalize_dn(config.bind_name)
     if not config.servers <= before.servers:
         if is_same_account and (was_rotated or before.fallback_password):
@@ -162,7 +162,7 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
         return config, ""
     if not was_rotated or config.passwords == before.passwords:
         return config, ""
-    written_password = config.passwords.given.password
+    written_password = config.passwords.current_account.password
     if is_same_account:
         with_stored_passwords = replace(config, passwords=before.passwords, fallback_password=before.fallback_password)
         if not await is_bind_accepted(config, config.bind_name, written_password):
@@ -170,16 +170,20 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
                 with_stored_passwords,
                 "the directory rejected the provided bindpass, so the rotated password stays in use",
             )
-        if await is_bind_accepted(config, config.bind_name, before.passwords.given.password, before.passwords.next):
+        if await is_bind_accepted(
+            config, config.bind_name, before.passwords.current_account.password, before.passwords.pending_password
+        ):
             return replace(with_stored_passwords, fallback_password=written_password), _BOTH_ACCEPTED_WARNING
     # Keep the rotated password as a fallback, because it may still be needed. A different `binddn` may name the same
     # account, and a directory replica that rejected the rotated password may not have received it yet.
-    return replace(config, fallback_password=before.passwords.next or before.passwords.given.password), ""
+    return replace(
+        config, fallback_password=before.passwords.pending_password or before.passwords.current_account.password
+    ), ""
 
 
 async def _check_password_for_new_server(before: Config, config: Config) -> None:
     """Raise BadRequest unless `bindpass` can replace the rotated password, which is never sent to new servers."""
-    written_password = config.passwords.given.password
+    written_password = config.passwords.current_account.password
     if not await is_bind_accepted(config, config.bind_name, written_password):
         raise BadRequest(  # a hostile server could reject bindpass to obtain the rotated password
             "the directory rejected the provided bindpass, and the rotated password is never sent to a different "
@@ -210,7 +214,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
                 next_rotation = config.rotation_times.compute_due_time_after_step(config.passwords, now)
                 engine.system.schedule(tx, root.ROTATE.name, root.TASK_NAME, next_rotation)
         await tx.commit()
-    await engine.system.retry_removals()  # failed lease revocations may succeed with the new configuration
+    await engine.system.retry_revocations()  # failed lease revocations may succeed with the new configuration
     warning = "; ".join(filter(None, (warning, check_password_policy(engine.system, config.password_policy))))
     return build_warning_response(warning) if warning else None
 

@@ -34,12 +34,12 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
     if role is None:
         return None
     password = engine.generate_password()
-    engine.system.connection().require()
+    engine.system.get_health_tracker().require_reachable()
     display_name = "" if request.auth is None else request.auth.display_name
     username = generate_username(role, name, display_name, now)
     secret = Secret(ACCOUNT.name, ttl=role.default_ttl, max_ttl=role.max_ttl)
-    # The intent is a write-ahead record of the account. `intent.settle` replaces it with the lease.
-    intent = engine.system.intend(
+    # The intent is a write-ahead record of the account. `intent.issue_lease` replaces it with the lease.
+    intent = engine.system.prepare_intent(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     values = build_template_values(username, password, name, display_name, (now, intent.expire_time))
@@ -71,7 +71,7 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
         )
     secret.internal.update(ldif=[plan.deletion.text], ids=entry_ids | new_entry_ids)
     record_dns = [record.dn for record in plan.creation.records]
-    return await intent.settle({"username": username, "password": password, "distinguished_names": record_dns})
+    return await intent.issue_lease({"username": username, "password": password, "distinguished_names": record_dns})
 
 
 async def _apply_creation_record(

@@ -80,13 +80,13 @@ class LDAPSecretsEngine(Engine):
             await self._bind_as_root(connection, config)
             return await work(connection)
 
-        health = self.system.connection()
+        health = self.system.get_health_tracker()
         is_queued = self._connection_semaphore.locked()
         with health.track_waiting():
             await self._connection_semaphore.acquire()
         try:
             if is_queued:
-                health.require()  # fail fast if an earlier call in the queue found the directory unreachable
+                health.require_reachable()  # fail fast if an earlier call in the queue found the directory unreachable
             config = self.get_config()
             with health.track_call(operation):
                 return await _run_on_directory(self._get_directory(config), bind_and_work, is_write=is_write)
@@ -98,7 +98,7 @@ class LDAPSecretsEngine(Engine):
     async def store_fallback_password(self, password: str) -> None:
         """Store a password that the bind account may have. It is tried if the directory rejects the current one."""
         with self.view.transaction() as tx:
-            if (config := CONFIG.get(tx)) is not None and config.passwords.next == password:
+            if (config := CONFIG.get(tx)) is not None and config.passwords.pending_password == password:
                 CONFIG.put(tx, "", config, replace(config, fallback_password=password))
         await tx.commit()
 
@@ -118,7 +118,7 @@ class LDAPSecretsEngine(Engine):
                 raise
             await _bind(connection, latest.bind_name, latest.bind_passwords)  # the password was rotated meanwhile
             return
-        if password != config.passwords.given.password and not config.passwords.next:
+        if password != config.passwords.current_account.password and not config.passwords.pending_password:
             await self._prefer_fallback_password(config)
 
     async def _prefer_fallback_password(self, config: Config) -> None:

@@ -51,7 +51,7 @@ async def rotate_account(engine: LDAPSecretsEngine, key: str, *, check_out_id: s
         if check_out_id and (account.check_out is None or account.check_out.id != check_out_id):
             return
         if check_out_id or account.needs_rotation:
-            dn = await find_managed_account(engine, account.passwords.given.username)
+            dn = await find_managed_account(engine, account.passwords.current_account.username)
             store = partial(SCHEDULER.store_step, engine, key, is_task=is_task)
             await AccountRotation(engine, dn, store, expires_previous_password=True).run(account.passwords)
 
@@ -82,10 +82,10 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
     added: dict[str, LibraryAccount] = {}
     for username in library_set.service_account_names:
         if username not in previous_names:
-            engine.system.connection().require()
+            engine.system.get_health_tracker().require_reachable()
             normalized_dn = normalize_dn(await find_managed_account(engine, username))
             added[username] = LibraryAccount(
-                set_name=name, normalized_dn=normalized_dn, passwords=Passwords(given=Account(username=username))
+                set_name=name, normalized_dn=normalized_dn, passwords=Passwords.for_account(Account(username=username))
             )
     with engine.view.transaction() as tx:
         if LIBRARY_SETS.get(tx, name) != before:

@@ -26,7 +26,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The connection to the directory. The bind account's password is in `passwords`, not in `settings`."""
 
     settings: Settings = Settings()
-    passwords: Passwords = Passwords(given=Account(username=""))
+    passwords: Passwords = Passwords.for_account(Account(username=""))
     schema: str = "openldap"
     credential_type: str = "password"
     password_policy: str = ""
@@ -55,7 +55,11 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def bind_passwords(self) -> tuple[str, ...]:
         """Return the passwords that the bind account may have, in the order in which to try them."""
-        return tuple(filter(None, (self.passwords.given.password, self.passwords.next, self.fallback_password)))
+        return tuple(
+            filter(
+                None, (self.passwords.current_account.password, self.passwords.pending_password, self.fallback_password)
+            )
+        )
 
     @property
     def servers(self) -> set[tuple[str, int]]:
@@ -71,7 +75,9 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def with_rotation_step(self, passwords: Passwords) -> Self:
         """Return the configuration after one step of a root rotation."""
-        fallback_password = self.fallback_password if passwords.given == self.passwords.given else ""
+        fallback_password = (
+            self.fallback_password if passwords.current_account == self.passwords.current_account else ""
+        )
         return msgspec.structs.replace(self, passwords=passwords, fallback_password=fallback_password)
 
     def with_swapped_passwords(self, now: float) -> Self:
@@ -81,9 +87,11 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         `changed_at` is set because the newly preferred password may come from a rotation. Without `changed_at`, a later
         configuration write could replace that password with an outdated `bindpass`.
         """
-        account = msgspec.structs.replace(self.passwords.given, password=self.fallback_password)
-        passwords = msgspec.structs.replace(self.passwords, given=account, changed_at=self.passwords.changed_at or now)
-        return msgspec.structs.replace(self, passwords=passwords, fallback_password=self.passwords.given.password)
+        account = msgspec.structs.replace(self.passwords.current_account, password=self.fallback_password)
+        passwords = self.passwords.with_current_account(account, changed_at=self.passwords.changed_at or now)
+        return msgspec.structs.replace(
+            self, passwords=passwords, fallback_password=self.passwords.current_account.password
+        )
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -106,7 +114,7 @@ class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     rotation_period: float = 0.0
     rotation_schedule: str = ""
     rotation_window: float = 0.0
-    passwords: Passwords = Passwords(given=Account(username=""))
+    passwords: Passwords = Passwords.for_account(Account(username=""))
     last_password: str = ""
 
     @property
@@ -116,8 +124,8 @@ class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def with_rotation_step(self, passwords: Passwords) -> Self:
         """Return the role after one step of a rotation."""
-        is_replaced = passwords.given != self.passwords.given
-        last_password = self.passwords.given.password if is_replaced else self.last_password
+        is_replaced = passwords.current_account != self.passwords.current_account
+        last_password = self.passwords.current_account.password if is_replaced else self.last_password
         return msgspec.structs.replace(self, passwords=passwords, last_password=last_password)
 
     def __repr__(self) -> str:
@@ -153,7 +161,7 @@ class LibraryAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     @property
     def needs_rotation(self) -> bool:
         """Return whether the stored password may not work, because a rotation is pending, failed or never ran."""
-        return bool(self.passwords.next or self.passwords.refusals or not self.passwords.changed_at)
+        return bool(self.passwords.pending_password or self.passwords.rejection_count or not self.passwords.changed_at)
 
     @property
     def is_available(self) -> bool:
@@ -167,7 +175,7 @@ class LibraryAccount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
     def with_rotation_step(self, passwords: Passwords) -> Self:
         """Return the account after one step of a rotation. A check-out ends when its password is replaced."""
-        is_replaced = passwords.given != self.passwords.given
+        is_replaced = passwords.current_account != self.passwords.current_account
         return msgspec.structs.replace(self, passwords=passwords, check_out=None if is_replaced else self.check_out)
 
 
@@ -192,7 +200,7 @@ def _index_managed_entry(
     if after is not None:
         key = f"managed/{hash_name(after.normalized_dn)}"
         if tx.get(key) is not None:
-            raise BadRequest(f'"{after.passwords.given.username}" is already managed by the secrets engine')
+            raise BadRequest(f'"{after.passwords.current_account.username}" is already managed by the secrets engine')
         tx.put(key, b"1")
 
 

@@ -24,7 +24,7 @@ async def _rotate(engine: LDAPSecretsEngine, name: str, *, is_task: bool = False
 
 
 async def _rotate_now(engine: LDAPSecretsEngine, _request: Request) -> Response | None:
-    engine.system.connection().require()
+    engine.system.get_health_tracker().require_reachable()
     await _rotate(engine, TASK_NAME)
     return None
 

@@ -64,10 +64,10 @@ async def _create(engine: LDAPSecretsEngine, name: str, role: StaticRole, *, ski
     """Store a new role and set its first password. If the directory rejects the password, delete the role."""
     if not skips_rotation:
         engine.system.require_no_hold()
-    engine.system.connection().require()
+    engine.system.get_health_tracker().require_reachable()
     dn = await find_managed_account(engine, role.username, role.dn)
     changed_at = engine.system.now() if skips_rotation else 0.0
-    passwords = Passwords(given=Account(username=role.username), changed_at=changed_at)
+    passwords = Passwords.for_account(Account(username=role.username), changed_at=changed_at)
     async with SCHEDULER.get_lock(engine, name):
         with engine.view.transaction() as tx:
             if STATIC_ROLES.get(tx, name) is not None:
@@ -104,7 +104,7 @@ async def _rotate_now(engine: LDAPSecretsEngine, request: Request) -> Response |
     name = STATIC_ROLES.key(request)
     if STATIC_ROLES.get(engine.view, name) is None:
         raise BadRequest(f"role doesn't exist: {name}")
-    engine.system.connection().require()
+    engine.system.get_health_tracker().require_reachable()
     await _rotate(engine, name)
     return None
 

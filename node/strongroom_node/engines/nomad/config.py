@@ -101,14 +101,14 @@ async def _write_config(engine: NomadEngine, request: Request) -> Response | Non
     else:
         config = replace(config, token=await _bootstrap(engine, config))
         await ACCESS_CONFIG.change(engine, request, lambda _before, _request: config)
-    await engine.system.retry_removals()
+    await engine.system.retry_revocations()
     return Response(warnings=warnings) if warnings else None
 
 
 async def _bootstrap(engine: NomadEngine, config: Config) -> str:
     """Bootstrap Nomad's ACLs, and return the management token. Nomad allows this only once."""
     await engine.system.require_active()
-    with engine.system.connection().track_call("login"):
+    with engine.system.get_health_tracker().track_call("login"):
         response = await engine.send_request(config, "PUT", "acl/bootstrap")
         if response.status == 200 and (token := decode_response(response, Token).secret_id):
             return token

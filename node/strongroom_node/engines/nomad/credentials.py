@@ -1,6 +1,6 @@
 """Dynamic Nomad tokens.
 
-An intent (a write-ahead record) is stored before a token is created, and is settled (replaced with a lease) afterwards.
+An intent (a write-ahead record) is stored before a token is created, and is replaced with a lease afterwards.
 The intent identifies the token by a unique name, because the accessor is unknown until Nomad responds.
 """
 
@@ -51,26 +51,26 @@ async def _issue_token(engine: NomadEngine, request: Request) -> Response | None
     if role is None:
         raise BadRequest(f'role "{role_name[:64]}" not found')
     config = engine.get_config()
-    engine.system.connection().require()
+    engine.system.get_health_tracker().require_reachable()
     display_name = "" if request.auth is None else request.auth.display_name
     name = build_token_name(role_name, display_name, random_bytes(SUFFIX_BYTES).hex(), config.max_token_name_length)
     lease_config = LEASE_CONFIG.get(engine.view) or LeaseConfig()
     secret = Secret(
         TOKEN.name, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl, internal={"accessor_id": "", "name": name}
     )
-    intent = engine.system.intend(
+    intent = engine.system.prepare_intent(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     async with Creation(intent) as creation:
         token = await creation.send(partial(_create_token, engine, config, role, name))
     secret.internal["accessor_id"] = token.accessor_id
-    return await intent.settle({"secret_id": token.secret_id, "accessor_id": token.accessor_id})
+    return await intent.issue_lease({"secret_id": token.secret_id, "accessor_id": token.accessor_id})
 
 
 async def _create_token(engine: NomadEngine, config: Config, role: Role, name: str) -> Token:
     """Create a token. After SystemUnreachable, the token may exist."""
     body = {"Name": name, "Type": role.type, "Policies": role.policies, "Global": role.is_global}
-    with engine.system.connection().track_call(OPERATION_CREATE):
+    with engine.system.get_health_tracker().track_call(OPERATION_CREATE):
         response = await engine.send_request(config, "PUT", "acl/token", body)
         if response.status != 200:
             raise build_rejection_error(response, config)
@@ -84,7 +84,7 @@ async def _revoke_token(engine: NomadEngine, request: Request) -> Response | Non
     """Delete the token of a lease, or the one that an interrupted request may have created."""
     config = engine.get_config()
     accessor_id = request.secret_data["accessor_id"]
-    with engine.system.connection().track_call(OPERATION_REVOKE):
+    with engine.system.get_health_tracker().track_call(OPERATION_REVOKE):
         accessors = [accessor_id] if accessor_id else await _find_accessors(engine, config, request.secret_data["name"])
         for accessor in accessors:
             await _delete_token(engine, config, accessor)

@@ -81,7 +81,7 @@ async def _write_connection(engine: RabbitMQEngine, request: Request) -> Respons
         except (SystemUnreachable, SystemRejected) as error:
             raise BadRequest(f"failed to validate the connection: {error.messages[0]}") from None
     await CONNECTION.change(engine, request, lambda _before, _request: connection)
-    await engine.system.retry_removals()
+    await engine.system.retry_revocations()
     return None
 
 

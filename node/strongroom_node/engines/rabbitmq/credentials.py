@@ -36,21 +36,21 @@ async def _create_user(engine: RabbitMQEngine, request: Request) -> Response | N
     if role is None:
         raise BadRequest(f"unknown role: {name[:64]}")
     connection = engine.get_connection_config()
-    engine.system.connection().require()
+    engine.system.get_health_tracker().require_reachable()
     display_name = "" if request.auth is None else request.auth.display_name
     username = generate_username(connection.username_template, display_name, name, engine.system.now())
     password = engine.system.generate_password(connection.password_policy)
     lease_config = LEASE.get(engine.view) or RabbitMQLeaseConfig()
     secret = Secret(USER.name, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl, internal={"username": username})
     # The intent is a write-ahead record, so that the user is revoked even if this request never stores its lease.
-    intent = engine.system.intend(
+    intent = engine.system.prepare_intent(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     await _require_unused_name(engine, username)
     async with Creation(intent, undo=partial(_delete_user, engine, username)) as creation:
         for path, body in plan_creation_requests(username, password, role):
             await creation.send(partial(engine.call_api, OPERATION_CREATE, "PUT", *path, body=body))
-    return await intent.settle({"username": username, "password": password})
+    return await intent.issue_lease({"username": username, "password": password})
 
 
 async def _require_unused_name(engine: RabbitMQEngine, username: str) -> None:

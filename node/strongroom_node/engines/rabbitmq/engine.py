@@ -80,7 +80,7 @@ class RabbitMQEngine(Engine):
         Raises ResourceNotFound, BadRequest for other client errors, SystemRejected and SystemUnreachable.
         """
         connection = self.get_connection_config()
-        with self.system.connection().track_call(operation):
+        with self.system.get_health_tracker().track_call(operation):
             response = await send_request(self.client, connection, method, *path, body=body)
         if response.status == 404:
             raise ResourceNotFound(f"RabbitMQ could not find {' '.join(path)}")

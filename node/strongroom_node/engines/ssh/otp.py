@@ -87,10 +87,10 @@ async def generate_otp(engine: SSHEngine, request: Request) -> Response | None:
         raise BadRequest("Error validating IP: IP does not belong to role")
     password = generate_uuid7(engine.system.now())
     otp_path = build_otp_path(password)
-    intent = engine.system.intend(
+    intent = engine.system.prepare_intent(
         request, Secret(kind=OTP_SECRET_TYPE.name, renewable=False, internal={"record": otp_path})
     )
-    return await intent.settle(
+    return await intent.issue_lease(
         {"key": password, "key_type": "otp", "username": username, "ip": address, "port": role.port},
         lambda tx: put_otp(tx, otp_path, OTPRecord(username=username, ip=address, role_name=name)),
     )
@@ -180,7 +180,7 @@ PATHS = (
         "lookup",
         fields={"ip": Text("IP address of the host.", required=True)},
         update=lookup_roles,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         response_fields={"roles": StringList("Roles whose CIDR blocks include the IP address.")},
         help="List the roles that can generate OTPs for a host.",
         title="Find the roles for a host",

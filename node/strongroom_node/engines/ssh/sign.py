@@ -249,7 +249,7 @@ PATHS = (
         "sign/{role}",
         fields={**_FIELDS, "public_key": Text("The public key in OpenSSH format.", required=True, syntax="file")},
         update=sign_key,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         response_fields={
             "signed_key": Text("The SSH certificate."),
             "serial_number": Text("Serial number of the certificate."),
@@ -268,7 +268,7 @@ PATHS = (
             "key_bits": Int("Key size in bits; 0 for the key type's default.", default=0),
         },
         update=issue,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         response_fields={
             "signed_key": Text("The SSH certificate."),
             "serial_number": Text("Serial number of the certificate."),

@@ -157,7 +157,7 @@ PATHS = (
             "version": Int("Version to sign with. Default: the latest."),
         },
         update=create_csr,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         response_fields=responses.CSR,
         help="Create a certificate signing request (CSR) for a key.",
         title="Create a CSR",

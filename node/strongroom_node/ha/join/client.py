@@ -27,7 +27,7 @@ from strongroom_cluster.network.join import (
 )
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.ha.log_limiter import LogLimiter
-from strongroom_node.sdk.concurrency.loading import load
+from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_storage.crypto.secret import SecretBytes
@@ -139,7 +139,7 @@ async def request_seal_status(target: JoinTarget) -> dict[str, Any]:
 
 async def _send_request(target: JoinTarget, address: str, path: str, body: dict[str, Any] | None) -> tuple[int, bytes]:
     """Send a POST request, or a GET without a body, and return the status and content. Raises JoinUnavailable."""
-    await load("aiohttp")
+    await import_in_thread("aiohttp")
     import aiohttp  # noqa: PLC0415  -- loaded above; only a joining node needs it
 
     timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_SECONDS)

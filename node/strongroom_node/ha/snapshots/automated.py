@@ -210,7 +210,7 @@ class AutoSnapshots:
             return
         with self._schedules.transaction() as tx:
             tx.delete(name)
-            tx.at(self._statuses).delete(name)
+            tx.for_view(self._statuses).delete(name)
         self._unwritten_statuses.pop(name, None)
         await tx.commit()
         self.usage.pop(name, None)
@@ -324,7 +324,7 @@ class AutoSnapshots:
 
     async def _store_status(self, name: str, status: ScheduleStatus) -> None:
         with self._statuses.transaction() as tx:
-            if tx.at(self._schedules).get(name) is None:
+            if tx.for_view(self._schedules).get(name) is None:
                 return
             tx.put(name, msgpack.encode(status))
         self._unwritten_statuses[name] = status

@@ -158,7 +158,7 @@ class MFAStore:
 
     def delete_for_entity(self, tx: Transaction, entity_id: str) -> None:
         """Delete all secrets and failed attempts of an entity that is being deleted, in the caller's transaction."""
-        mfa_tx = tx.at(self.view)
+        mfa_tx = tx.for_view(self.view)
         for method_id in mfa_tx.list_page(records.METHOD_PREFIX):
             _delete_secret_and_attempts(mfa_tx, method_id, entity_id)
 
@@ -168,7 +168,7 @@ class MFAStore:
         If both entities have a secret for the same method, keep the target's secret if `keep_target_secrets` is set,
         and raise BadRequest otherwise.
         """
-        mfa_tx = tx.at(self.view)
+        mfa_tx = tx.for_view(self.view)
         for method_id in mfa_tx.list_page(records.METHOD_PREFIX):
             source_secret = mfa_tx.get(f"{records.SECRET_PREFIX}{method_id}/{source_id}")
             if source_secret is not None and mfa_tx.get(f"{records.SECRET_PREFIX}{method_id}/{target_id}") is not None:

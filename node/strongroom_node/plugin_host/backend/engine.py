@@ -210,7 +210,7 @@ class PluginEngine(Engine):
             if is_login:
                 raise PluginFailed(self._name, "an unauthenticated path may not return a lease")
             response.secret = responses.build_secret(self._name, message.secret, message.data)
-            response.warnings += (await self.system.intend(request, response.secret).settle({})).warnings
+            response.warnings += (await self.system.prepare_intent(request, response.secret).issue_lease({})).warnings
         return response
 
     async def _revoke_unleased_secret(self, request: Request, message: messages.PluginSecret, data: str) -> None:

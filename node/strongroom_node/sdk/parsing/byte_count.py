@@ -1,9 +1,14 @@
 """Fast counting of single bytes in long inputs."""
 
+from strongroom_node.sdk.deprecation import keep_released_names
 
-def count(text: bytes, mark: bytes, enough: int) -> int:
+
+def count_byte_up_to(text: bytes, mark: bytes, enough: int) -> int:
     """Count the occurrences of the byte `mark`, up to the limit `enough`.
 
     `bytes.replace` uses a vectorized search: 138 KB take 9 us, compared with 140 us for `bytes.count`.
     """
     return len(text) - len(text.replace(mark, b"", enough))
+
+
+keep_released_names(__name__, count="count_byte_up_to")

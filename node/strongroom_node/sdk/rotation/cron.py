@@ -10,6 +10,8 @@ from typing import Final
 
 from cronsim import CronSim, CronSimError
 
+from strongroom_node.sdk.deprecation import renamed_fields, renamed_members, renamed_parameters
+
 WINDOW_SECONDS_MIN: Final = 3600
 """Minimum rotation window. A shorter one could be missed entirely while a node or the external system is down."""
 
@@ -21,21 +23,23 @@ class ScheduleInvalid(ValueError):
     """The cron expression is invalid or never fires. The message says why."""
 
 
+@renamed_members(is_open="is_in_window")
+@renamed_fields(line="expression")
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """A cron expression (`line`), and the rotation window after each scheduled time. A window of 0 means no limit.
+    """A cron expression, and the rotation window after each scheduled time. A window of 0 means no limit.
 
     Create it with `read_schedule` unless it has already been validated.
     """
 
-    line: str
+    expression: str
     window_seconds: float = 0.0
 
     def next_time(self, after: float) -> float:
         """Return the first due time after `after`, in Unix seconds."""
         return next(self._iterate_times(after, is_reverse=False)).timestamp()
 
-    def is_open(self, now: float) -> bool:
+    def is_in_window(self, now: float) -> bool:
         """Return whether `now` is within a rotation window. A rotation that missed its window waits for the next."""
         if not self.window_seconds:
             return True
@@ -43,22 +47,23 @@ class Schedule:
         return latest is not None and now < latest.timestamp() + self.window_seconds
 
     def _iterate_times(self, start: float, *, is_reverse: bool) -> Iterator[datetime]:
-        return CronSim(self.line.replace("?", "*"), datetime.fromtimestamp(int(start), UTC), reverse=is_reverse)
+        return CronSim(self.expression.replace("?", "*"), datetime.fromtimestamp(int(start), UTC), reverse=is_reverse)
 
 
-def read_schedule(line: str, window_seconds: float, now: float) -> Schedule:
+@renamed_parameters(line="expression")
+def read_schedule(expression: str, window_seconds: float, now: float) -> Schedule:
     """Parse and validate an operator's schedule. Raises ScheduleInvalid."""
-    if len(line) > LINE_CHARACTERS_MAX or len(line.split()) != 5:
+    if len(expression) > LINE_CHARACTERS_MAX or len(expression.split()) != 5:
         raise ScheduleInvalid(
             "a schedule must have five fields: minute, hour, day of the month, month, day of the week"
         )
     if window_seconds and window_seconds < WINDOW_SECONDS_MIN:
         raise ScheduleInvalid(f"rotation_window must be {WINDOW_SECONDS_MIN} seconds or more")
-    schedule = Schedule(line, window_seconds)
+    schedule = Schedule(expression, window_seconds)
     try:
         schedule.next_time(now)
     except CronSimError as error:
-        raise ScheduleInvalid(f"schedule {line!r}: {str(error).lower()}") from None
+        raise ScheduleInvalid(f"schedule {expression!r}: {str(error).lower()}") from None
     except StopIteration:
-        raise ScheduleInvalid(f"schedule {line!r}: the expression never matches a date") from None
+        raise ScheduleInvalid(f"schedule {expression!r}: the expression never matches a date") from None
     return schedule

@@ -71,7 +71,11 @@ class RotationTimes(NamedTuple):
 
     def compute_due_time_after_step(self, passwords: Passwords, now: float) -> float:
         """Return when the task is due after a request has stored a step of a rotation."""
-        return now + RESUME_DELAY_SECONDS if passwords.next or passwords.refusals else self.compute_next(now)
+        return (
+            now + RESUME_DELAY_SECONDS
+            if passwords.pending_password or passwords.rejection_count
+            else self.compute_next(now)
+        )
 
     def compute_due_time_after_write(self, passwords: Passwords, now: float) -> float:
         """Return when the task is due after its record was written.
@@ -80,16 +84,16 @@ class RotationTimes(NamedTuple):
         """
         if not passwords.changed_at:
             return now + RESUME_DELAY_SECONDS  # the request is about to set the first password
-        if passwords.next or passwords.refusals or not self.period:
+        if passwords.pending_password or passwords.rejection_count or not self.period:
             return self.compute_due_time_after_step(passwords, now)
         return max(now, self.compute_next(min(passwords.changed_at, now)))  # `changed_at` may be in the future
 
     def find_next_window(self, passwords: Passwords, now: float) -> float | None:
         """Return when the next rotation window opens, or None if the rotation may run now or has already started."""
-        if not self.schedule or passwords.next:
+        if not self.schedule or passwords.pending_password:
             return None
         schedule = Schedule(self.schedule, self.window)
-        return None if schedule.is_open(now) else schedule.next_time(now)
+        return None if schedule.is_in_window(now) else schedule.next_time(now)
 
 
 def select_period_or_schedule(record: Struct, request: Request) -> Struct:
@@ -196,7 +200,7 @@ class RotationScheduler(Generic[R]):
                 raise Unavailable(f"the {self._noun} was modified concurrently")
             updated_record = record.with_rotation_step(after)
             self._records.put(tx, key, record, updated_record)
-            if self._on_rotated is not None and after.given != before.given:
+            if self._on_rotated is not None and after.current_account != before.current_account:
                 self._on_rotated(engine, tx, name)
             if not is_task:
                 due_time = updated_record.rotation_times.compute_due_time_after_step(after, engine.system.now())
@@ -227,22 +231,26 @@ class RotationScheduler(Generic[R]):
     def build_credentials(self, engine: Engine, name: str, record: R, **extra: Any) -> Response:
         """Build the response with a static role's credentials. Raises Unavailable until it has a password."""
         passwords = record.passwords
-        if not passwords.given.password and (passwords.next or not passwords.changed_at):
+        if not passwords.current_account.password and (passwords.pending_password or not passwords.changed_at):
             raise Unavailable("the initial password of this role has not been set yet")
-        task = engine.system.task(self.task, name)
+        task = engine.system.get_task(self.task, name)
         ttl = max(0.0, task.at - engine.system.now()) if task is not None else 0.0
-        data = {"username": passwords.given.username, "password": passwords.given.password, "ttl": int(ttl)}
+        data = {
+            "username": passwords.current_account.username,
+            "password": passwords.current_account.password,
+            "ttl": int(ttl),
+        }
         data |= describe_rotation(record) | extra
-        if not passwords.next or passwords.refusals or passwords.other is not None:
+        if not passwords.pending_password or passwords.rejection_count or passwords.inactive_account is not None:
             return Response(data=data)
         warning = "the password is being rotated: if it is rejected, use next_password or read again"
-        return Response(data={**data, "next_password": passwords.next}, warnings=[warning])
+        return Response(data={**data, "next_password": passwords.pending_password}, warnings=[warning])
 
     def _is_rotating(self, engine: Engine, name: str, passwords: Passwords) -> bool:
         """Return whether the current password is being replaced now, as opposed to awaiting a retry after a failure."""
-        if passwords.changed_at and (not passwords.next or passwords.other is not None):
+        if passwords.changed_at and (not passwords.pending_password or passwords.inactive_account is not None):
             return False
-        task = engine.system.task(self.task, name)
+        task = engine.system.get_task(self.task, name)
         return task is None or not task.error
 
     def _get_key(self, name: str) -> str:

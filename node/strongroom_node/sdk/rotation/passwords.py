@@ -14,7 +14,7 @@ Credentials that a client has read therefore stay valid until the rotation after
 
 from collections.abc import Callable
 from enum import Enum, auto
-from typing import Protocol, assert_never
+from typing import Protocol, Self, assert_never
 
 import msgspec
 
@@ -34,7 +34,10 @@ class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 @renamed_members(turn="next_account")
 class Passwords(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The account that clients read, and any pending change. The engine stores this in one of its own records."""
+    """The account that clients read, and any pending change. The engine stores this in one of its own records.
+
+    The field names are released keywords, so they stay. Use `for_account` and the properties instead.
+    """
 
     given: Account
     """The current account, whose credentials clients read."""
@@ -47,14 +50,54 @@ class Passwords(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     changed_at: float = 0.0
     """When the current account's password was last rotated, in Unix seconds."""
 
+    @classmethod
+    def for_account(
+        cls,
+        current_account: Account,
+        *,
+        inactive_account: Account | None = None,
+        pending_password: str = "",
+        changed_at: float = 0.0,
+    ) -> Self:
+        """Create the record of an account, or of two alternating accounts."""
+        return cls(given=current_account, other=inactive_account, next=pending_password, changed_at=changed_at)
+
+    @property
+    def current_account(self) -> Account:
+        """Return the account whose credentials clients read."""
+        return self.given
+
+    @property
+    def inactive_account(self) -> Account | None:
+        """Return the inactive one of two alternating accounts, or None if there is only one."""
+        return self.other
+
+    @property
+    def pending_password(self) -> str:
+        """Return the new password of an unfinished rotation, or "" if there is none."""
+        return self.next
+
+    @property
+    def rejection_count(self) -> int:
+        """Return how often the external system rejected the latest rotation."""
+        return self.refusals
+
+    def with_current_account(self, account: Account, *, changed_at: float) -> Self:
+        """Return a copy with another current account. A pending password stays pending."""
+        return msgspec.structs.replace(self, given=account, changed_at=changed_at)
+
+    def with_pending_password(self, password: str, *, rejection_count: int = 0) -> Self:
+        """Return a copy with another pending password; "" discards it. The rejection count restarts by default."""
+        return msgspec.structs.replace(self, next=password, refusals=rejection_count)
+
     @property
     def next_account(self) -> Account:
         """Return the account that is rotated next."""
-        return self.other or self.given
+        return self.inactive_account or self.current_account
 
     def __repr__(self) -> str:
         """Omit the passwords."""
-        return f"<Passwords {self.given.username}{', changing' if self.next else ''}>"
+        return f"<Passwords {self.current_account.username}{', changing' if self.pending_password else ''}>"
 
 
 class Step(Enum):
@@ -81,9 +124,9 @@ class PasswordRejected(Exception):
 @renamed_parameters(made="new_password")
 def start_rotation(passwords: Passwords, new_password: str) -> tuple[Passwords, Step]:
     """Return the record to store first, and the first step. `new_password` is a newly generated password."""
-    if passwords.next:
+    if passwords.pending_password:
         return passwords, Step.LOG_IN  # it may have been set before the node stopped
-    return msgspec.structs.replace(passwords, next=new_password, refusals=0), Step.SET
+    return passwords.with_pending_password(new_password), Step.SET
 
 
 @renamed_parameters(done="completed", is_refused="is_rejected")
@@ -94,14 +137,17 @@ def compute_next_step(
     if completed is Step.SET and not is_rejected:
         return passwords, Step.LOG_IN
     if completed is Step.LOG_IN and not is_rejected:
-        rotated_account = Account(username=passwords.next_account.username, password=passwords.next)
-        return Passwords(given=rotated_account, other=passwords.other and passwords.given, changed_at=now), Step.END
+        rotated_account = Account(username=passwords.next_account.username, password=passwords.pending_password)
+        inactive_account = passwords.inactive_account and passwords.current_account
+        return Passwords.for_account(rotated_account, inactive_account=inactive_account, changed_at=now), Step.END
     if completed is Step.LOG_IN and not was_set:
         return passwords, Step.SET
     # A password that was set stays pending. A rejected password is discarded: each login with it would count
     # towards a lockout, and a corrected password policy could not replace it.
-    pending_password = passwords.next if completed is Step.LOG_IN else ""
-    return msgspec.structs.replace(passwords, next=pending_password, refusals=passwords.refusals + 1), Step.GIVE_UP
+    pending_password = passwords.pending_password if completed is Step.LOG_IN else ""
+    return passwords.with_pending_password(
+        pending_password, rejection_count=passwords.rejection_count + 1
+    ), Step.GIVE_UP
 
 
 class RotationTarget(Protocol):
@@ -143,10 +189,10 @@ async def rotate(passwords: Passwords, target: RotationTarget, now: Callable[[],
         try:
             match step:
                 case Step.SET:
-                    await target.set_password(username, stored.next)
+                    await target.set_password(username, stored.pending_password)
                     was_set = True
                 case Step.LOG_IN:
-                    await target.log_in(username, stored.next)
+                    await target.log_in(username, stored.pending_password)
                 case Step.END:
                     return stored
                 case Step.GIVE_UP:

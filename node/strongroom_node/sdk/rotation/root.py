@@ -104,7 +104,7 @@ class RootRotation(ABC, Generic[Change]):
     async def rotate(self, *, is_scheduled: bool = False) -> tuple[Change, list[str]]:
         """Create a new key and switch to it once the cloud accepts it. Return the change and any warnings."""
         if not is_scheduled:  # a task has its own retry schedule
-            self.system.connection().require()
+            self.system.get_health_tracker().require_reachable()
         async with self.lock:
             change = self._pending.get(self.view)
             if change is not None and self.find_configured_key(change) is None:

@@ -103,7 +103,7 @@ class ScheduledRotationEngine(RootRotationEngine, Protocol):
 
 async def _rotate_on_schedule(engine: ScheduledRotationEngine, _name: str) -> float | None:
     times = engine.root_schedule.times
-    is_window_open = not times.schedule or Schedule(times.schedule, times.window).is_open(engine.system.now())
+    is_window_open = not times.schedule or Schedule(times.schedule, times.window).is_in_window(engine.system.now())
     if engine.root_schedule.is_enabled and is_window_open:
         await engine.root_rotation.rotate(is_scheduled=True)
     return engine.root_schedule.times.compute_next(engine.system.now()) or None

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from strongroom_client.common.tls import Verification, create_client_context
-from strongroom_node.sdk.concurrency.loading import load
+from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.crypto.certificates import trust_certificates
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
@@ -116,7 +116,7 @@ class WebClient:
         _in_flight_by_server[server] += 1
         self._in_flight += 1
         try:
-            await load("strongroom_node.sdk.web.transport")
+            await import_in_thread("strongroom_node.sdk.web.transport")
             from strongroom_node.sdk.web import transport  # noqa: PLC0415  -- loaded by now
 
             if tls is None and url[:6].lower() == "https:":

@@ -8,7 +8,7 @@ from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPat
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.response import Response, build_top_level_response, listing
 
 if TYPE_CHECKING:
     from strongroom_node.audit.anchors import Anchor
@@ -20,9 +20,8 @@ OPTION_CHARACTERS_MAX = 4096
 
 async def list_devices(engine: "SystemEngine", _request: Request) -> Response:
     """List the enabled audit devices."""
-    return Response(
-        data={path: _describe_device(device) for path, device in engine.core.audit_manager.table.all().items()},
-        flat=True,
+    return build_top_level_response(
+        {path: _describe_device(device) for path, device in engine.core.audit_manager.table.all().items()}
     )
 
 
@@ -54,7 +53,7 @@ async def hash_input(engine: "SystemEngine", request: Request) -> Response:
     digest = engine.components.audit.hash_for_device(path, text)
     if digest is None:
         raise BadRequest(f'unknown audit backend "{path}"')
-    return Response(data={"hash": digest}, flat=True)
+    return build_top_level_response({"hash": digest})
 
 
 async def list_chains(engine: "SystemEngine", _request: Request) -> Response | None:
@@ -118,7 +117,7 @@ PATHS = (
         "audit-hash/{path+}",
         fields={**_PATH, "input": Text("The string to hash.", secret=True, max_length=BULK_LENGTH_MAX)},
         update=hash_input,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         help="Hash a string with an audit device's salt, to search for it in the device's log.",
     ),
     Path("audit-chains", list=list_chains, help="List the audit chains that have an anchor."),

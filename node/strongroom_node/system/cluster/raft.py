@@ -11,7 +11,7 @@ from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_warning_response
+from strongroom_node.sdk.response import Response, build_top_level_response, build_warning_response
 from strongroom_node.sdk.treatment import OnSecondary
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ async def read_ha_status(engine: "SystemEngine", request: Request) -> Response:
     data = {"nodes": cluster.list_nodes()}
     if request.get("leader_changes"):
         data["leader_changes"] = cluster.leader_history.list_changes() if isinstance(cluster, ClusterComponents) else []
-    return Response(data=data, flat=True)
+    return build_top_level_response(data)
 
 
 async def remove_peer(engine: "SystemEngine", request: Request) -> Response | None:

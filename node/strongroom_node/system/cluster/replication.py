@@ -14,7 +14,7 @@ from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, WrapInfo
+from strongroom_node.sdk.response import Response, WrapInfo, build_top_level_response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.sdk.web import create_tls_context, parse_base_url
 from strongroom_node.sites import activation, loss_report, roles
@@ -147,7 +147,7 @@ def _create_ceremony_handler(method: str, *, submits_key_share: bool = False) ->
             endpoints.handle_generate_token_update if submits_key_share else endpoints.handle_generate_token_attempt
         )
         response = await handler(service.operation_tokens, step)
-        return None if response is None else Response(data=response, flat=True)
+        return None if response is None else build_top_level_response(response)
 
     return handle
 

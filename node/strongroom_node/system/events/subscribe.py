@@ -106,7 +106,7 @@ PATHS = (
             "after": Text("ID of the last event received, to resume after it.", query=True),
         },
         read=subscribe,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         in_namespaces=True,
         streams=True,
         help="Subscribe to events over a WebSocket.",

@@ -269,7 +269,7 @@ PATHS = (
         update=watch,
         any_token=True,
         body_bytes_max=BODY_BYTES_MAX,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         in_namespaces=True,
         response_fields={
             "changed": Map("The current index of each path or lease whose index differs; 0 if it does not exist."),

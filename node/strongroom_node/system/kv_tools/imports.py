@@ -180,7 +180,7 @@ PATHS: Final = (
     ),
     Path(
         "import/fields/{path+}",
-        hides_captures=True,
+        usage_omits_path_params=True,
         fields={"path": Text("Path of a role or a configuration.")},
         read=read_fields,
         sudo=True,
@@ -190,7 +190,7 @@ PATHS: Final = (
     ),
     Path(
         "import/secret/{path+}",
-        hides_captures=True,
+        usage_omits_path_params=True,
         fields={
             "path": Text("Mount and name of the secret, such as secret/team/db."),
             "history": Map("The metadata and all versions.", secret=True, max_length=OBJECT_BYTES_MAX),
@@ -203,7 +203,7 @@ PATHS: Final = (
     ),
     Path(
         "import/transit-key/{path+}",
-        hides_captures=True,
+        usage_omits_path_params=True,
         fields={
             "path": Text("Mount and name of the key, such as transit/orders."),
             "key": Map("The key's settings and exported versions.", secret=True, max_length=OBJECT_BYTES_MAX),

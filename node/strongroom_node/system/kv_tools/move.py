@@ -176,7 +176,7 @@ class _Move:
 
     def write(self, tx: Transaction) -> None:
         """Transfer the checked secrets in their current state. `tx` is on the source's view."""
-        target_tx, folder = tx.at(self.target.engine.view), self.source.name
+        target_tx, folder = tx.for_view(self.target.engine.view), self.source.name
         if not self.is_batched and self.source.is_folder:
             names = tx.walk(METADATA + folder, limit=len(self.checked_secrets) + 1)
             if names != [item.name[len(folder) :] for item in self.checked_secrets]:

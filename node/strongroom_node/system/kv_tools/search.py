@@ -212,7 +212,7 @@ PATHS: Final = (
         },
         update=search_secrets,
         any_token=True,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         in_namespaces=True,
         body_bytes_max=64 << 10,
         response_fields={

@@ -7,7 +7,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, build_top_level_response
 from strongroom_node.system.mounts.engines import declare_auth_tune
 from strongroom_node.system.mounts.entries import (
     ENABLE_FIELDS,
@@ -30,7 +30,7 @@ async def list_methods(engine: "SystemEngine", _request: Request) -> Response:
         )
         async for path in pace(paths)
     }
-    return Response(data=data, flat=True)
+    return build_top_level_response(data)
 
 
 async def read_method(engine: "SystemEngine", request: Request) -> Response:
@@ -39,7 +39,7 @@ async def read_method(engine: "SystemEngine", request: Request) -> Response:
     mount = engine.components.mounts.get("auth/" + path)
     if mount is None:
         raise BadRequest(f"No auth engine at {path}")
-    return Response(data=describe_mount(engine.components, mount), flat=True)
+    return build_top_level_response(describe_mount(engine.components, mount))
 
 
 async def enable_method(engine: "SystemEngine", request: Request) -> Response | None:

@@ -9,7 +9,7 @@ from strongroom_node.sdk.errors import BadRequest, PolicyDenied
 from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, build_top_level_response
 from strongroom_node.system.mounts.entries import (
     ENABLE_FIELDS,
     TUNE_FIELDS,
@@ -33,7 +33,7 @@ async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
         async for path in pace(sorted(mounts))
         if not mounts[path].is_auth
     }
-    return Response(data=data, flat=True)
+    return build_top_level_response(data)
 
 
 async def read_mount(engine: "SystemEngine", request: Request) -> Response:
@@ -42,7 +42,7 @@ async def read_mount(engine: "SystemEngine", request: Request) -> Response:
     mount = engine.components.mounts.get(path)
     if mount is None:
         raise BadRequest(f"No secret engine mount at {path}")
-    return Response(data=describe_mount(engine.components, mount), flat=True)
+    return build_top_level_response(describe_mount(engine.components, mount))
 
 
 async def enable_mount(engine: "SystemEngine", request: Request) -> Response | None:
@@ -85,7 +85,7 @@ async def _find_tunable_mount(prefix: str, engine: "SystemEngine", request: Requ
 async def read_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response:
     """Read the effective settings of a mount."""
     mount = await _find_tunable_mount(prefix, engine, request)
-    return Response(data=describe_tune(engine.components, mount), flat=True)
+    return build_top_level_response(describe_tune(engine.components, mount))
 
 
 async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> Response | None:
@@ -194,7 +194,7 @@ PATHS = allow_in_namespaces(
     ),
     Path(
         "remount/status/{migration_id}",
-        hides_captures=True,
+        usage_omits_path_params=True,
         fields={"migration_id": Text("Migration ID that the remount returned.")},
         read=read_remount_status,
         where=Where.ACTIVE,

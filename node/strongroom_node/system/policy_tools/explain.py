@@ -397,7 +397,7 @@ PATHS: Final = (
         },
         update=explain_request,
         any_token=True,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         in_namespaces=True,
         body_bytes_max=BODY_BYTES_MAX,
         response_fields={

@@ -54,7 +54,7 @@ async def is_policy_held(engine: "SystemEngine", request: Request, name: str) ->
         if await anext(holders, None) is not None:
             return True
     deadline = engine.components.now() + TOKEN_SCAN_TIMEOUT_SECONDS
-    async with aclosing(_iter_records(engine.components.tokens.view.within("id/"))) as records:
+    async with aclosing(_iter_records(engine.components.tokens.view.sub_view("id/"))) as records:
         async for record in records:
             if name.encode() in record and name in (entry := decode_entry(record)).policies and not entry.revoked:
                 return True
@@ -75,13 +75,13 @@ async def iter_holders(
             is_group = path.startswith(_GROUP_MAPPINGS, len(mount.path))
             yield PolicyHolder("auth", path, names, None if is_group else (mount.path, name.lower()))
     identity = engine.components.identity
-    async for record in _iter_records(identity.view.within(keys.GROUP)):
+    async for record in _iter_records(identity.view.sub_view(keys.GROUP)):
         group = decode_group(record)
         if not policy_names.isdisjoint(group.policies or ()):
             ancestors = map(identity.get_group, groups.list_ancestors(identity.view, [group.id]))
             names = _list_group_policies([group, *ancestors])
             yield PolicyHolder("group", f"identity/group/name/{group.name}", names, ("group", group.id))
-    async for record in _iter_records(identity.view.within(keys.ENTITY)):
+    async for record in _iter_records(identity.view.sub_view(keys.ENTITY)):
         entity = decode_entity(record)
         if not policy_names.isdisjoint(entity.policies) and not entity.disabled:
             names = identity.get_policies(entity.id)

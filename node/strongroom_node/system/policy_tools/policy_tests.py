@@ -56,7 +56,7 @@ PATHS: Final = (
             )
         },
         update=run_tests,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         in_namespaces=True,
         body_bytes_max=BODY_BYTES_MAX,
         response_fields={

@@ -17,7 +17,7 @@ from strongroom_node.sdk.errors import InvalidToken, PermissionDenied, PolicyDen
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, build_top_level_response
 from strongroom_node.sdk.treatment import OnSecondary
 
 if TYPE_CHECKING:
@@ -105,11 +105,11 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         if is_recovery_init and seal_manager.rekey_recovery.lacks_recovery_keys:
             await _require_sudo(engine, request)
             keys = await seal_manager.rekey_recovery.create_first_recovery_keys(parse_body(RekeyBody, body))
-            return Response(data=keys, flat=True)
+            return build_top_level_response(keys)
         response = await endpoints.handle_ceremony_request(
             seal_manager, method, endpoint, body, is_authorized=is_authorized
         )
-        return None if response is None else Response(data=response, flat=True)
+        return None if response is None else build_top_level_response(response)
 
     return handle
 

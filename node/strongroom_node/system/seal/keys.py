@@ -8,7 +8,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, build_top_level_response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.seal.ceremonies import SECRET_FIELDS
 
@@ -22,7 +22,7 @@ _ENCODED_CHARACTERS_MAX: Final = 4096
 
 async def read_key_status(engine: "SystemEngine", _request: Request) -> Response:
     """Return the active key's term, install time and encryption count."""
-    return Response(data=rotation.get_key_status(engine.core.components.barrier), flat=True)
+    return build_top_level_response(rotation.get_key_status(engine.core.components.barrier))
 
 
 async def rotate_key(engine: "SystemEngine", _request: Request) -> None:
@@ -47,7 +47,7 @@ async def write_rotation_config(engine: "SystemEngine", request: Request) -> Non
 
 async def read_unseal_key_backup(engine: "SystemEngine", _request: Request) -> Response:
     """Return the PGP-encrypted unseal keys that the last rekey backed up."""
-    return Response(data=engine.core.seal_manager.rekey.read_backup(), flat=True)
+    return build_top_level_response(engine.core.seal_manager.rekey.read_backup())
 
 
 async def delete_unseal_key_backup(engine: "SystemEngine", _request: Request) -> None:
@@ -57,7 +57,7 @@ async def delete_unseal_key_backup(engine: "SystemEngine", _request: Request) ->
 
 async def read_recovery_backup(engine: "SystemEngine", _request: Request) -> Response:
     """Return the PGP-encrypted recovery keys that the last rekey backed up."""
-    return Response(data=engine.core.seal_manager.rekey_recovery.read_backup(), flat=True)
+    return build_top_level_response(engine.core.seal_manager.rekey_recovery.read_backup())
 
 
 async def delete_recovery_backup(engine: "SystemEngine", _request: Request) -> None:
@@ -78,7 +78,7 @@ async def decode_token(_engine: "SystemEngine", request: Request) -> Response:
         token = bytes(left ^ right for left, right in zip(masked_token, otp.encode(), strict=True)).decode("ascii")
     except ValueError as error:
         raise BadRequest("encoded_token and otp do not match") from error
-    return Response(data={"token": token}, flat=True)
+    return build_top_level_response({"token": token})
 
 
 async def seal_node(engine: "SystemEngine", _request: Request) -> None:
@@ -168,7 +168,7 @@ PATHS = (
             "otp": Text("One-time password.", secret=True),
         },
         update=decode_token,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         unauthenticated=True,
         unaudited_fields=SECRET_FIELDS,
         on_secondary=OnSecondary.LOCAL,

@@ -182,7 +182,7 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
             replace(association, **template_values, remote_names=remote_names, is_removed=False),
         )
         store.enqueue(tx, destination_key, secret_id, is_forced=True)
-        enable_sync_for_path(tx.at(location.engine.view), location.name)
+        enable_sync_for_path(tx.for_view(location.engine.view), location.name)
     await tx.commit()
     return await _wait_for_sync_result(components, destination_key, secret_id, association)
 
@@ -300,7 +300,7 @@ PATHS: Final = allow_in_namespaces(
     ),
     Path(
         "sync/associations/{mount}/{secret_name+}",
-        hides_captures=True,
+        usage_omits_path_params=True,
         fields=_SECRET_FIELDS,
         read=read_secret_destinations,
         response_fields=_DESTINATIONS_RESPONSE,

@@ -63,7 +63,7 @@ def compute_due_time(item: Item, record: RotatedRecord, now: float, source_due_a
     if times.schedule and source_due_at and times.compute_next(source_due_at - 1) != source_due_at:
         item.report_change("rotation_schedule is now in UTC, and was in the time zone of the old server")
         source_due_at = times.compute_next(min(source_due_at, now))
-    if record.passwords.next:
+    if record.passwords.pending_password:
         item.report_change("its interrupted password rotation is completed at activation")
         return now
     return source_due_at or times.compute_next(record.passwords.changed_at or now)

@@ -53,20 +53,20 @@ def test_outage_error_includes_the_system_name_and_the_reason(system, clock, err
 
 
 def test_requests_to_an_unreachable_external_system_fail_fast_except_for_one_probe(system, clock):
-    system.require()
+    system.require_reachable()
     expect_outage(system, ConnectionResetError())
     expect_outage(system, TimeoutError())
     assert system.next_probe_time == clock() + 2
     with pytest.raises(SystemUnreachable, match=r'"pg" is unreachable \(timed out\), next retry in 2 s'):
-        system.require()
+        system.require_reachable()
     clock.advance(2)
-    system.require()
+    system.require_reachable()
     with pytest.raises(SystemUnreachable):
-        system.require()
+        system.require_reachable()
     clock.advance(PROBE_TIMEOUT_SECONDS)  # the probing request may have been cancelled
-    system.require()
+    system.require_reachable()
     call_system(system)
-    system.require()
+    system.require_reachable()
     assert (system.state, system.error, system.next_probe_time) == ("ok", "", None)
 
 
@@ -77,7 +77,7 @@ def test_connection_state_is_ok_after_a_rejected_statement_and_refused_after_rej
     with pytest.raises(SystemRejected):
         call_system(system, SystemRejected("password authentication failed"))
     assert (system.state, system.error) == ("refused", "password authentication failed")
-    system.require()
+    system.require_reachable()
 
 
 async def test_cancelled_call_does_not_change_the_state(system):

@@ -19,8 +19,8 @@ async def test_request_that_will_write_is_routed_to_the_active_node(node):
     await node.request("update", "sys/mounts/transit", type="transit")
     assert select_node("transit/encrypt/orders") is Where.DEFAULT  # the first encryption creates the key
     await node.request("update", "transit/keys/orders")
-    assert select_node("transit/encrypt/orders") is Where.ANY
-    assert select_node("transit/encrypt/" + "x" * 5000) is Where.ANY  # such a key cannot exist
+    assert select_node("transit/encrypt/orders") is Where.ANY_NODE
+    assert select_node("transit/encrypt/" + "x" * 5000) is Where.ANY_NODE  # such a key cannot exist
     assert select_node("transit/keys/orders") is Where.DEFAULT
     assert select_node("nowhere/at/all") is Where.DEFAULT
     await node.request("update", "sys/mounts/pki", type="pki")
@@ -36,7 +36,7 @@ async def test_request_that_will_write_is_routed_to_the_active_node(node):
         select_node("pki/issue/short")
         is select_node("pki/issuer/default/sign/short")
         is select_node("pki/issue/none")
-        is Where.ANY
+        is Where.ANY_NODE
     )
 
 

@@ -95,7 +95,7 @@ async def test_changed_rotation_period_counts_from_the_last_rotation(node, aws):
     await write_role(node, rotation_period="30m")
     assert not aws.calls
     system = node.core.components.router.find("aws/").engine.system
-    assert system.task("rotate", "app").at == node.time + 1200
+    assert system.get_task("rotate", "app").at == node.time + 1200
 
 
 @pytest.mark.parametrize("failure_point", ["before", "after"])

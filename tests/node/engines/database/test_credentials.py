@@ -263,7 +263,7 @@ async def test_repeated_revocation_does_not_drop_a_later_user_with_the_same_name
     request.secret_data = {
         **first.secret.internal,
         "mark": "strongroom of the first lease",
-    }  # a lease whose intent was never settled
+    }  # an intent that never became a lease
     await USER_SECRET.revoke(engine, request)
     assert run_sql(USERS) == [("v-always-the-same",)]
     await revoke(node, second)

@@ -177,7 +177,7 @@ async def test_stored_password_is_not_reused_for_another_plugin_or_for_another_s
     await node.request("update", "db/config/one", server="two", password="first")
     builtin = {"plugin_name": "redis-database-plugin", "host": "127.0.0.1", "port": 1, "verify_connection": False}
     await node.request("update", "db/config/one", username="root", **builtin)
-    assert node.core.components.router.find("db/").engine.get_config("one").root.given.password == ""
+    assert node.core.components.router.find("db/").engine.get_config("one").root.current_account.password == ""
 
 
 async def test_role_rejects_an_unsupported_credential_type_and_its_read_omits_the_ca_key(node):

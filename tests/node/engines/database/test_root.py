@@ -113,7 +113,7 @@ def test_root_password_from_before_a_rotation_is_accepted_for_a_different_userna
     fields = {"plugin_name": "mysql-database-plugin", "connection_url": "/app", "username": "b", "password": "first"}
     request = Request(Operation.UPDATE, "database/config/my", fields=fields)
     config = update_connection(rotated, request)
-    assert (config.username, config.root.given.password, config.replaced_password_hash) == ("b", "first", b"")
+    assert (config.username, config.root.current_account.password, config.replaced_password_hash) == ("b", "first", b"")
 
 
 class Killed(BaseException):

@@ -299,12 +299,12 @@ async def test_an_account_that_is_moved_during_its_revocation_is_deleted_by_the_
 
 
 async def test_a_lease_of_an_earlier_release_without_entry_ids_is_revoked_by_dn(node, tree, monkeypatch):
-    before, settle = await tree.read_entries(), LeaseIntent.settle
+    before, issue_lease = await tree.read_entries(), LeaseIntent.issue_lease
 
-    async def settle_without_ids(intent, data):
+    async def issue_lease_without_ids(intent, data):
         del intent._secret.internal["ids"]
-        return await settle(intent, data)
+        return await issue_lease(intent, data)
 
-    monkeypatch.setattr(LeaseIntent, "settle", settle_without_ids)
+    monkeypatch.setattr(LeaseIntent, "issue_lease", issue_lease_without_ids)
     await revoke(node, await node.request("read", "ldap/creds/app"))
     assert await tree.read_entries() == before

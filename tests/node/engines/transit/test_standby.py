@@ -81,9 +81,9 @@ ANYWHERE = {
 
 
 def test_key_operations_are_declared_to_run_on_any_node():
-    assert {path.pattern for path in ENGINE.paths if path.where is Where.ANY} == ANYWHERE
+    assert {path.pattern for path in ENGINE.paths if path.where is Where.ANY_NODE} == ANYWHERE
     assert {path.pattern for path in ENGINE.paths if path.where is Where.ACTIVE} == {"backup/{name}", "wrapping_key"}
-    assert {path.where for path in ENGINE.paths} == {Where.ANY, Where.DEFAULT, Where.ACTIVE}
+    assert {path.where for path in ENGINE.paths} == {Where.ANY_NODE, Where.DEFAULT, Where.ACTIVE}
 
 
 @pytest.mark.integration

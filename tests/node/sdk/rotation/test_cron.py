@@ -55,11 +55,11 @@ def test_rotation_window_opens_at_the_scheduled_time_and_closes_after_its_durati
     schedule = Schedule(" ".join(fields), 3600)
     due = schedule.next_time(now)
     assert due > now
-    assert schedule.is_open(due)
-    assert schedule.is_open(due + 3599)
+    assert schedule.is_in_window(due)
+    assert schedule.is_in_window(due + 3599)
     following = schedule.next_time(due)
-    assert schedule.is_open(due + 3600) is (following <= due + 3600)
-    assert Schedule(schedule.line).is_open(now)
+    assert schedule.is_in_window(due + 3600) is (following <= due + 3600)
+    assert Schedule(schedule.expression).is_in_window(now)
 
 
 @given(st.text("0123456789*/,-#LW? \tSATJN²", max_size=40))

@@ -71,26 +71,26 @@ async def test_interrupted_rotation_of_a_single_user_never_loses_its_password(sc
     for _ in range(8):
         await run(users, 1)
         if users.external:
-            assert users.accepts(users.stored.given, users.stored.next)
+            assert users.accepts(users.stored.current_account, users.stored.pending_password)
     users._script = iter(())
-    before = users.stored.given.password
+    before = users.stored.current_account.password
     await run(users, 1)
-    assert users.accepts(users.stored.given)
-    assert users.stored.given.password != before
-    assert (users.stored.next, users.stored.changed_at) == ("", 7.0)
+    assert users.accepts(users.stored.current_account)
+    assert users.stored.current_account.password != before
+    assert (users.stored.pending_password, users.stored.changed_at) == ("", 7.0)
 
 
 @pytest.mark.integration
 @given(SCRIPT)
 async def test_password_of_an_alternating_user_stays_valid_until_the_second_rotation(script):
     users = Users(TWO, script)
-    read = [users.stored.given]
+    read = [users.stored.current_account]
     for _ in range(12):
         await run(users, 1)
-        if users.stored.given != read[-1]:
-            read.append(users.stored.given)
+        if users.stored.current_account != read[-1]:
+            read.append(users.stored.current_account)
         assert all(users.accepts(account) for account in read[-1:] if account.password)
-        if len(read) > 2 and not users.stored.next:
+        if len(read) > 2 and not users.stored.pending_password:
             assert users.accepts(read[-2])
     assert {account.username for account in read[1:]} <= {"app_a", "app_b"}
 
@@ -99,13 +99,13 @@ async def test_a_rejected_password_is_discarded():
     users = Users(ONE, ["", "refuse"])
     with pytest.raises(RotationRejected, match="of app was rejected"):
         await rotate(users.stored, users, lambda: 0.0)
-    assert (users.stored.next, users.stored.refusals) == ("", 1)
-    assert (await rotate(users.stored, users, lambda: 0.0)).given.password == "p2"
+    assert (users.stored.pending_password, users.stored.rejection_count) == ("", 1)
+    assert (await rotate(users.stored, users, lambda: 0.0)).current_account.password == "p2"
 
 
 def test_repr_omits_the_passwords():
     passwords = Passwords(given=Account(username="app", password="secret-1"), next="secret-2")
-    assert "secret" not in f"{passwords!r} {passwords.given!r} {passwords}"
+    assert "secret" not in f"{passwords!r} {passwords.current_account!r} {passwords}"
 
 
 async def test_new_password_is_kept_even_if_the_verification_login_keeps_failing():
@@ -116,7 +116,7 @@ async def test_new_password_is_kept_even_if_the_verification_login_keeps_failing
     users = Unverifiable(ONE)
     for _ in range(4):
         await run(users, 1)
-        assert users.accepts(users.stored.given, users.stored.next)
+        assert users.accepts(users.stored.current_account, users.stored.pending_password)
 
 
 def test_last_rotation_time_in_the_future_does_not_postpone_the_next_rotation():

@@ -8,7 +8,7 @@ from strongroom_node.engines.database.external import messages
 from strongroom_node.engines.database.external.details import build_connection_details, redact_error
 from strongroom_node.engines.database.records import Config
 from strongroom_node.plugin_host.errors import PluginCallRejected
-from strongroom_node.sdk.connections import Connection
+from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable
 from strongroom_node.sdk.external_plugins import PluginChannel
 from strongroom_node.sdk.parsing.protobuf_struct import decode_struct, encode_struct
@@ -27,7 +27,10 @@ class ExternalDatabase:
     """Calls a plugin with one configuration. The instance is opened on first use, and again after a crash or reload."""
 
     def __init__(
-        self, config: Config, open_plugin: Callable[[], Awaitable[PluginChannel]], get_health: Callable[[], Connection]
+        self,
+        config: Config,
+        open_plugin: Callable[[], Awaitable[PluginChannel]],
+        get_health: Callable[[], HealthTracker],
     ) -> None:
         """Initialize without starting the plugin. `get_health` returns the node's health record for the database."""
         self.config = config
@@ -95,7 +98,7 @@ class ExternalDatabase:
 
     async def _log_in(self) -> PluginChannel:
         """Initialize an instance, trying the pending root password too during a rotation."""
-        pending_password = self.config.root.next
+        pending_password = self.config.root.pending_password
         try:
             return (await self._initialize(None, verify=self.config.verify_connection or bool(pending_password)))[0]
         except PluginRejected:

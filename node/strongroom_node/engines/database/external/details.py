@@ -27,7 +27,7 @@ _URL_PASSWORD: Final = re.compile(r"(?:[a-z][\w+.:-]{0,63}://)?[^:/@]*[:/](?!/)(
 
 def build_connection_details(config: Config, password: str | None = None) -> dict[str, Any]:
     """Return the settings for `Initialize`, with the current root password or another one."""
-    password = config.root.given.password if password is None else password
+    password = config.root.current_account.password if password is None else password
     return {**(config.details or {}), **({"password": password} if password else {})}
 
 
@@ -43,9 +43,11 @@ def apply_connection_details(config: Config, details: Mapping[str, Any]) -> Conf
         raise BadRequest("username and password must be strings")
     config = replace(config, details={name: value for name, value in details.items() if name != "password"})
     account = Account(username=username, password=password)
-    if account == config.root.given or (username == config.username and config.is_rotated_out_password(password)):
+    if account == config.root.current_account or (
+        username == config.username and config.is_rotated_out_password(password)
+    ):
         return config
-    return replace(config, root=Passwords(given=account), replaced_password_hash=b"")
+    return replace(config, root=Passwords.for_account(account), replaced_password_hash=b"")
 
 
 def check_details(details: Mapping[str, Any]) -> None:
@@ -92,7 +94,7 @@ def _iter_secrets(details: Mapping[str, Any]) -> Iterator[str]:
 
 def redact_error(message: str, config: Config, secrets: Iterable[str] = ()) -> str:
     """Remove a connection's secrets and `secrets` from a plugin's error, including their URL-encoded forms."""
-    values = {*_iter_secrets(build_connection_details(config)), config.root.next, *secrets} - {""}
+    values = {*_iter_secrets(build_connection_details(config)), config.root.pending_password, *secrets} - {""}
     encoded_secrets = {
         encoded_secret for value in values for encoded_secret in (value, quote(value, safe=""), quote_plus(value))
     }

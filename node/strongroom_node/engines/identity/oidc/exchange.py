@@ -211,7 +211,7 @@ PATHS = (
         read=handle_userinfo,
         update=handle_userinfo,
         unauthenticated=True,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         help="Read the claims of the user that an access token belongs to.",
     ),
 )

@@ -175,7 +175,7 @@ PATHS = (
             "client_id": Text("Required audience of the token; any if empty."),
         },
         update=introspect,
-        where=Where.ANY,
+        where=Where.ANY_NODE,
         help="Verify an identity token.",
     ),
     *CONFIG.paths(

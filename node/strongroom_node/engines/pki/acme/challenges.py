@@ -18,7 +18,7 @@ from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.engines.pki.acme.records import Config, Identifier
 from strongroom_node.engines.pki.acme.targets import may_connect
 from strongroom_node.engines.pki.x509.name_syntax import parse_ip_address
-from strongroom_node.sdk.concurrency.loading import load
+from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, ensure_parsed
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_node.sdk.parsing.encoding import encode_base64url
@@ -143,7 +143,7 @@ async def _resolve_with_system(name: str) -> list[str]:
 
 async def _query_dns(name: str, record_type: str, config: Config) -> list[str]:
     """Query DNS records of one type and return them as strings. Raise ACMEProblem if the query fails."""
-    await load("dns.asyncresolver")
+    await import_in_thread("dns.asyncresolver")
     import dns.asyncresolver  # noqa: PLC0415  -- preloaded above; needed only for validation
     import dns.exception  # noqa: PLC0415
 

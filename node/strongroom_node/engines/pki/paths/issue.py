@@ -208,7 +208,7 @@ async def _issue_certificate(
         if role.generate_lease
         else None
     )
-    intent = None if secret is None else engine.system.intend(request, secret)
+    intent = None if secret is None else engine.system.prepare_intent(request, secret)
     key: CSR | keypair.PrivateKey
     if csr is None:
         key = await generate_private_key(engine, KeySpec(role.key_type, role.key_bits))
@@ -228,7 +228,7 @@ async def _issue_certificate(
     response = await (
         _store_and_respond(engine, data, store_certificate)
         if intent is None
-        else intent.settle(data, store_certificate)
+        else intent.issue_lease(data, store_certificate)
     )
     response.warnings += decision.warnings
     return response
@@ -360,7 +360,7 @@ def _build_paths() -> Iterator[Path]:
             prefix + "issue/{role}",
             fields={**_ISSUE_FIELDS, **extra_fields},
             update=issue,
-            where=Where.ANY,
+            where=Where.ANY_NODE,
             predict_write=_stores_certificate_or_lease,
             response_fields=responses.ISSUED,
             help="Generate a private key and issue a certificate.",
@@ -372,7 +372,7 @@ def _build_paths() -> Iterator[Path]:
             prefix + "sign/{role}",
             fields={**_SIGN_FIELDS, **extra_fields},
             update=sign_csr,
-            where=Where.ANY,
+            where=Where.ANY_NODE,
             predict_write=_stores_certificate_or_lease,
             response_fields=responses.SIGNED,
             help="Sign a CSR.",
@@ -383,7 +383,7 @@ def _build_paths() -> Iterator[Path]:
                 prefix + pattern,
                 fields={**_VERBATIM_FIELDS, **role_fields, **extra_fields},
                 update=sign_verbatim,
-                where=Where.ANY,
+                where=Where.ANY_NODE,
                 predict_write=_stores_certificate_or_lease,
                 response_fields=responses.SIGNED,
                 help="Sign a CSR verbatim.",

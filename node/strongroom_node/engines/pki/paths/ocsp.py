@@ -193,7 +193,7 @@ PATHS = (
             update=handle_post,
             unauthenticated=True,
             raw_content_types=frozenset({REQUEST_CONTENT_TYPE}),
-            where=Where.ANY,
+            where=Where.ANY_NODE,
             help="Respond to an OCSP request.",
         )
         for pattern in ("ocsp", "unified-ocsp")

@@ -152,7 +152,7 @@ class AzureEngine(Engine, Generic[Config]):
             self.config_records.put(tx, "", stored, after)
             schedule_root_rotation(self.system, tx, before.schedule, after.schedule)
         await tx.commit()
-        await self.system.retry_removals()  # failed lease revocations may succeed with the new configuration
+        await self.system.retry_revocations()  # failed lease revocations may succeed with the new configuration
         return after
 
     async def delete_config(self, _request: Request) -> Response | None:

@@ -103,7 +103,7 @@ class AzureRootRotation(RootRotation[SecretRotation]):
         credentials = client.credentials
         if credentials.client_secret != config.client_secret:
             raise BadRequest("AZURE_CLIENT_SECRET overrides the configured secret, so a new one would not be used")
-        with self.system.connection().track_call(OPERATION_CREATE):
+        with self.system.get_health_tracker().track_call(OPERATION_CREATE):
             path = f"/applications(appId={quote_segment(quote_odata(credentials.client_id))})"
             application = await client.call_graph("GET", path, operation="read the application")
         passwords, now = azure_passwords.parse_passwords(application), self.system.now()
@@ -119,7 +119,7 @@ class AzureRootRotation(RootRotation[SecretRotation]):
             expires_at=now + (config.root_password_ttl or ROOT_PASSWORD_TTL_SECONDS),
         )
         await self.record_attempt(change)
-        with self.system.connection().track_call(OPERATION_CREATE):
+        with self.system.get_health_tracker().track_call(OPERATION_CREATE):
             add = partial(self._add_password, client, change)
             password = await azure_passwords.retry_add_password(client, add, is_pending=azure_passwords.is_conflict)
         return replace(change, key_id=password.key_id, secret=password.secret, has_duplicates=password.has_duplicates)

@@ -148,7 +148,7 @@ class GCPMount(Engine):
             self.config_records.put(tx, "", stored, after)
             schedule_root_rotation(self.system, tx, before.schedule, after.schedule)
         await tx.commit()
-        await self.system.retry_removals()
+        await self.system.retry_revocations()
         return (
             build_warning_response(f"{key_error}; calls to GCP will fail until the credentials are replaced")
             if key_error

@@ -30,7 +30,7 @@ def convert_external_keys(namespace: SourceNamespace) -> None:
             fields = item.read_json(record)
             config = ProviderConfig(plugin=fields.text("plugin"), values=_read_values(fields))
             provider = _check_config(namespace, item, config)
-            CONFIGS.put(item.tx.at(view), name, None, config)
+            CONFIGS.put(item.tx.for_view(view), name, None, config)
         if item.is_converted:
             _convert_keys(namespace, name, provider)
         else:
@@ -72,4 +72,4 @@ def _convert_keys(namespace: SourceNamespace, config_name: str, provider: Provid
             if len(grants) < len(paths):
                 item.report_change("its grants for paths without a mount are dropped")
             key = KeyMapping(values=values, grants=grants)
-            KEYS.put(item.tx.at(components.external_keys.view), f"{config_name}/{record.name}", None, key)
+            KEYS.put(item.tx.for_view(components.external_keys.view), f"{config_name}/{record.name}", None, key)

@@ -125,7 +125,9 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     path = build_otp_path(password)
     record = mount.get("otp/" + hashlib.sha256(mount.require("salt").peek() + password.encode()).hexdigest())
     if record is not None and lease.expire_time > mount.conversion.now:
-        put_otp(item.tx.at(mount.view), path, read_struct(item.track(JSONFields.decode(record.peek())), OTPRecord))
+        put_otp(
+            item.tx.for_view(mount.view), path, read_struct(item.track(JSONFields.decode(record.peek())), OTPRecord)
+        )
         item.defer(lambda _tx: mount.store.set_outcome(record.number, Outcome.CONVERTED))
     return ConvertedLease(OTP_SECRET_TYPE.name, {"record": path})
 

@@ -41,7 +41,7 @@ def _convert_entity(namespace: SourceNamespace, fields: ProtobufFields, local_al
     with namespace.item(f"identity/entity/id/{entity.id}", "entities") as item:
         item.track(fields)
         item.track(local_aliases)
-        tx = item.tx.at(namespace.components.identity.view)
+        tx = item.tx.for_view(namespace.components.identity.view)
         buckets.check_limits(entity)
         buckets.report_root_policy(item, fields.texts(8))
         if entities.get_by_name(tx, entity.name):

@@ -70,7 +70,7 @@ def _convert_group(namespace: SourceNamespace, fields: ProtobufFields) -> None:
             raise Omitted("another group has the same name (compared case-insensitively)")
         if conflicting_group:
             raise Omitted(_ALIAS_CONFLICT_REASON)
-        groups.put(item.tx.at(store.view), None, group)
+        groups.put(item.tx.for_view(store.view), None, group)
         item.report_write_time(group.updated / 1e6)
     if item.is_converted:
         return

@@ -37,7 +37,7 @@ def convert_mfa(namespace: SourceNamespace) -> None:
             if owner is None:
                 raise Obsolete
             method = _read_method(fields)
-            item.tx.at(owner.components.identity.mfa.view).put(
+            item.tx.for_view(owner.components.identity.mfa.view).put(
                 records.METHOD_PREFIX + method.id, records.encode(method)
             )
     for record in namespace.scan("sys/login-mfa/enforcement/", include_processed=True):
@@ -209,7 +209,7 @@ def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFi
                 # Merging entities in Vault moves a seed's settings but not its key, so the seed was already unusable.
                 raise Obsolete
             seed = TOTP(secret=b32decode(key + "=" * (-len(key) % 8)), **_read_totp_parameters(fields)).validate()
-            tx = item.tx.at(namespace.components.identity.mfa.view)
+            tx = item.tx.for_view(namespace.components.identity.mfa.view)
             tx.put(f"{records.SECRET_PREFIX}{method_id}/{entity_id}", records.encode(seed))
 
 

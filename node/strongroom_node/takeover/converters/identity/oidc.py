@@ -40,7 +40,7 @@ def convert(mount: SourceMount) -> None:
     if record := mount.get("oidc_tokens/config/"):
         with mount.item("oidc/config") as item:
             config = Config(issuer=item.read_json(record).text("issuer"))
-            store.CONFIG.put(item.tx.at(mount.namespace.components.identity.oidc), "", None, config)
+            store.CONFIG.put(item.tx.for_view(mount.namespace.components.identity.oidc), "", None, config)
     mount.discard(f"oidc_provider/assignment/{store.ALLOW_ALL}")
     _convert_table(mount, "oidc_tokens/named_keys/", store.KEYS, _read_key)
     _convert_table(mount, _ROLES_PREFIX, store.ROLES, _read_role)
@@ -54,7 +54,7 @@ def convert(mount: SourceMount) -> None:
     # provider would apply, and it allows every client.
     if record is not None and record.outcome == Outcome.OMITTED:
         with mount.item(f"oidc/provider/{store.DEFAULT}") as item:
-            tx = item.tx.at(mount.namespace.components.identity.oidc)
+            tx = item.tx.for_view(mount.namespace.components.identity.oidc)
             store.PROVIDERS.put(tx, store.DEFAULT, None, OIDCProvider())
             item.report_change("the provider is omitted, so it allows no client")
 
@@ -66,7 +66,7 @@ def _convert_table(
         with mount.item(f"oidc/{table.prefix}{record.name}", f"oidc_{table.prefix[:-1]}s") as item:
             converted = read(mount, item, item.read_json(record))
             with omit_on_error("a key, scope or assignment that it uses is missing or omitted"):
-                table.put(item.tx.at(mount.namespace.components.identity.oidc), record.name, None, converted)
+                table.put(item.tx.for_view(mount.namespace.components.identity.oidc), record.name, None, converted)
 
 
 def _read_key(mount: SourceMount, item: Item, fields: JSONFields) -> NamedKey:

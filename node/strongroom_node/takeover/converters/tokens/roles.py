@@ -16,7 +16,7 @@ def convert_roles(namespace: SourceNamespace) -> None:
             with omit_on_error("its bound CIDRs or its combination of settings are invalid"):
                 role = _read_role(record.name, item.read_json(record))
                 validate_role(role)
-            ROLES.put(item.tx.at(namespace.components.tokens.view), record.name, None, role)
+            ROLES.put(item.tx.for_view(namespace.components.tokens.view), record.name, None, role)
 
 
 def _read_role(name: str, fields: JSONFields) -> TokenRole:

@@ -258,7 +258,7 @@ async def test_issuer_ref_in_the_body_does_not_override_the_role(ca_mount, role)
 
 async def test_no_store_issuance_opens_no_transaction(ca_mount, role):
     """A standby can serve such a request, whereas opening a transaction forwards it to the active node."""
-    assert ca_mount.table.match("issue/r", "update")[0].where is Where.ANY
+    assert ca_mount.table.match("issue/r", "update")[0].where is Where.ANY_NODE
     await role(no_store=True)
 
     def standby():

@@ -216,7 +216,7 @@ async def test_a_certificate_is_stored_with_its_lease_or_not_at_all(ca_mount, is
     async def fail(_intent, _data, _write=None):
         raise Unavailable("the token is gone")
 
-    monkeypatch.setattr(DirectIntent, "settle", fail)
+    monkeypatch.setattr(DirectIntent, "issue_lease", fail)
     with pytest.raises(Unavailable):
         await ca_mount.request("update", "issue/r", {"common_name": "a.test"})
     assert await ca_mount.body("list", "certs") == before

@@ -165,7 +165,7 @@ async def test_secret_is_rotated_after_its_rotation_period(mount):
     assert mount.secret != mount.application.client_secret
     mount.assert_only_the_configured_and_the_foreign_secret_remain()
     await mount.node.request("delete", f"{mount.path}/config")
-    assert mount.engine.system.task("rotate-root-on-schedule", "root") is None
+    assert mount.engine.system.get_task("rotate-root-on-schedule", "root") is None
 
 
 async def test_failed_rotation_reports_its_cause(mount):

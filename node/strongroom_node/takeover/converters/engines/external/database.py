@@ -90,7 +90,7 @@ def _convert_connection(
     password = fields.object("connection_details").raw("password")
     wal_data = wal.claim_latest(item, name, lambda data: data.raw("OldPassword") == password)
     pending_password = wal_data.text("NewPassword")
-    config = replace(config, root=replace(config.root, next=pending_password))
+    config = replace(config, root=config.root.with_pending_password(pending_password))
     CONFIGS.put(item.tx, name, None, config)
     schedule_rotation(mount, item, root.ROTATION_TASK.name, name, compute_due_time(item, config, now), name)
 
@@ -202,7 +202,7 @@ def _convert_static_role(
     times = read_rotation_times(account, now, is_required=True)
     role = StaticRole(
         db_name=fields.text("db_name"),
-        username=passwords.given.username,
+        username=passwords.current_account.username,
         rotation_period=times.period,
         rotation_schedule=times.schedule,
         rotation_window=times.window,
@@ -242,7 +242,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
         _validate_statements(config, internal["revocation_statements"])
     if config is not None and not config.is_external:
         internal["hosts"] = _list_hosts(config.plugin_name, config.connection_url, config.host, config.port)
-    item.tx.at(mount.view).put(build_user_key(db_name, username), lease.id.encode())
+    item.tx.for_view(mount.view).put(build_user_key(db_name, username), lease.id.encode())
     return ConvertedLease(credentials.USER_SECRET.name, internal, db_name)
 
 

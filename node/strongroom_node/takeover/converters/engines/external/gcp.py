@@ -138,7 +138,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     digest = ""
     if account is not None and source_digest == _compute_source_digest(mount, records.prefix + name):
         digest = keys.compute_bindings_digest(account)
-    tx = item.tx.at(mount.view)
+    tx = item.tx.for_view(mount.view)
     if (inventory := INVENTORIES.get(tx, key["email"])) is not None:
         INVENTORIES.put(
             tx,

@@ -56,7 +56,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     """Convert the lease of a token, and reserve the names of its objects. Vault does not store their UIDs."""
     reservation = Reservation(lease.id, _list_object_paths(lease.internal))
     with omit_on_error("another lease has objects of the same name"):
-        reservation.acquire(mount.engine, item.tx.at(mount.view))
+        reservation.acquire(mount.engine, item.tx.for_view(mount.view))
     return ConvertedLease(credentials.TOKEN.name, {"uids": {}, **reservation.encode()})
 
 

@@ -147,9 +147,9 @@ def _convert_static_role(
     times = read_rotation_times(account, now, is_required=True)
     dn = account.text("dn")
     role = StaticRole(
-        username=passwords.given.username,
+        username=passwords.current_account.username,
         dn=dn,
-        normalized_dn=normalize_dn(dn) if dn else _guess_account_dn(mount, passwords.given.username),
+        normalized_dn=normalize_dn(dn) if dn else _guess_account_dn(mount, passwords.current_account.username),
         rotation_period=times.period,
         rotation_schedule=times.schedule,
         rotation_window=times.window,
@@ -194,7 +194,7 @@ def _read_library_account(mount: SourceMount, item: Item, set_name: str, usernam
     return LibraryAccount(
         set_name=set_name,
         normalized_dn=_guess_account_dn(mount, username),
-        passwords=Passwords(given=Account(username=username, password=password), changed_at=mount.conversion.now),
+        passwords=Passwords.for_account(Account(username=username, password=password), changed_at=mount.conversion.now),
         check_out=None if status.boolean("is_available") else check_out,
     )
 
@@ -210,7 +210,7 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
     distinguished_names = (normalize_dn(record.dn) for record in deletion.records if isinstance(record, DeleteRecord))
     reservation = Reservation(lease.id, list(dict.fromkeys(distinguished_names)))
     with omit_on_error("another lease has an LDAP entry with the same DN"):
-        reservation.acquire(mount.engine, item.tx.at(mount.view))
+        reservation.acquire(mount.engine, item.tx.for_view(mount.view))
     internal = {"name": lease.internal.text("name"), "ldif": [deletion.text], "ids": {}, **reservation.encode()}
     return ConvertedLease(credentials.ACCOUNT.name, internal)
 
@@ -229,12 +229,12 @@ def _convert_check_out(mount: SourceMount, item: Item, lease: SourceLease) -> di
         raise Omitted("its library set is omitted")
     if account is None or account.check_out is None:
         return internal
-    if lease.data.get("password") not in {None, account.passwords.given.password}:
+    if lease.data.get("password") not in {None, account.passwords.current_account.password}:
         return internal
     salted_token = hashlib.sha1((mount.entry.uuid + lease.token).encode(), usedforsecurity=False).hexdigest()
     if salted_token == account.check_out.token_hash:  # Vault passes salted tokens to engines
         check_out = replace(account.check_out, token_hash=_hash_token(mount, lease.token))
-        ACCOUNTS.put(item.tx.at(mount.view), hash_name(username), account, replace(account, check_out=check_out))
+        ACCOUNTS.put(item.tx.for_view(mount.view), hash_name(username), account, replace(account, check_out=check_out))
     return internal | {"check_out": account.check_out.id}
 
 

@@ -90,8 +90,8 @@ def read_static_passwords(
 
     wal_data = wal.claim_latest(item, name, is_current)
     pending_password = wal_data.text("new_password") or wal_data.data("new_private_key").decode()
-    return Passwords(
-        given=Account(username=username, password=password),
-        next="" if pending_password == password else pending_password,
+    return Passwords.for_account(
+        Account(username=username, password=password),
+        pending_password="" if pending_password == password else pending_password,
         changed_at=rotated_at or now,  # without a time, a role that skipped its first rotation would rotate at once
     )

@@ -95,6 +95,13 @@ async def test_rotations_keep_their_due_time_and_their_pending_password(tmp_path
             credentials = (await node.request("read", f"db/static-creds/{name}")).data
             assert (credentials["password"], credentials["ttl"]) == ("a", ttl)
         view = node.core.components.router.find("db/").engine.view
-        pending = {name: role.passwords.next for name, role in STATIC_ROLES.all(view).items() if role.passwords.next}
+        pending = {
+            name: role.passwords.pending_password
+            for name, role in STATIC_ROLES.all(view).items()
+            if role.passwords.pending_password
+        }
         assert pending == {"pending": "new1"}
-        assert {name: config.root.next for name, config in CONFIGS.all(view).items()} == {"pg": "next", "done": ""}
+        assert {name: config.root.pending_password for name, config in CONFIGS.all(view).items()} == {
+            "pg": "next",
+            "done": "",
+        }

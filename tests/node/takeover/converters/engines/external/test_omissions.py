@@ -93,7 +93,7 @@ async def test_ldap_keeps_pending_passwords_and_links_check_outs_to_their_own_le
         components = node.core.components
         view = components.router.find("ldap/").engine.view
         assert CONFIG.get(view).bind_passwords == ("new", "old")
-        assert STATIC_ROLES.get(view, "team/app").passwords.next == "b"
+        assert STATIC_ROLES.get(view, "team/app").passwords.pending_password == "b"
         check_out = ACCOUNTS.get(view, hash_name("desk")).check_out
         assert check_out.token_hash == hash_name(components.tokens.lookup(borrower).key)
         assert components.leases.get_stored(renewed).internal["check_out"] == check_out.id
