@@ -317,11 +317,9 @@ def _open_store(
             trailing_entries=settings.trailing_entries,
         )
         quorum_recovery = _prepare_recovery(path, settings.node_id, machine, raft_journal, clock())
-        reserve = (
-            compute_reserved_disk_bytes(disk_usage(path).total)
-            if settings.reserve_bytes is None
-            else settings.reserve_bytes
-        )
+        reserve = settings.reserve_bytes
+        if reserve is None:
+            reserve = compute_reserved_disk_bytes(disk_usage(path).total)
         context = RaftContext(
             name=settings.node_id,
             journal=raft_journal,

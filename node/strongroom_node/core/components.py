@@ -140,10 +140,9 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
     plugins.register(declare_token_type(tokens, support))
-    list_auth_methods = partial(plugins.list_names, "auth")
-    plugins.register(
-        declare_identity_engine(identity, mounts.get_by_accessor, list_auth_methods, tokens.lookup_access_grant)
-    )
+    list_auth_types = partial(plugins.list_names, "auth")
+    engine_type = declare_identity_engine(identity, mounts.get_by_accessor, list_auth_types, tokens.lookup_access_grant)
+    plugins.register(engine_type)
     return Components(
         namespace=namespace,
         scope=scope,

@@ -219,8 +219,8 @@ class Records(Generic[T]):
 
         `describe` builds the data of a read response and must omit secrets. With `has_create`, a policy needs `create`
         for new records and `update` for existing ones; otherwise it needs `update` for both. Vault decides this per
-        path. A singleton is not listed, and cannot be deleted unless `delete` is given.
-        `response_fields` is as in `Path`.
+        path. A singleton is not listed, and cannot be deleted unless `delete` is given. `response_fields` is as in
+        `Path`, and `hints` tell the web UI how to display the record's path.
 
         `sys/settings` reports the output of `describe` as operator configuration, unless `setting` is False.
 
@@ -229,14 +229,13 @@ class Records(Generic[T]):
 
         `works_on_hold` allows writes during the hold, the period after a takeover in which the cluster changes no
         external system. It is True by default unless the engine has its own `write` or `delete`.
-
-        `hints` tell the web UI how to display the record's path.
         """
         is_collection = self.prefix.endswith("/")
         update = write if build_record is None else partial(self._write, build_record)
         if self._count_max and update is not None:
             update = partial(self._write_within_limit, update)
-        if works_on_hold is None and (write is None or build_record is not None) and delete in {None, self.delete}:
+        has_default_delete = delete in {None, self.delete}
+        if works_on_hold is None and (write is None or build_record is not None) and has_default_delete:
             works_on_hold = True
         record_path = Path(
             pattern,
@@ -247,9 +246,7 @@ class Records(Generic[T]):
             exists=self.exists if has_create else None,
             response_fields=response_fields or {},
             setting=setting and describe is not None,
-            rebuild_response=None
-            if build_record is None or delete not in {None, self.delete}
-            else self._rebuild_response,
+            rebuild_response=self._rebuild_response if build_record is not None and has_default_delete else None,
             locate_record=self.locate if watchable else None,
             works_on_hold=works_on_hold,
             help=help,
@@ -257,11 +254,12 @@ class Records(Generic[T]):
         )
         if not is_collection:
             return (record_path,)
-        list_pattern = pattern.rpartition("/")[0]
+        return self._build_list_path(pattern, list or self.list, list_help, watchable=watchable), record_path
+
+    def _build_list_path(self, record_pattern: str, handler: Handler, help_text: str, *, watchable: bool) -> Path:
+        pattern = record_pattern.rpartition("/")[0]
         get_listing_prefix = (lambda _engine, _captures: self.prefix) if watchable else None
-        return Path(
-            list_pattern, fields=PAGE_FIELDS, list=list or self.list, locate_listing=get_listing_prefix, help=list_help
-        ), record_path
+        return Path(pattern, fields=PAGE_FIELDS, list=handler, locate_listing=get_listing_prefix, help=help_text)
 
     async def _read(self, describe: Callable[[T], dict[str, Any]], engine: Any, request: Request) -> Response | None:
         record = self.find(engine, request)

@@ -138,9 +138,8 @@ async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name
     build_change = partial(_build_creation_change, engine, database, role, values, verifier)
     await _create_user(database, creation, build_change, mark)
     secret.internal.pop(_OWNERSHIP_MARK_KEY, None)
-    response = await intent.issue_lease(
-        {"password": password, "username": username}, lambda tx: emit_events(engine, tx, role_name, "creds-create")
-    )
+    credentials = {"password": password, "username": username}
+    response = await intent.issue_lease(credentials, lambda tx: emit_events(engine, tx, role_name, "creds-create"))
     if await engine.uses_scram_verifier(database):
         engine.precompute_next_password()
     return response
