@@ -235,7 +235,7 @@ async def test_evict_removes_a_decoded_value_from_the_cache(vault: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("method", "arguments"), [("size_of", ()), ("count", ()), ("list_changes", (None,)), ("table", (bytes, {}))]
+    ("method", "arguments"), [("size_of", ()), ("count", ()), ("list_changes", (None,)), ("load_records", (bytes, {}))]
 )
 async def test_size_count_and_change_queries_raise_while_the_barrier_is_sealed(
     vault: Any, method: str, arguments: tuple

@@ -41,7 +41,7 @@ async def test_request_that_will_write_is_routed_to_the_active_node(node):
 
 
 def test_path_with_a_writes_predicate_is_rejected_unless_any_node_may_handle_it():
-    with pytest.raises(ValueError, match=r"must declare `where=Where\.ANY`"):
+    with pytest.raises(ValueError, match=r"must declare `where=Where\.ANY_NODE`"):
         Path("creds/{role}", predict_write=lambda _engine, _names: True)
 
 
