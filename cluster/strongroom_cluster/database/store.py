@@ -146,7 +146,7 @@ class DatabaseStore:
     def connect(self, credentials: NodeCredentials) -> None:
         """Open the cluster port, or renew its certificate if it is open. Raises OSError if the address is in use."""
         if self.peer_connections.is_open:
-            self.peer_connections.renew(credentials)
+            self.peer_connections.apply_credentials(credentials)
         else:
             self.peer_connections.open(credentials)
             self._connect_to_leader(self.log.leader)

@@ -65,7 +65,7 @@ class ForwardReceiver:
             if not self.is_member(link.peer):
                 link.abort()
 
-    def renew(self, credentials: NodeCredentials) -> None:
+    def apply_credentials(self, credentials: NodeCredentials) -> None:
         """Apply renewed credentials by draining and closing the connections of peers whose CA is no longer trusted.
 
         Those peers may reconnect.

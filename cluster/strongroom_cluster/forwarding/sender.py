@@ -49,9 +49,9 @@ class ForwardSender:
         self._open_links: set[_SenderLink] = set()
         self._is_closed = False
         if credentials is not None:
-            self.renew(credentials)
+            self.apply_credentials(credentials)
 
-    def renew(self, credentials: NodeCredentials) -> None:
+    def apply_credentials(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs for new connections, and retire links that are no longer trusted."""
         self._context = create_tls_context(credentials, is_server=False, protocols=tuple(PROTOCOLS))
         for link in list(self._open_links):

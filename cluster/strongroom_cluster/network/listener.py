@@ -46,9 +46,9 @@ class ClusterListener:
         self._open_connections: set[_ALPNDispatcher] = set()
         self._handshakes: Counter[str] = Counter()  # in progress, by source address
         self._socket: socket.socket | None = None
-        self.renew(credentials)
+        self.apply_credentials(credentials)
 
-    def renew(self, credentials: NodeCredentials) -> None:
+    def apply_credentials(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs for new connections."""
         self._context = create_tls_context(credentials, is_server=True, protocols=tuple(self.protocols))
 

@@ -42,7 +42,7 @@ class ConsensusTransport(Protocol):
         """Create the server side of a connection whose TLS handshake is complete."""
         ...
 
-    def renew(self, credentials: NodeCredentials) -> None:
+    def apply_credentials(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and new trusted CAs."""
         ...
 
@@ -120,7 +120,7 @@ class PeerConnections:
         self.stall_reporter = ReporterSupervisor(self._participant, credentials)
         self.stall_reporter.start()
 
-    def renew(self, credentials: NodeCredentials) -> None:
+    def apply_credentials(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs. Connections to peers whose CA is no longer trusted are closed soon after."""
         self._credentials = credentials
         for component in (
@@ -132,7 +132,7 @@ class PeerConnections:
             self.stall_reporter,
         ):
             if component is not None:
-                component.renew(credentials)
+                component.apply_credentials(credentials)
 
     def report_leader_change(self) -> None:
         """Notify the stall reporter of a leader change at once, because a new active node is busy and may stall."""

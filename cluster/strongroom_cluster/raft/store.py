@@ -176,7 +176,7 @@ class RaftStore:
     def connect(self, credentials: NodeCredentials) -> None:
         """Open the cluster port, or replace its certificate. Raises OSError if the address is in use."""
         if self.peer_connections.is_open:
-            self.peer_connections.renew(credentials)
+            self.peer_connections.apply_credentials(credentials)
         else:
             self.peer_connections.open(credentials)
             self._transport.rejection_log = self.peer_connections.rejection_log

@@ -105,7 +105,7 @@ class MTLSTransport:
         self._receiver: TransportReceiver | None = None
         self._context: ssl.SSLContext | None = None
 
-    def renew(self, credentials: NodeCredentials) -> None:
+    def apply_credentials(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and new trusted CAs for future connections.
 
         A connection to a peer whose CA is no longer trusted is closed after a grace period. If this node opened that
@@ -124,7 +124,7 @@ class MTLSTransport:
     def start(self, receiver: TransportReceiver, credentials: NodeCredentials) -> None:
         """Dial the members and report events to `receiver`."""
         self._receiver = receiver
-        self.renew(credentials)
+        self.apply_credentials(credentials)
         self._dial_all()
 
     async def close(self) -> None:

@@ -31,7 +31,7 @@ class NoticeReceiver:
         """Create the receiving end of a connection that the cluster listener has authenticated."""
         return _NoticeLink(self)
 
-    def renew(self, credentials: NodeCredentials) -> None:
+    def apply_credentials(self, credentials: NodeCredentials) -> None:
         """Apply renewed credentials by closing the connections of peers whose CA is no longer trusted."""
         for transport in list(self._transports.values()):
             if not is_trusted(transport.get_extra_info("ssl_object"), credentials.trusted_cas):

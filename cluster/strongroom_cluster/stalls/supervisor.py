@@ -70,7 +70,7 @@ class ReporterSupervisor:
         """Start supervising."""
         self._check_reporter()
 
-    def renew(self, credentials: NodeCredentials) -> None:
+    def apply_credentials(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs, from the next check on."""
         self._credentials = credentials
 

@@ -172,7 +172,7 @@ class ServerConfig:
 
 
 SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = build_dataclass_readers(ServerConfig)
-"""Readers for the top-level keys that are not blocks. `make promises` imports this name from every release."""
+"""Readers for the top-level keys that are not blocks. The recorder of promises imports this name from each release."""
 
 
 def build_dev_config(address: str = "127.0.0.1:8200") -> ServerConfig:

@@ -234,7 +234,7 @@ async def test_expired_certificate_is_rejected(server) -> None:
     old = time.time() - dt.timedelta(days=40).total_seconds()
     ca = generate_ca(old)
     server_transport, _ = server
-    server_transport.listener.renew(issue_node_certificate(CA, "n1", time.time(), other_ca=ca.certificate))
+    server_transport.listener.apply_credentials(issue_node_certificate(CA, "n1", time.time(), other_ca=ca.certificate))
     await assert_rejected(server, create_client_context(ca=ca, now=old), build_frame(GREETING) + VOTE, "expired")
 
 
@@ -494,8 +494,8 @@ async def test_connections_authenticated_by_a_retired_ca_are_closed_and_reestabl
     new_ca = generate_ca(time.time())
     for member in (dialed, node):
         renewed = issue_node_certificate(new_ca, member.name, time.time())
-        member.listener.renew(renewed)
-        member.renew(renewed)
+        member.listener.apply_credentials(renewed)
+        member.apply_credentials(renewed)
     async with asyncio.timeout(5):
         await reader.read()  # until the connection is closed
     await until(recorders[0], lambda: recorders[0].events.count("+n2") == 2 and list_connected_peers(dialed) == {"n2"})

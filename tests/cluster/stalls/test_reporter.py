@@ -124,9 +124,9 @@ async def test_connection_authenticated_by_a_retired_ca_stays_closed_until_the_s
     sender, receiver = pair
     await connect(sender, receiver)
     new_ca = generate_ca(time.time())
-    receiver.connections.renew(issue("b", new_ca))
+    receiver.connections.apply_credentials(issue("b", new_ca))
     await wait_until(lambda: not receiver.connected)
-    sender.connections.renew(issue("a", new_ca))
+    sender.connections.apply_credentials(issue("a", new_ca))
     await wait_until(lambda: receiver.connected == {"a"})
 
 

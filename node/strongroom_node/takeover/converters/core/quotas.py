@@ -11,7 +11,7 @@ from strongroom_node.takeover.fields import JSONFields
 def convert_quotas(namespace: SourceNamespace) -> None:
     """Convert all quotas, which are stored in the root namespace.
 
-    Call this after the mounts that the takeover omits have been removed. An item `is_converted` if it was converted.
+    Call this after the mounts that the takeover omits have been removed.
     """
     if not namespace.namespace.is_root:
         return
