@@ -103,7 +103,9 @@ async def _revoke_leases(components: Components, revocations: LostRevocations) -
                 if mount is None or mount.tainted:
                     unrevoked.append(_describe_lease(components.namespace.path, lease, account))
                     continue
-                due_lease = replace(lease, token="", expire_time=components.now(), due=DUE_IMMEDIATELY, is_held=False)
+                due_lease = replace(
+                    lease, token="", expire_time=components.now(), due=DUE_IMMEDIATELY, is_revocation_postponed=False
+                )
                 index.put(tx, replace(due_lease, is_irrevocable=False, attempts=0), None)
                 engine_tx = tx.for_view(components.scope.view(mount.storage_prefix))
                 for key in reserved_keys.get(lease.id, ()):
