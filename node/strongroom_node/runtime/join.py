@@ -83,7 +83,7 @@ class ClusterJoiner:
             ca_certificate=join_body.leader_ca_cert,
             client_certificate=join_body.leader_client_cert,
             client_key=SecretBytes(join_body.leader_client_key.encode()),
-            auto_join=join_body.auto_join,
+            discovery=join_body.auto_join,
             scheme=join_body.auto_join_scheme or "https",
             port=join_body.auto_join_port or API_PORT,
         )

@@ -65,7 +65,7 @@ def build_join_targets(raft: RaftConfig | None) -> tuple[JoinTarget, ...]:
             ca_certificate=_read_pem(join.leader_ca_cert, join.leader_ca_cert_file, CERTIFICATE),
             client_certificate=_read_pem(join.leader_client_cert, join.leader_client_cert_file, CERTIFICATE),
             client_key=SecretBytes(_read_pem(join.leader_client_key, join.leader_client_key_file, KEY).encode()),
-            auto_join=join.auto_join,
+            discovery=join.auto_join,
             scheme=join.auto_join_scheme or "https",
             port=join.auto_join_port or API_PORT,
         )

@@ -75,7 +75,7 @@ class JoinClient:
             try:
                 addresses = await target.resolve_addresses()
             except OSError as error:
-                reasons.append(f"{target.auto_join and 'auto_join'}: {error}")
+                reasons.append(f"{target.discovery and 'auto_join'}: {error}")
                 continue
             for address in addresses:
                 try:

@@ -26,14 +26,15 @@ class JoinTarget:
     ca_certificate: str = ""
     client_certificate: str = ""
     client_key: SecretBytes = field(default_factory=lambda: SecretBytes(b""), repr=False)
-    auto_join: str = field(default="", repr=False)
+    discovery: str = field(default="", repr=False)
+    """The `auto_join` query. This field's name is part of the encoded form."""
     scheme: str = "https"
     port: int = API_PORT
 
     def validate(self) -> "JoinTarget":
         """Validate and return this target. Raises BadRequest."""
-        if self.auto_join:
-            parse_auto_join(self.auto_join)
+        if self.discovery:
+            parse_auto_join(self.discovery)
             if self.scheme not in {"http", "https"}:
                 raise BadRequest("auto_join_scheme must be http or https")
         else:
@@ -60,9 +61,9 @@ class JoinTarget:
 
     async def resolve_addresses(self) -> list[str]:
         """Return the URLs to try, in order. Raises OSError if a name cannot be resolved."""
-        if not self.auto_join:
+        if not self.discovery:
             return [self.api_address]
-        name, port = parse_auto_join(self.auto_join)
+        name, port = parse_auto_join(self.discovery)
         loop = asyncio.get_running_loop()
         address_infos = await loop.getaddrinfo(name, port or self.port, type=socket.SOCK_STREAM)
         hosts = dict.fromkeys((str(address[0]), int(address[1])) for *_, address in address_infos)

@@ -17,7 +17,7 @@ def check_initialize(config: ServerConfig, environ: Mapping[str, str]) -> Findin
     except ConfigInvalid as error:
         return failure("initialize", str(error), "Correct it, or remove the stanzas if the cluster is initialized.")
     targets = build_join_targets(config.storage.raft if config.storage is not None else None)
-    if any(target.auto_join for target in targets):
+    if any(target.discovery for target in targets):
         return warning(
             "initialize", f"this node can join a cluster but not initialize one: {AUTO_JOIN_UNSUPPORTED_REASON}"
         )

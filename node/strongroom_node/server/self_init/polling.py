@@ -30,7 +30,7 @@ async def poll_nodes(targets: Sequence[JoinTarget]) -> PollResults:
 
 
 async def _request_report(target: JoinTarget) -> NodeReport | str:
-    if target.auto_join:
+    if target.discovery:
         return AUTO_JOIN_UNSUPPORTED_REASON
     try:
         status = await request_seal_status(target)
@@ -66,7 +66,7 @@ async def check_stanzas_unless_joining(config: ServerConfig, evaluator: ValueEva
         targets = build_join_targets(config.storage.raft if config.storage is not None else None)
         if not targets:
             raise
-        can_only_join = any(target.auto_join for target in targets)
+        can_only_join = any(target.discovery for target in targets)
         if not can_only_join and find_member(await poll_nodes(targets)) is None:
             raise ConfigInvalid(
                 f"{error}. No node in retry_join responded as a member of a cluster; to join an existing one, start"

@@ -43,18 +43,18 @@ def test_dns_discovery_string_is_parsed_and_validated() -> None:
         with pytest.raises(BadRequest):
             parse_auto_join(text)
     with pytest.raises(BadRequest, match="scheme"):
-        JoinTarget(auto_join="provider=dns name=a", scheme="ftp").validate()
+        JoinTarget(discovery="provider=dns name=a", scheme="ftp").validate()
 
 
 async def test_dns_target_resolves_to_addresses() -> None:
-    target = JoinTarget(auto_join="provider=dns name=localhost", scheme="http", port=8205).validate()
+    target = JoinTarget(discovery="provider=dns name=localhost", scheme="http", port=8205).validate()
     assert "http://127.0.0.1:8205" in await target.resolve_addresses()
-    assert await JoinTarget(auto_join="provider=dns name=127.0.0.1 port=7").resolve_addresses() == [
+    assert await JoinTarget(discovery="provider=dns name=127.0.0.1 port=7").resolve_addresses() == [
         "https://127.0.0.1:7"
     ]
     assert await JoinTarget("http://a:1").resolve_addresses() == ["http://a:1"]
     with pytest.raises(OSError):
-        await JoinTarget(auto_join="provider=dns name=no-such-host.invalid").resolve_addresses()
+        await JoinTarget(discovery="provider=dns name=no-such-host.invalid").resolve_addresses()
 
 
 def test_tls_certificates_and_key_are_validated() -> None:
