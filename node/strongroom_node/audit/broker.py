@@ -39,7 +39,7 @@ class AuditFailed(Internal):
 
 
 class _RequestAuditState(msgspec.Struct):
-    """The audit state of one request, from its request entry to its response entry, held in `Request.audit_state`.
+    """The audit state of one request, from its request entry to its response entry, held in `Request.audited`.
 
     It must not refer back to the request: only the garbage collector could free such a reference cycle.
     """
@@ -91,7 +91,7 @@ class AuditBroker:
 
     def must_audit_response(self, request: Request) -> bool:
         """Return whether the response to a request must be audited."""
-        return request.audit_state is not None or bool(self._load_builders())
+        return request.audited is not None or bool(self._load_builders())
 
     def clear_salts(self) -> None:
         """Drop the cached salts because the barrier is being sealed. In-flight requests keep theirs."""
@@ -102,7 +102,7 @@ class AuditBroker:
 
         Call this right after `is_enabled` returned true. Raises AuditFailed if the entry cannot be stored.
         """
-        audit_state = request.audit_state = _RequestAuditState(self._builders, self._get_timestamp())
+        audit_state = request.audited = _RequestAuditState(self._builders, self._get_timestamp())
         future = audit_state.future = self._queue_entries(audit_state, request)
         if has_side_effects:
             try:
@@ -116,7 +116,7 @@ class AuditBroker:
 
         Raises AuditFailed if this entry or the request entry cannot be stored.
         """
-        audit_state: _RequestAuditState | None = request.audit_state
+        audit_state: _RequestAuditState | None = request.audited
         if error is not None and (
             isinstance(error, AuditFailed) or (audit_state is None and _is_exempt_from_audit(error))
         ):

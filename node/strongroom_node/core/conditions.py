@@ -32,8 +32,8 @@ class ConditionChecker:
             approvals.mark_needs_approval(request, decision)
             await self._require_active()  # before the request is audited, or an MFA passcode is used up
         lacks_mfa = not set(decision.mfa_methods) <= set(validated_mfa)
-        # With `committed_keys`, the write has already consumed its passcode; only the response is rebuilt.
-        if lacks_mfa and not request.committed_keys and not approvals.has_passed_mfa(request, decision):
+        # With `written`, the write has already consumed its passcode; only the response is rebuilt.
+        if lacks_mfa and not request.written and not approvals.has_passed_mfa(request, decision):
             if validated_mfa:  # the policies changed during the validation, which has used up the passcodes
                 raise PolicyDenied
             return False

@@ -92,7 +92,7 @@ class Pipeline:
             if declaration is not None and declaration.resolve_declaration is not None and route is not None:
                 request.declaration = await declaration.resolve_declaration(route.engine, request)
             self._authenticate(request)
-            if request.deferred_body is not None:
+            if request.unread is not None:
                 await read_body(request)
             if request.operation is _UPDATE:
                 self._resolve_create_or_update(request, route)
@@ -101,7 +101,7 @@ class Pipeline:
             try:
                 await self._authorize(request, route)
             finally:
-                if request.auth is not None and request.auth.num_uses and not request.committed_keys:
+                if request.auth is not None and request.auth.num_uses and not request.written:
                     await self._consume_token_use(request)
             self._check_quotas(request, route)
             if components.audit.is_enabled:
@@ -268,10 +268,8 @@ class Pipeline:
             )
         if declaration is None:
             raise UnsupportedPath
-        # `committed_keys` lists the keys that an earlier attempt stored before its node failed to respond.
-        handler = (
-            declaration.rebuild_response if request.committed_keys else declaration.handlers.get(request.operation)
-        )
+        # `written` lists the keys that an earlier attempt stored before its node failed to respond.
+        handler = declaration.rebuild_response if request.written else declaration.handlers.get(request.operation)
         if handler is None:
             raise UnsupportedOperation(verbs=declaration.verbs)
         if route.has_external_systems or declaration.works_on_hold is False:
@@ -382,7 +380,7 @@ def _truncate_list_or_raise_not_found(data: dict[str, Any], limit: int) -> None:
 
 async def read_body(request: Request) -> None:
     """Decode the body. It may be large only if the path requires a token and the caller presented a valid one."""
-    deferred_body, declaration = request.deferred_body, request.declaration
+    deferred_body, declaration = request.unread, request.declaration
     if deferred_body is not None:
         if declaration is not None and 0 < declaration.body_bytes_max < len(request.body):
             raise RequestTooLarge(f"the request body exceeds this path's limit of {declaration.body_bytes_max} bytes")
@@ -390,7 +388,7 @@ async def read_body(request: Request) -> None:
         media_types = _NO_MEDIA_TYPES if declaration is None else declaration.raw_content_types
         is_raw = bool(media_types) and deferred_body.has_media_type(media_types, is_authenticated=is_authenticated)
         request.data = {} if is_raw else await deferred_body.decode(is_authenticated=is_authenticated)
-        request.deferred_body = None
+        request.unread = None
 
 
 def _supports_head(request: Request) -> bool:

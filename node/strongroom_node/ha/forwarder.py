@@ -167,10 +167,10 @@ class RequestForwarder:
     async def handle_forwarded(self, request: Request) -> Response | None:
         """Handle a forwarded request. Raises ForwardRejected if this node is not active and did nothing."""
         active_term = self._log.active_term
-        # `request.raft_term` is the term that the sender expects, or 0. A request from an earlier term is rejected.
-        if not active_term or active_term > request.raft_term > 0:
+        # `request.lead` is the term that the sender expects, or 0. A request from an earlier term is rejected.
+        if not active_term or active_term > request.lead > 0:
             raise ForwardRejected("this node is not active")
-        request.raft_term = min(active_term, request.raft_term)
+        request.lead = min(active_term, request.lead)
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         try:
             return await self._handle_locally(request, RequiredIndex(), active_term, deadline)
@@ -217,9 +217,7 @@ class RequestForwarder:
         if required_index.index and required_index.index > self._log.applied_index:
             await self._wait_for_index(required_index.index)
         request_writes = (
-            self._create_tagged_request_writes(request)
-            if request.raft_term
-            else RequestWrites(self._log.store_generation)
+            self._create_tagged_request_writes(request) if request.lead else RequestWrites(self._log.store_generation)
         )
         context_token = CURRENT_WRITES.set(request_writes)
         try:
@@ -248,7 +246,7 @@ class RequestForwarder:
 
     def _create_tagged_request_writes(self, request: Request) -> RequestWrites:
         """Create a write tracker that tags writes with the request ID, so that the forwarding node can find them."""
-        active_term = request.raft_term
+        active_term = request.lead
         return RequestWrites(
             self._log.store_generation,
             request_id=request.id,
@@ -321,8 +319,8 @@ class RequestForwarder:
         """Forward a request. Raises ForwardRejected if it had no effect, or CommitUnknown if the outcome is unknown."""
         if self._require_forwardable is not None:
             self._require_forwardable(request)
-        if request.deferred_body is not None:
-            request.data = await request.deferred_body.read_forwarded_fields()
+        if request.unread is not None:
+            request.data = await request.unread.read_forwarded_fields()
         try:
             payload = encode_request(request)
         except ForwardedMessageInvalid as error:
@@ -355,7 +353,7 @@ class RequestForwarder:
                 await self._log.wait_until_applied(self._log.applied_index + 1, deadline - time.monotonic())
             if not writes:
                 raise _NothingWritten from unknown_outcome
-            request.committed_keys = writes[-1].keys
+            request.written = writes[-1].keys
             response = await self._handle_locally(
                 request, RequiredIndex(), 0, time.monotonic() + LEADER_TIMEOUT_SECONDS
             )

@@ -99,7 +99,7 @@ def decode_request(data: bytes, defer_body: Callable[[bytes, str], DeferredBody]
     request = Request(*msgspec.structs.astuple(wire_request))
     request.data, request.headers = fields, CIMultiDictProxy(CIMultiDict(wire_request.headers))
     if wire_request.data is None and defer_body is not None:
-        request.deferred_body = defer_body(wire_request.body, request.headers.get("Content-Type", ""))
+        request.unread = defer_body(wire_request.body, request.headers.get("Content-Type", ""))
     return request
 
 
@@ -139,4 +139,4 @@ def _can_omit_fields(request: Request) -> bool:
     body = request.body
     if request.operation not in WRITES or not body:
         return False
-    return is_object(body) or (request.deferred_body is not None and not request.data)
+    return is_object(body) or (request.unread is not None and not request.data)

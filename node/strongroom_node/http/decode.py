@@ -168,7 +168,7 @@ def build_request(
         body,
         options.wrap_ttl,
         options.wrap_format,
-        deferred_body=deferred_body,
+        unread=deferred_body,
     )
 
 

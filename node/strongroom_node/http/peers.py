@@ -70,7 +70,7 @@ class PeerRequestHandler:
         try:
             if forwarded.header.get(KIND) == "request":
                 request = decode_request(forwarded.payload, defer_forwarded_body)
-                request.raft_term = _parse_term(forwarded.header.get(TERM_FIELD, "0"), request.id)
+                request.lead = _parse_term(forwarded.header.get(TERM_FIELD, "0"), request.id)
                 response = await self._handle_request(request)
                 index = request.index
             else:
@@ -108,7 +108,7 @@ class PeerRequestHandler:
         try:
             return encode_response(request.id, await self._core.dispatcher.handle_forwarded(request))
         except CommitUnknown as error:
-            if request.raft_term:  # the sender supplied a Raft term, so it can look up the outcome in the log
+            if request.lead:  # the sender supplied a Raft term, so it can look up the outcome in the log
                 raise ForwardOutcomeUnknown(str(error)) from error
             raise
         except RedirectToActive:

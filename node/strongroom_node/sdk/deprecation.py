@@ -168,20 +168,6 @@ def renamed_members(**successors: str) -> Callable[[C], C]:
     return decorate
 
 
-def renamed_attributes(**successors: str) -> Callable[[C], C]:
-    """Keep the old names of a class's mutable attributes, for reading and writing.
-
-    The constructor rejects the old keywords, so use it only for a class that plugins receive and never construct.
-    """
-
-    def decorate(cls: C) -> C:
-        for name, successor in successors.items():
-            setattr(cls, name, _create_writable_alias(f"{cls.__name__}.{name}", successor))
-        return cls
-
-    return decorate
-
-
 def renamed_method(name: str, successor: str, /, **keyword_successors: str) -> Callable[[C], C]:
     """Keep the old name of a method together with its old keywords.
 
@@ -265,14 +251,6 @@ def _create_attribute_alias(name: str, successor: str) -> property:
         return getattr(instance, successor)
 
     return property(get_successor)
-
-
-def _create_writable_alias(name: str, successor: str) -> property:
-    def set_successor(instance: object, value: object) -> None:
-        _warn(name, successor)
-        setattr(instance, successor, value)
-
-    return _create_attribute_alias(name, successor).setter(set_successor)
 
 
 def _warn(name: str, successor: str) -> None:

@@ -92,7 +92,7 @@ class Path:
     the index instead of a key. `locate_listing` likewise returns the storage prefix that a LIST enumerates.
 
     `rebuild_response` builds the response to a write that another node committed before it failed. It uses
-    `request.committed_keys` and the store, and changes nothing. A path that declares it must have no effects outside
+    `request.written` and the store, and changes nothing. A path that declares it must have no effects outside
     the store, because the request is retried if the write did not commit.
 
     `raw_content_types` lists media types that the handler reads itself from `request.body`; all others are decoded into

@@ -276,7 +276,7 @@ class Records(Generic[T]):
 
     async def _rebuild_response(self, engine: Any, request: Request) -> Response | None:
         """Return the empty response of a committed write. Raises NotFound if the request did not write this record."""
-        if self._view(engine).prefix + self.prefix + self.key(request) not in request.committed_keys:
+        if self._view(engine).prefix + self.prefix + self.key(request) not in request.written:
             raise NotFound
         return None
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 import msgspec
 
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_attributes, renamed_members, renamed_method
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_members, renamed_method
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 
 if TYPE_CHECKING:
@@ -119,7 +119,6 @@ class Call(msgspec.Struct):
         return f"<{type(self).__name__} {self.id}: {self.operation} {self.path}>"
 
 
-@renamed_attributes(unread="deferred_body", audited="audit_state", lead="raft_term", written="committed_keys")
 class Request(Call):
     """A `Call` with the state that the pipeline's steps add.
 
@@ -129,7 +128,7 @@ class Request(Call):
 
     upload: Upload | None = None
     """Replaces `body` on the few paths that accept a body of any size."""
-    deferred_body: DeferredBody | None = None
+    unread: DeferredBody | None = None
     """The body that has yet to be decoded into `data`; None once `data` is complete."""
 
     resolved_namespace: Namespace = ROOT_NAMESPACE
@@ -148,18 +147,18 @@ class Request(Call):
     """The namespace of each granting policy; empty if all belong to the token's namespace."""
     page_limit: int = 0
     """The maximum number of names that policies allow in a list response; 0 for no limit."""
-    audit_state: Any = None
+    audited: Any = None
     """State that audit logging keeps between writing the request entry and the response entry."""
     secret_data: dict[str, Any] = {}
     """For RENEW and REVOKE: the internal data that the engine stored with the lease."""
     index: int = 0
     """The index of this request's latest write; 0 if it wrote nothing."""
-    raft_term: int = 0
+    lead: int = 0
     """The Raft term in which a forwarded request may write.
 
     The term is set only if the forwarding node can find the request's writes in the log. Otherwise it is 0.
     """
-    committed_keys: tuple[str, ...] = ()
+    written: tuple[str, ...] = ()
     """Storage keys that this request wrote on a node that then failed to respond; see `Path.rebuild_response`."""
     is_forwarded: bool = False
     """Whether another process handled the request."""

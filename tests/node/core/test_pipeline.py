@@ -515,7 +515,7 @@ async def test_body_is_decoded_only_after_authentication_or_under_the_limits_for
     await node.request("update", "sys/auth/userpass", type="userpass")
     body = RecordingBody({"data": {"a": 1}})
     request = Request(Operation.UPDATE, path, id="r", token=token, remote_address="127.0.0.1", headers={}, query={})
-    request.deferred_body = body
+    request.unread = body
     with contextlib.suppress(errors.RequestError):
         await node.core.dispatcher.handle(request)
     assert body.read_as == read_as
@@ -533,7 +533,7 @@ async def test_write_fails_if_its_mount_is_upgraded_or_disabled_during_the_reque
                 return self.data
 
         request = Request(Operation.UPDATE, "kv/data/a", id="r", token="root", headers={}, query={})
-        request.deferred_body = InterruptedBody({"data": {"v": 1}})
+        request.unread = InterruptedBody({"data": {"v": 1}})
         await node.core.dispatcher.handle(request)
 
     await write_during("update", "sys/mounts/kv/tune", description="the same store")
@@ -574,7 +574,7 @@ async def test_write_fails_if_its_mount_is_replaced_by_one_of_the_same_type_duri
             return self.data
 
     request = Request(Operation.UPDATE, "kv/a", id="r", token="root", headers={}, query={})
-    request.deferred_body = InterruptedBody({"v": "1"})
+    request.unread = InterruptedBody({"v": "1"})
     with pytest.raises(errors.NotFound, match="no handler for route"):
         await node.core.dispatcher.handle(request)
     assert isinstance(await node.expect_error("read", "kv/a"), errors.NotFound)
@@ -605,7 +605,7 @@ async def test_response_is_wrapped_if_the_engine_sets_a_wrap_ttl_and_the_client_
 async def test_body_one_byte_above_the_limit_of_its_path_is_not_decoded(node):
     await mount_responding(node, Response(data={}), body_bytes_max=8)
     fitting, large = (Request(Operation.UPDATE, "e/x", token="root", body=b" " * size) for size in (8, 9))
-    body = fitting.deferred_body = large.deferred_body = RecordingBody({})
+    body = fitting.unread = large.unread = RecordingBody({})
     await node.core.dispatcher.handle(fitting)
     with pytest.raises(errors.RequestTooLarge):
         await node.core.dispatcher.handle(large)

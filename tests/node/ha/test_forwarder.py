@@ -457,11 +457,11 @@ async def test_forwarded_request_writes_only_in_the_term_that_its_sender_specifi
     """By a later term of this node, the sender may have resent the request to another node."""
     harness = ForwarderHarness(is_active=True)
     request = Request(Operation.UPDATE, "x", id="r")
-    request.raft_term = harness.active_term - 1
+    request.lead = harness.active_term - 1
     with pytest.raises(ForwardRejected):
         await harness.forwarder.handle_forwarded(request)
     assert not harness.events
-    request.raft_term = harness.active_term + 1
+    request.lead = harness.active_term + 1
 
     async def run(request):
         changes = CURRENT_WRITES.get()
@@ -590,7 +590,7 @@ async def test_result_that_depends_on_a_lost_write_is_discarded_even_without_a_l
 
 async def test_forwarded_request_runs_in_the_term_that_its_sender_specified_and_never_on_a_standby() -> None:
     assert await ForwarderHarness(is_active=True).forwarder.handle_forwarded(
-        Request(Operation.READ, "x", id="r", raft_term=3)
+        Request(Operation.READ, "x", id="r", lead=3)
     )
     with pytest.raises(ForwardRejected):
         await ForwarderHarness().forwarder.handle_forwarded(Request(Operation.READ, "x"))

@@ -66,7 +66,7 @@ class Standby:
     async def _forward(self, header, payload, _seconds):
         self.forward_count += 1
         request = decode_request(payload, defer_forwarded_body)
-        request.raft_term = int(header.get(TERM_FIELD, "0"))
+        request.lead = int(header.get(TERM_FIELD, "0"))
         before_crash, self.before_crash = self.before_crash, None
         if before_crash is None:
             return pack_response(encode_response(request.id, await self.execute(request)), request.index)
@@ -83,7 +83,7 @@ class Standby:
         body = msgspec.json.encode(data)
         request = Request(
             Operation(operation), path, {}, id=random_uuid(), token=token or self._node.token,
-            remote_address="127.0.0.1", body=body, deferred_body=defer_forwarded_body(body),
+            remote_address="127.0.0.1", body=body, unread=defer_forwarded_body(body),
         )  # fmt: skip
         response = encode_response(request.id, await self.forwarder.handle(request))
         return response.status, msgspec.json.decode(response.body)["data"] if response.body else {}, request.index

@@ -72,9 +72,9 @@ def test_request_round_trips(request_in) -> None:
 def test_non_json_body_is_forwarded_unparsed_with_its_content_type() -> None:
     headers = CIMultiDictProxy(CIMultiDict([("Content-Type", "application/ocsp-request")]))
     request = Request(
-        Operation.UPDATE, "pki/ocsp", {}, headers=headers, body=b"0\x03", deferred_body=defer_forwarded_body(b"0\x03")
+        Operation.UPDATE, "pki/ocsp", {}, headers=headers, body=b"0\x03", unread=defer_forwarded_body(b"0\x03")
     )
-    assert decode_request(encode_request(request), lambda *arguments: arguments).deferred_body == (
+    assert decode_request(encode_request(request), lambda *arguments: arguments).unread == (
         b"0\x03",
         "application/ocsp-request",
     )

@@ -282,7 +282,7 @@ async def test_content_type_wrapping_and_namespace_headers_are_parsed():
         "PATCH", headers=[("Content-Type", "application/merge-patch+json; charset=utf-8")], body=b'{"a":1}'
     )
     assert (request.operation, request.data, request.body) == ("patch", {}, b'{"a":1}')
-    assert await request.deferred_body.decode(is_authenticated=True) == {"a": 1}
+    assert await request.unread.decode(is_authenticated=True) == {"a": 1}
     request = parse_request("GET", headers=[("X-Vault-Wrap-TTL", "5m"), ("X-Vault-Wrap-Format", "jwt")])
     assert (request.wrap_ttl, request.wrap_format) == (300, "jwt")
     assert parse_request("GET", headers=[("X-Vault-Namespace", "/root/")]).namespace == ""

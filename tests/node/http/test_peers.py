@@ -52,7 +52,7 @@ async def test_legacy_ceremony_message_is_accepted_only_for_forwardable_ceremony
 async def test_forwarded_request_runs_only_with_a_valid_term_and_id(term, id_length, terms):
     core = FakeCore()
     await core.receive("request", encode_request(Request(Operation.UPDATE, "x", id="r" * id_length)), term)
-    assert [request.raft_term for request in core.requests] == terms
+    assert [request.lead for request in core.requests] == terms
 
 
 async def test_unknown_commit_outcome_is_left_to_the_forwarding_standby_only_if_it_sent_a_trace_marker():

@@ -27,7 +27,7 @@ class SlowBody:
 async def write_during(node, change, path, token="root"):
     """Send an update whose body arrives only after `change` has been awaited."""
     body = SlowBody(custom_metadata={"a": "b"})
-    request = Request(Operation.UPDATE, path, token=token, deferred_body=body)
+    request = Request(Operation.UPDATE, path, token=token, unread=body)
     writing = asyncio.create_task(node.core.dispatcher.handle(request))
     await body.is_awaited.wait()
     await change

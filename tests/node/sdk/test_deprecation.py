@@ -21,10 +21,8 @@ from strongroom_node.sdk.api import (
     Engine,
     EngineType,
     Intent,
-    Operation,
     Path,
     Records,
-    Request,
     Response,
     SystemView,
     Text,
@@ -290,21 +288,6 @@ async def test_deprecated_storage_methods_work_and_warn_at_the_caller(view):
     with pytest.warns(DeprecationWarning, match="StorageView.table is deprecated: use load_records$"):
         assert view.table(folder="a/", decode=bytes, known={})["k"].value == b"value"
     assert [warning.filename for warning in caught] == [__file__]
-
-
-@pytest.mark.parametrize(
-    ("name", "successor"),
-    [("lead", "raft_term"), ("unread", "deferred_body"), ("written", "committed_keys"), ("audited", "audit_state")],
-)
-def test_deprecated_request_attribute_is_readable_and_writable_and_warns_at_the_caller(name, successor):
-    request = Request(Operation.READ, "a")
-    value = object()
-    message = f"Request.{name} is deprecated: use {successor}$"
-    with pytest.warns(DeprecationWarning, match=message) as by_write:
-        setattr(request, name, value)
-    with pytest.warns(DeprecationWarning, match=message) as by_read:
-        assert getattr(request, name) is getattr(request, successor) is value
-    assert [warning.filename for warning in (*by_write, *by_read)] == [__file__, __file__]
 
 
 async def test_deprecated_methods_of_a_deferred_body_accept_the_deprecated_keyword():

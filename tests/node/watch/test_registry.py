@@ -189,7 +189,7 @@ async def test_a_waiting_watch_does_not_retain_its_request(node):
 
 async def test_a_large_body_and_a_long_path_are_rejected(node):
     body = msgspec.json.encode({"paths": {"secret/data/app": 0}, "padding": "a" * BODY_BYTES_MAX})
-    request = Request(Operation.UPDATE, "sys/watch", token="root", body=body, deferred_body=defer_forwarded_body(body))
+    request = Request(Operation.UPDATE, "sys/watch", token="root", body=body, unread=defer_forwarded_body(body))
     with pytest.raises(RequestTooLarge, match=f"limit of {BODY_BYTES_MAX} bytes"):
         await node.core.dispatcher.handle(request)
     path = "secret/data/" + "a" * 1024

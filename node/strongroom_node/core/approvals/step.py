@@ -134,7 +134,7 @@ class ApprovalStep:
             )
         if request.inline_entry is not None:  # its token does not outlive the request
             raise BadRequest("a request with inline authentication cannot wait for approval; log in first")
-        if request.committed_keys:  # the active node stored the request, then failed before returning its token
+        if request.written:  # the active node stored the request, then failed before returning its token
             raise Unavailable("the response to a request that needs approval cannot be rebuilt")
         request.approval = ApprovalState(decision, _get_approved_request(request))
 

@@ -32,7 +32,7 @@ class CeremonyAccess:
             )
         if unknown_families := sorted(set(unauthenticated_families or ()) - set(CeremonyFamily)):
             _log.warning(
-                "ignoring unknown values in enable_unauthenticated_access",
+                "enable_unauthenticated_access has values that name no operation, and are ignored",
                 values=",".join(unknown_families),
                 expected=",".join(CeremonyFamily),
             )

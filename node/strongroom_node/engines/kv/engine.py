@@ -105,7 +105,7 @@ def secret_exists(engine: KVEngine, request: Request) -> bool:
 def list_written_keys(engine: KVEngine, request: Request) -> list[str]:
     """Return the mount-relative keys that the request wrote on another node; see `Path.rebuild_response`."""
     prefix = engine.view.prefix
-    return [key.removeprefix(prefix) for key in request.committed_keys if key.startswith(prefix)]
+    return [key.removeprefix(prefix) for key in request.written if key.startswith(prefix)]
 
 
 async def rebuild_empty_response(engine: KVEngine, request: Request) -> Response | None:

@@ -343,9 +343,7 @@ async def test_approval_does_not_count_if_the_approver_leaves_the_group_during_t
 
 
 async def test_replay_after_a_failover_does_not_create_a_second_pending_request(team):
-    request = Request(
-        Operation.UPDATE, "kv/data/prod/db", {"data": {}}, token=team.tokens["alice"], committed_keys=("key",)
-    )
+    request = Request(Operation.UPDATE, "kv/data/prod/db", {"data": {}}, token=team.tokens["alice"], written=("key",))
     with pytest.raises(Unavailable):
         await team.node.core.dispatcher.handle(request)
     assert await team.list_pending("alice") == []

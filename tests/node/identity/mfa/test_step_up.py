@@ -136,7 +136,7 @@ async def test_request_is_not_treated_as_applied_if_only_its_passcode_was_stored
 ):
     await node.policy("guarded", guard("phone").replace('"read"', '"delete"'))
     request = Request(Operation(operation), PATH, {"data": {"k": "new"}}, id="r", token=ann.token)
-    request.committed_keys = (f"mfa/tries/{ann.ids['phone']}/{ann.entity_id}",)
+    request.written = (f"mfa/tries/{ann.ids['phone']}/{ann.entity_id}",)
     with pytest.raises(NotFound):
         await node.core.dispatcher.handle(request)
 

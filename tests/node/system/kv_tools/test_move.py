@@ -261,7 +261,7 @@ async def test_move_changes_nothing_if_auditing_one_of_its_secrets_fails(node, t
     responses = []
 
     async def audit_request(request, **_options):
-        request.audit_state = True
+        request.audited = True
         if request.path == "secret/data/shop/empty":
             raise AuditFailed("the spool is full")
 
