@@ -1,5 +1,6 @@
 """The restrictions that the supervisor applies to a plugin."""
 
+import socket
 import subprocess
 import sys
 
@@ -38,13 +39,16 @@ supervisor.supervise(os.open("/bin/true", os.O_RDONLY), sys.argv[1])
 )
 def test_failed_prctl_causes_a_warning_unless_it_was_not_needed(tmp_path, failing_option, user_id, has_ptrace, warning):
     script = SCRIPT.format(failing_option=failing_option, user_id=user_id, has_ptrace=has_ptrace)
-    result = subprocess.run(
-        [sys.executable, "-c", script, tmp_path / "plugin"],
-        input=b'[["true"], {}]\n',
-        capture_output=True,
-        start_new_session=True,  # the supervisor kills its process group
-        timeout=30,
-        check=False,
-    )
+    node_socket, supervisor_socket = socket.socketpair()
+    with node_socket, supervisor_socket:  # the supervisor kills the plugin as soon as its input is closed
+        node_socket.sendall(b'[["true"], {}]\n')
+        result = subprocess.run(
+            [sys.executable, "-c", script, tmp_path / "plugin"],
+            stdin=supervisor_socket,
+            capture_output=True,
+            start_new_session=True,  # the supervisor kills its process group
+            timeout=30,
+            check=False,
+        )
     lines = [parse_log_line(line) for line in result.stderr.splitlines()]
     assert [(level, warning in text) for level, text in lines] == ([("warning", True)] if warning else [])
