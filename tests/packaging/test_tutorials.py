@@ -49,7 +49,7 @@ def test_approvals_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "approvals.md"), tmp_path, build_environment())
 
 
-def test_cluster_tutorial_commands_run_unchanged(tmp_path):
+def test_cluster_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "cluster.md"), tmp_path, build_environment("openssl", "jq", debian="haproxy"))
 
 
