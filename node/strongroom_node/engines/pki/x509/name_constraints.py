@@ -64,13 +64,18 @@ class DNSConstraints(NamedTuple):
 
 
 def _is_in_subtrees(host: str, domains: tuple[str, ...]) -> bool:
-    labels, suffixes = host.lower().split("."), _index_domains(domains)
-    return any(".".join(labels[start:]) in suffixes for start in range(len(labels) + 1))
+    """Return whether a host matches a constraint. One with a leading dot matches only subdomains, as in OpenSSL."""
+    domain_set = _index_domains(domains)
+    labels = host.lower().split(".")
+    parent_domains = (".".join(labels[start:]) for start in range(1, len(labels) + 1))
+    return host.lower() in domain_set or any(
+        parent in domain_set or f".{parent}" in domain_set for parent in parent_domains
+    )
 
 
 @memoize
 def _index_domains(domains: tuple[str, ...]) -> frozenset[str]:
-    return frozenset(domain.removeprefix(".") for domain in domains)
+    return frozenset(domains)
 
 
 def decode_dns_constraints(extensions: ParsedExtensions) -> DNSConstraints:
