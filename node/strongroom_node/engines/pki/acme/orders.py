@@ -239,8 +239,11 @@ async def read_order(acme_request: ACMERequest) -> Response:
 
 
 async def list_orders(acme_request: ACMERequest) -> Response:
-    """List the URLs of the account's orders."""
-    order_ids = acme_request.engine.view.list_page(f"{ORDERS.prefix}{acme_request.account_id}/", limit=OPEN_ORDERS_MAX)
+    """List the URLs of up to `OPEN_ORDERS_MAX` orders, open ones first: clients need those (RFC 8555, 7.1.2.1)."""
+    view = acme_request.engine.view
+    open_ids = view.list_page(f"{OPEN_ORDER_INDEX}{acme_request.account_id}/", limit=OPEN_ORDERS_MAX)
+    stored_ids = view.list_page(f"{ORDERS.prefix}{acme_request.account_id}/", limit=OPEN_ORDERS_MAX)
+    order_ids = list(dict.fromkeys([*open_ids, *stored_ids]))[:OPEN_ORDERS_MAX]
     return build_json_response(
         acme_request, {"orders": [f"{acme_request.base_url}/order/{order_id}" for order_id in order_ids]}
     )

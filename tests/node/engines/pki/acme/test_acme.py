@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import itertools
 import json
 import socket
 from datetime import UTC, datetime, timedelta
@@ -424,6 +425,18 @@ async def test_order_limit_counts_only_open_orders(client, monkeypatch):
     client.nonce = ""  # the nonce has expired
     assert (await client.order("a.test"))[0] == 201
     assert len(client.mounted.view.walk("acme/open")) == 1
+
+
+async def test_truncated_order_list_includes_every_open_order(client, monkeypatch):
+    counter = itertools.count()
+    monkeypatch.setattr(orders, "random_base62", lambda length: f"{next(counter):0{length}}")  # newest sorts last
+    monkeypatch.setattr(orders, "OPEN_ORDERS_MAX", 2)
+    for _ in range(2):
+        await obtain_certificate(client, "a.test")
+    _, _, open_order_url = await client.order("b.test")
+    order_urls = (await client.post("orders"))[1]["orders"]
+    assert len(order_urls) == 2
+    assert open_order_url in order_urls
 
 
 async def test_new_order_does_not_read_earlier_orders(client, monkeypatch):
