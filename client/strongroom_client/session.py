@@ -244,8 +244,8 @@ class Session:
             try:
                 response = await self._send(endpoint, request)
             except ConnectionFailed as failure:
-                is_unknown = failure.was_sent and not is_idempotent
-                error = (OutcomeUnknown if is_unknown else RequestRejected)(str(failure))
+                is_outcome_unknown = failure.was_sent and not is_idempotent
+                error = (OutcomeUnknown if is_outcome_unknown else RequestRejected)(str(failure))
                 may_retry = failure.is_retryable
             else:
                 outcome = classify_response(response)
@@ -255,11 +255,11 @@ class Session:
                     stale_retries += 1
                     await self.clock.sleep(STALE_RETRY_SECONDS)
                     continue
-                is_unknown = outcome is Outcome.UNKNOWN and not is_idempotent
-                error = build_error(request.method, request.path, response, is_unknown=is_unknown)
+                is_outcome_unknown = outcome is Outcome.UNKNOWN and not is_idempotent
+                error = build_error(request.method, request.path, response, is_unknown=is_outcome_unknown)
                 may_retry = outcome is not Outcome.REJECTED
             failures += 1
-            if is_unknown or not may_retry or failures > retries:
+            if is_outcome_unknown or not may_retry or failures > retries:
                 raise error
             delay = REQUEST_BACKOFF.compute_delay(failures, self.clock.random())
             await self.clock.sleep(max(delay, error.retry_after_seconds or 0))

@@ -90,7 +90,9 @@ class Watcher:
             batch.add(entry)
         subscription = Subscription(entry, self._clock, self._poll_seconds, on_change, partial(batch.release, entry))
         entry.subscriptions.append(subscription)
-        if entry.index == 0 if is_lease else entry.state is not WatchState.PENDING:
+        # A late subscriber has missed the lease's revocation (index 0), or the path's first notification.
+        has_missed_notification = entry.index == 0 if is_lease else entry.state is not WatchState.PENDING
+        if has_missed_notification:
             subscription.notify()
         return subscription
 
@@ -216,7 +218,8 @@ class _WatchBatch:
             else:
                 continue
             has_changes = True
-        if has_changes or (now - started_at >= BACKOFF_RESET_SECONDS and not result.get("ended")):
+        is_closed_early_by_server = bool(result.get("ended"))
+        if has_changes or (now - started_at >= BACKOFF_RESET_SECONDS and not is_closed_early_by_server):
             self._failures = 0
         else:
             self._back_off(started_at)

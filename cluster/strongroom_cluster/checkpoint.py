@@ -42,7 +42,7 @@ class Checkpointer:
     """Creates a checkpoint when the journal has grown by half the store's size.
 
     This limits write amplification to 2x. The growth must also reach `bytes_min` bytes and `entries_min`
-    entries. `sync_speed` tracks the journal's syncs. Use this class only on the event loop's thread.
+    entries. `sync_speed` tracks the journal's fsync latency. Use this class only on the event loop's thread.
     """
 
     def __init__(
@@ -63,8 +63,8 @@ class Checkpointer:
         self._bytes_min = bytes_min
         self._entries_min = entries_min
         self._sync_speed = sync_speed or SyncSpeed()
-        self._due_bytes = max(bytes_min, backend.size_bytes() // 2)
-        self._due_index = journal.first_index + entries_min
+        self._next_checkpoint_at_bytes = max(bytes_min, backend.size_bytes() // 2)
+        self._next_checkpoint_at_index = journal.first_index + entries_min
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="checkpoint")
         self._copy_future: asyncio.Future[bool] | None = None
         self._is_stopping = False
@@ -74,7 +74,9 @@ class Checkpointer:
 
     def after_apply(self, index: int) -> None:
         """Start a checkpoint if one is due."""
-        is_due = self._journal.written_bytes >= self._due_bytes and index >= self._due_index
+        is_due = (
+            self._journal.written_bytes >= self._next_checkpoint_at_bytes and index >= self._next_checkpoint_at_index
+        )
         if is_due and self._copy_future is None and not self._is_stopping and _get_loop_time() >= self._retry_at:
             self.start_checkpoint()
 
@@ -108,12 +110,12 @@ class Checkpointer:
             self._retry_at = _get_loop_time() + RETRY_DELAY_SECONDS
         elif outcome.result():
             _log.info("checkpoint created", index=index)
-            self._due_bytes = written_bytes + max(self._bytes_min, self._backend.size_bytes() // 2)
-            self._due_index = index + self._entries_min
-            paths = self._journal.drop_segments_before(index + 1, self._compute_keep_bytes())
+            self._next_checkpoint_at_bytes = written_bytes + max(self._bytes_min, self._backend.size_bytes() // 2)
+            self._next_checkpoint_at_index = index + self._entries_min
+            paths = self._journal.drop_segments_before(index + 1, self._compute_retention_bytes())
             self._executor.submit(_delete_files, paths)
 
-    def _compute_keep_bytes(self) -> int:
+    def _compute_retention_bytes(self) -> int:
         """Return how many bytes of the journal to retain: at most (journal size + free disk space) / 2."""
         if not self.history.keep_bytes:
             return 0

@@ -42,6 +42,7 @@ class StateMachine:
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
         self.traces = RequestTraces()
+        """Tracks the writes of requests that this node forwarded. The active node tags them with the request ID."""
         self.on_entry: Callable[[int, int, bytes | None], None] | None = None
         """Receives the index, term and command of each applied entry. The command is None after a store replacement."""
         self.applied_index: int
@@ -71,15 +72,15 @@ class StateMachine:
             for key, payload in zip(keys, keys_and_payloads[1::2], strict=True)
             if key is not None
         ]
-        candidates = [key for key in keys if key is not None and key[:_SHORT_PREFIX_BYTES] in _SHORT_PREFIXES]
-        changed_classes = {_find_generation_class(key) for key in candidates if key.startswith(_CLASS_PREFIXES)}
+        candidate_keys = [key for key in keys if key is not None and key[:_SHORT_PREFIX_BYTES] in _SHORT_PREFIXES]
+        changed_classes = {_find_generation_class(key) for key in candidate_keys if key.startswith(_CLASS_PREFIXES)}
         for name in sorted(changed_classes):
             counter = GENERATION_PREFIX + name
             record = self.backend.get(counter)
             count = 0 if record is None else INDEX.unpack(record)[0]
             changes.append((counter, INDEX.pack(count + 1)))
         self.advance(index, term, changes, command)
-        if candidates:
+        if candidate_keys:
             self.traces.record_applied(index, keys)
 
     def apply_noop(self, index: int, term: int) -> None:

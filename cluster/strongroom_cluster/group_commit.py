@@ -130,7 +130,7 @@ class GroupCommit:
             await waiter
 
     def reject_queued_writes(self) -> None:
-        """Reject all writes that are queued but not yet proposed, because the disk is full indefinitely."""
+        """Reject all writes that are queued but not yet proposed, because the disk remains full."""
         self._reject_queued(LogFull, ProposalDiskFull("there is no space left for writes"))
 
     def _handle_leadership_change(self, state: LeadershipState) -> None:

@@ -383,6 +383,7 @@ class FileJournal:
             offset += header.record_bytes
         if state is record.RecordState.CORRUPT or (state is record.RecordState.TORN and not is_last):
             raise self._build_corruption_error(path, offset, self.last_index + 1, "is corrupt")
+        # If a later record shows that the next entry was synced, that entry is corrupt, not a torn write.
         later_record = record.find_durability_proof(buffer, offset, self.last_index + 1)
         if later_record is not None:
             reason = f"is corrupt (a valid record with index {later_record[1].index} follows at {later_record[0]})"

@@ -37,7 +37,7 @@ class LocalLog:
 
     def __init__(self, journal: Journal, machine: StateMachine, on_failure: Callable[[BaseException], None]) -> None:
         self._journal = journal
-        self._machine = machine
+        self._state_machine = machine
         self._on_failure = on_failure
         self._listeners: list[Callable[[LeadershipState], None]] = []
         self._state = LeadershipState.STANDBY
@@ -66,19 +66,19 @@ class LocalLog:
     @property
     def applied_index(self) -> int:
         """Return the index of the last applied command."""
-        return self._machine.applied_index
+        return self._state_machine.applied_index
 
     async def start(self) -> None:
         """Replay the journal entries that the store lacks, then accept writes."""
         replayed_count = 0
-        for entry in self._journal.replay(self._machine.applied_index):
-            self._machine.apply(entry.index, entry.term, entry.data)
+        for entry in self._journal.replay(self._state_machine.applied_index):
+            self._state_machine.apply(entry.index, entry.term, entry.data)
             replayed_count += 1
             if replayed_count % 256 == 0:
                 await asyncio.sleep(0)
         if replayed_count:
-            _log.info("journal replayed", entries=replayed_count, applied_index=self._machine.applied_index)
-        self._next_index = self._machine.applied_index + 1
+            _log.info("journal replayed", entries=replayed_count, applied_index=self._state_machine.applied_index)
+        self._next_index = self._state_machine.applied_index + 1
         self._set_state(LeadershipState.ACTIVE)
 
     def watch(self, listener: Callable[[LeadershipState], None]) -> None:
@@ -94,7 +94,7 @@ class LocalLog:
         """Return the applied index, which is always current on a single node."""
         if self._state is not LeadershipState.ACTIVE:
             raise ProposalRejected("the log is not running")
-        return self._machine.applied_index
+        return self._state_machine.applied_index
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
         """Append a command. The sync runs inline if the disk is fast, and on a thread otherwise."""
@@ -179,7 +179,7 @@ class LocalLog:
         """Apply durable commands and acknowledge them."""
         for applied_count, proposal in enumerate(batch):
             try:
-                self._machine.apply(proposal.log_index, TERM, proposal.command)
+                self._state_machine.apply(proposal.log_index, TERM, proposal.command)
             except StoreFull as error:
                 self._roll_back_batch(batch[applied_count:], error)
                 return
@@ -189,12 +189,12 @@ class LocalLog:
             if not proposal.future.done():
                 proposal.future.set_result(proposal.log_index)
         for listener in self._on_applied:
-            listener(self._machine.applied_index)
+            listener(self._state_machine.applied_index)
 
     def _roll_back_batch(self, batch: list[_Proposal], error: StoreFull) -> None:
         """Truncate the journal after the applied index, because the store is full. The batch was never acknowledged."""
         try:
-            self._journal.truncate_after(self._machine.applied_index)
+            self._journal.truncate_after(self._state_machine.applied_index)
         except OSError as failure:
             self._fail_log(batch, failure)
         else:
@@ -208,7 +208,7 @@ class LocalLog:
             if not proposal.future.done():
                 proposal.future.set_exception(ProposalOutcomeUnknown("the log failed while writing"))
         self._reject_proposals(queued, "the log failed before writing")
-        _log.error("storage log failed", error=str(error), applied_index=self._machine.applied_index)
+        _log.error("storage log failed", error=str(error), applied_index=self._state_machine.applied_index)
         self._on_failure(error)
 
     def _reject_proposals(

@@ -31,7 +31,8 @@ class ReadOnlyLog:
     """
 
     is_active = False
-    active_term = term_if_leader_tags_writes = 0
+    active_term = 0
+    term_if_leader_tags_writes = 0  # 0: no known leader tags forwarded writes with their request IDs
     is_full = False
     is_blocked_by_full_disk = False
     is_behind = False
@@ -46,7 +47,7 @@ class ReadOnlyLog:
         self.on_applied: list[Callable[[], None]] = []
         self.on_replaced: list[Callable[[], None]] = []
         self._backend = backend
-        self._machine = StateMachine(backend)
+        self._state_machine = StateMachine(backend)
         self._epoch = backend.epoch
         self._reopen_lock = asyncio.Lock()
         self._request_writer_generation = request_writer_generation
@@ -55,14 +56,14 @@ class ReadOnlyLog:
     @property
     def applied_index(self) -> int:
         """Return the index of the last command that this process has seen applied."""
-        return self._machine.applied_index
+        return self._state_machine.applied_index
 
     async def read_index(self) -> int:
         """Catch up with all acknowledged writes. Raises ProposalRejected if the writer has no read index."""
         if self._get_single_node_store_generation() != self.store_generation or self.store_generation < 0:
             await self._confirm_generation()
         self.poll_changes()
-        return self._machine.applied_index
+        return self._state_machine.applied_index
 
     def confirm_leadership(self, term: int) -> None:
         """Do nothing, because this process never leads."""
@@ -94,7 +95,7 @@ class ReadOnlyLog:
         self._backend.refresh()
         if self._backend.epoch != self._epoch:
             self._epoch = self._backend.epoch
-            self._machine.reload()
+            self._state_machine.reload()
             for listener in self.on_applied:
                 listener()
 

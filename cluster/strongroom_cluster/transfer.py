@@ -130,7 +130,7 @@ def _write_store(directory: Path, state: ExportedState, local_records: Sequence[
     try:
         for batch in _split_into_batches(state.records()):
             store.append(batch)
-            store.trim()
+            store.trim()  # release memory-mapped pages, to limit resident memory
         store.apply([*local_records, (APPLIED_KEY, _APPLIED_POSITION.pack(state.log_index, state.term))])
         store.sync()
     finally:

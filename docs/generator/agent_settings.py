@@ -22,7 +22,7 @@ def build_agent_page() -> Iterator[str]:
     yield "## `vault`"
     yield format_settings(schema.VaultConfig)
     yield "### `retry` in `vault`"
-    yield format_parameters(connections._RETRY)
+    yield format_parameters(connections._RETRY_PARAMETERS)
     yield from build_auto_auth_sections()
     yield from build_template_sections()
     yield from build_proxy_sections()
@@ -81,7 +81,7 @@ def build_proxy_sections() -> Iterator[str]:
         f" {prefixes}."
     )
     yield "### `agent_api` or `proxy_api` in `listener`"
-    yield format_parameters(connections._API)
+    yield format_parameters(connections._API_BLOCK_PARAMETERS)
     yield "## `api_proxy`"
     yield format_settings(schema.APIProxyConfig)
     yield "## `cache`"

@@ -17,7 +17,7 @@ _Entry: TypeAlias = tuple[dict[Any, Any], int, str]
 """The cache that holds an entry, the entry's size, and its tenant."""
 
 
-class _Account:
+class _CacheUsage:
     """The cache entries that count against one limit, in insertion order, and their total size."""
 
     __slots__ = ("entries", "size_bytes")
@@ -37,9 +37,9 @@ class CacheBudget:
 
     def __init__(self, bytes_max: int) -> None:
         self.bytes_max = bytes_max
-        self._root = _Account()
-        self._all_tenants = _Account()
-        self._by_tenant: dict[str, _Account] = {}
+        self._root = _CacheUsage()
+        self._all_tenants = _CacheUsage()
+        self._by_tenant: dict[str, _CacheUsage] = {}
 
     @property
     def size_bytes(self) -> int:
@@ -57,23 +57,23 @@ class CacheBudget:
         if tenant:
             share = int(self.bytes_max * TENANT_SHARE)
             entry = cache, min(size_bytes, share), tenant
-            account = self._by_tenant.get(tenant) or _Account()
-            self._charge(account, share, entry_id, entry)
+            usage = self._by_tenant.get(tenant) or _CacheUsage()
+            self._charge(usage, share, entry_id, entry)
             self._charge(self._all_tenants, self.bytes_max, entry_id, entry)
-            self._by_tenant[tenant] = account
+            self._by_tenant[tenant] = usage
         else:
             self._charge(self._root, self.bytes_max, entry_id, (cache, min(size_bytes, self.bytes_max), ""))
         cache[key] = value
 
-    def _charge(self, account: _Account, limit: int, entry_id: _EntryID, entry: _Entry) -> None:
-        """Count an entry in an account, after evicting the oldest entries that leave no room for it."""
+    def _charge(self, usage: _CacheUsage, limit: int, entry_id: _EntryID, entry: _Entry) -> None:
+        """Count an entry against a limit, first evicting the oldest entries until the new entry fits."""
         size_bytes = entry[1]
-        while account.size_bytes + size_bytes > limit:
-            oldest_id, (oldest_cache, _, _) = next(iter(account.entries.items()))
+        while usage.size_bytes + size_bytes > limit:
+            oldest_id, (oldest_cache, _, _) = next(iter(usage.entries.items()))
             oldest_cache.pop(oldest_id[1], None)
             self._release(oldest_id)
-        account.entries[entry_id] = entry
-        account.size_bytes += size_bytes
+        usage.entries[entry_id] = entry
+        usage.size_bytes += size_bytes
 
     def _release(self, entry_id: _EntryID) -> None:
         """Stop counting an entry, if it is counted."""
@@ -81,18 +81,18 @@ class CacheBudget:
             self._root.size_bytes -= entry[1]
         elif entry := self._all_tenants.entries.pop(entry_id, None):
             _, size_bytes, tenant = entry
-            account = self._by_tenant[tenant]
-            del account.entries[entry_id]
-            account.size_bytes -= size_bytes
+            usage = self._by_tenant[tenant]
+            del usage.entries[entry_id]
+            usage.size_bytes -= size_bytes
             self._all_tenants.size_bytes -= size_bytes
-            if not account.entries:
+            if not usage.entries:
                 del self._by_tenant[tenant]
 
     def clear(self) -> None:
         """Evict all entries."""
-        for account in (self._root, self._all_tenants):
-            for (_, key), (cache, _, _) in account.entries.items():
+        for usage in (self._root, self._all_tenants):
+            for (_, key), (cache, _, _) in usage.entries.items():
                 cache.pop(key, None)
-        self._root = _Account()
-        self._all_tenants = _Account()
+        self._root = _CacheUsage()
+        self._all_tenants = _CacheUsage()
         self._by_tenant = {}

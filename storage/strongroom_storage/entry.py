@@ -29,7 +29,7 @@ APPLIED_KEY: Final = b"\x00applied"  # index (8) | term (8) of the last applied 
 GENERATION_PREFIX: Final = b"\x00generation/"
 
 # A namespace stores its records under `ns/<namespace ID>/`. The root namespace uses the same layout without a prefix.
-TENANT_PREFIX: Final = "ns/"
+NAMESPACE_PREFIX: Final = "ns/"
 
 KEYRING_KEY: Final = b"core/keyring"
 

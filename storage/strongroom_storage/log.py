@@ -18,7 +18,7 @@ class WriteLog(Protocol):
         ...
 
     def admit(self) -> None:
-        """Raise NotActive, LogBusy or LogFailed if a transaction opened now could not be queued."""
+        """Apply admission control: raise NotActive, LogBusy or LogFailed if a new transaction could not be queued."""
         ...
 
     def submit(self, operations: Sequence[Operation]) -> WriteFuture:

@@ -28,18 +28,18 @@ class RecordCache:
     compared with the store in the current epoch, so it is never stale. When the cache is full, the oldest entry is
     evicted, subject to each tenant's share of the cache (see `CacheBudget`).
 
-    `absences` is the negative cache: it maps paths without a record to the epoch of that lookup.
+    `negative_entries` is the negative cache: it maps paths without a record to the epoch of that lookup.
     """
 
-    __slots__ = ("_budget", "_find_tenant", "absences", "entries")
+    __slots__ = ("_budget", "_find_tenant", "entries", "negative_entries")
 
     def __init__(self, bytes_max: int = BYTES_MAX) -> None:
         self.entries: dict[str, tuple[int, int, Callable[[bytes], Any], Any]] = {}
-        self.absences: dict[str, int] = {}
+        self.negative_entries: dict[str, int] = {}
         self._find_tenant: Callable[[str], str] | None = None
         self._budget = CacheBudget(bytes_max)
 
-    def add_tenant_shares(self, find_tenant: Callable[[str], str]) -> None:
+    def partition_by_tenant(self, find_tenant: Callable[[str], str]) -> None:
         """Divide the cache among tenants. `find_tenant` returns a path's tenant, or "" for root."""
         self._find_tenant = find_tenant
 
@@ -58,14 +58,14 @@ class RecordCache:
         if key in self.entries:
             self.store(key, _NO_EPOCH, index, decode, value, record_bytes)
 
-    def record_absence(self, key: str, epoch: int) -> None:
+    def add_negative_entry(self, key: str, epoch: int) -> None:
         """Record that a key does not exist in this epoch."""
         self.entries.pop(key, None)
-        if len(self.absences) >= NEGATIVE_ENTRIES_MAX:
-            self.absences.clear()
-        self.absences[key] = epoch
+        if len(self.negative_entries) >= NEGATIVE_ENTRIES_MAX:
+            self.negative_entries.clear()
+        self.negative_entries[key] = epoch
 
     def clear(self) -> None:
         """Remove all entries."""
         self._budget.clear()
-        self.absences.clear()
+        self.negative_entries.clear()

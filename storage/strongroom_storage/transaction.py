@@ -10,7 +10,7 @@ from strongroom_storage.crypto.frame import OVERHEAD_BYTES
 from strongroom_storage.deprecation import add_deprecated_aliases
 from strongroom_storage.entry import (
     BODY_OFFSET,
-    TENANT_PREFIX,
+    NAMESPACE_PREFIX,
     TRANSACTION_BYTES_MAX,
     VALUE_BYTES_MAX,
     encode_key,
@@ -30,7 +30,7 @@ T = TypeVar("T")
 # The limit for one call of `delete_tree`: a few milliseconds of work and half a megabyte of log.
 DELETE_TREE_KEYS_MAX: Final = 10_000
 
-_TENANT_KEY_PREFIX: Final = TENANT_PREFIX.encode()
+_NAMESPACE_KEY_PREFIX: Final = NAMESPACE_PREFIX.encode()
 
 
 class _TransactionState:
@@ -57,7 +57,7 @@ class Transaction:
 
     def __init__(self, barrier: "Barrier", prefix: str, state: _TransactionState | None = None) -> None:
         if state is None:
-            barrier.admit(prefix)
+            barrier.require_writable(prefix)
         self._barrier = barrier
         self._prefix = prefix
         self._state = state or _TransactionState()
@@ -70,14 +70,14 @@ class Transaction:
         return self
 
     def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+        self, exc_type: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         """Encrypt and queue the writes, or discard them if the block raised."""
         state = self._state
-        if state.has_tenant_keys and kind is None:
+        if state.has_tenant_keys and exc_type is None:
             self._run_tenant_write_hooks()
         state.is_open = False
-        if kind is not None:
+        if exc_type is not None:
             state.writes.clear()
         elif state.writes.values:
             state.write_future = self._barrier.submit(state.writes.values, state.decoded)
@@ -210,7 +210,7 @@ class Transaction:
         if state.size_bytes > TRANSACTION_BYTES_MAX:
             raise ValueTooLarge(f"the transaction is larger than {TRANSACTION_BYTES_MAX} bytes")
         state.writes.set(key, value)
-        if key.startswith(_TENANT_KEY_PREFIX):
+        if key.startswith(_NAMESPACE_KEY_PREFIX):
             state.has_tenant_keys = True
 
     def _create_seeker(self) -> Seek:

@@ -47,7 +47,7 @@ class StorageView:
     Paths are relative to the prefix. Every read raises BarrierSealed while the barrier is sealed.
     """
 
-    __slots__ = ("_absences", "_backend", "_barrier", "_cached", "prefix")
+    __slots__ = ("_backend", "_barrier", "_cached", "_negative_entries", "prefix")
 
     def __init__(self, barrier: "Barrier", prefix: str) -> None:
         if prefix and not prefix.endswith("/"):
@@ -56,7 +56,7 @@ class StorageView:
         self._barrier = barrier
         self._backend = barrier.backend
         self._cached = barrier.record_cache.entries
-        self._absences = barrier.record_cache.absences
+        self._negative_entries = barrier.record_cache.negative_entries
 
     def get(self, path: str) -> bytes | None:
         """Return the value at a path, or None. Raises FrameInvalid if the record cannot be decrypted."""
@@ -81,9 +81,11 @@ class StorageView:
         """
         full_path = self.prefix + path
         backend = self._backend
+        # An entry is (epoch of its last validation, record index, decoder, value). The backend's epoch changes
+        # whenever the store may have changed.
         entry = self._cached.get(full_path)
         if entry is None:
-            if self._absences.get(full_path) == backend.epoch:
+            if self._negative_entries.get(full_path) == backend.epoch:
                 return None
         elif entry[2] == decode:
             if entry[0] == backend.epoch:
@@ -105,7 +107,7 @@ class StorageView:
         key = encode_key(full_path)
         record = self._backend.get(key)
         if record is None:
-            self._barrier.record_cache.record_absence(full_path, self._backend.epoch)
+            self._barrier.record_cache.add_negative_entry(full_path, self._backend.epoch)
             return None
         value = decode(self._barrier.open(key, record))
         self._barrier.record_cache.store(

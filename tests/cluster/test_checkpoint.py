@@ -38,7 +38,7 @@ async def test_checkpoint_is_retried_after_a_full_disk(tmp_path: Path, store, mo
     monkeypatch.setattr(checkpoint, "_get_loop_time", lambda: clock[0])
     clock = [100.0]
     checkpointer = Checkpointer(tmp_path, backend, journal, machine, bytes_min=0)
-    checkpointer._due_bytes = 0
+    checkpointer._next_checkpoint_at_bytes = 0
     with monkeypatch.context() as patch:
         patch.setattr(LMDBSnapshot, "copy_to", copy_to_full_disk)
         checkpointer.after_apply(20)

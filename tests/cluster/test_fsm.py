@@ -49,7 +49,7 @@ def test_same_log_gives_the_same_store_on_every_backend(
         disk.close()
 
 
-def test_records_carry_the_index_of_their_change() -> None:
+def test_record_stores_the_log_index_of_its_last_write() -> None:
     machine = StateMachine(InmemBackend())
     machine.apply(1, 1, encode_write([(b"a", b"\x00one"), (b"b", b"\x00two")]))
     machine.apply(2, 1, encode_write([(b"b", b"\x00three")]))
@@ -57,7 +57,7 @@ def test_records_carry_the_index_of_their_change() -> None:
     assert machine.backend.get(b"b") == bytes(7) + b"\x02\x00three"
 
 
-def test_key_class_generation_is_incremented_once_per_command_that_modifies_the_class() -> None:
+def test_generation_counter_of_a_prefix_group_is_incremented_once_per_command_that_modifies_its_keys() -> None:
     machine = StateMachine(InmemBackend())
     machine.apply(1, 1, encode_write([(b"core/mounts/a", b"x"), (b"core/auth/b", b"x"), (b"core/mountsx", b"x")]))
     machine.apply(2, 1, encode_write([(b"core/auth/b", None), (b"sys/policy/acl/p", b"x")]))

@@ -280,7 +280,7 @@ async def test_write_is_not_admitted_on_a_standby_or_when_the_queue_is_full(monk
     assert await last == 2
 
 
-async def test_full_log_rejects_new_and_queued_writes() -> None:
+async def test_new_and_queued_writes_are_rejected_when_the_disk_is_full() -> None:
     log = SlowLog()
     commit = GroupCommit(log, FakeClock(1.0))
     outstanding = commit.submit([(b"1", b"v")])

@@ -54,7 +54,7 @@ async def ours(mounted, path, body):
 
 @pytest.mark.skipif(not BAO.exists(), reason="NO OPENBAO: the rules of roles were compared with nobody's")
 @pytest.mark.timeout(1500)
-async def test_random_requests_are_issued_or_rejected_as_by_openbao():
+async def test_random_certificate_requests_have_the_same_outcome_as_in_openbao():
     seed = int(os.environ.get("STRONGROOM_PKI_SEED", secrets.randbelow(10**6)))
     random, different = Random(seed), []
     clock = FakeClock(time.time())

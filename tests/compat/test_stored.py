@@ -92,7 +92,7 @@ async def test_leases_of_the_first_release_have_owners(old):
 
 
 @pytest.mark.integration
-def test_make_stored_script_still_runs_with_the_first_release(tmp_path):
+def test_script_that_records_the_storage_fixtures_still_runs_with_the_first_release(tmp_path):
     try:
         unpack(tmp_path)
     except ReleaseMissing as error:

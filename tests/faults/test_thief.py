@@ -23,7 +23,7 @@ from strongroom_cluster.record import KIND_COMMAND
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.tls.certificates import ClusterCA, issue_node_certificate
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
-from strongroom_node.ha.cluster import ECHO
+from strongroom_node.ha.cluster import ECHO_HEADER
 from strongroom_node.ha.cluster_ca import StoredCA
 from strongroom_node.ha.node_records import NodeRecord
 from strongroom_node.ha.root_key_distribution import ROOT_KEY_REQUEST
@@ -83,7 +83,7 @@ class StolenKeys:
     def announce_false_address(self, node: Node, name: str) -> None:
         """Report a new address to the active node in a member's name."""
         moved = NodeRecord(cluster_address=f"https://127.0.0.1:{free_port()}")
-        assert self._send_as_member(node, name, ECHO, msgpack.encode(moved))
+        assert self._send_as_member(node, name, ECHO_HEADER, msgpack.encode(moved))
 
     def _send_as_member(self, node: Node, name: str, header: dict[str, str], payload: bytes) -> bool:
         """Return whether a member responds, and check that the response has no payload."""

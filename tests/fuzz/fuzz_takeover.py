@@ -62,7 +62,7 @@ def decompress_record(original, data):
 
 
 def unseal(records):
-    store = SimpleNamespace(get=lambda key: SimpleNamespace(stored=records[key]) if key in records else None)
+    store = SimpleNamespace(get=lambda key: SimpleNamespace(raw_value=records[key]) if key in records else None)
     keys = unseal_source(store, None, lambda number, _threshold: "".join(STORAGE.shares[number - 1 : number]))
     assert (keys.combined_key, store.keyring.terms) == (STORAGE.unseal_key, {1: STORAGE.term_key})
     return keys

@@ -14,7 +14,7 @@ PARTS = 8
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("_part", range(PARTS))
-async def test_equivalent_spellings_of_a_request_do_not_bypass_access_control(_part):
+async def test_equivalent_forms_of_a_request_do_not_bypass_access_control(_part):
     """A failure names its seed, which `World.check` repeats."""
     start = random.randrange(1 << 40)
     async with running_checker() as node:

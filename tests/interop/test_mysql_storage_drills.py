@@ -13,7 +13,7 @@ DRILLS = ("kill-leader", "pause-leader", "cut-sessions", "restart-database", "wi
 
 
 @pytest.mark.parametrize("storage", ["mysql", "mariadb"])
-def test_no_write_is_lost_and_no_read_is_stale(tmp_path, monkeypatch, storage):
+def test_mysql_storage_loses_no_write_and_serves_no_stale_read_under_faults(tmp_path, monkeypatch, storage):
     monkeypatch.setenv("PYTHONPATH", str(PROJECT / "tests"))
     file = tmp_path / "figures.json"
     command = [sys.executable, "-m", "drills", f"--storage={storage}", "--times=1", f"--json={file}", *DRILLS]

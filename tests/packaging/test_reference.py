@@ -8,7 +8,7 @@ from docs.generator.api import API, build_api_page, list_apis
 from docs.generator.markdown import ManualInvalid
 from docs.generator.references import DOCS, build_pages
 from docs.generator.settings import format_parameters, format_settings
-from strongroom_node.agent.config.connections import _RETRY
+from strongroom_node.agent.config.connections import _RETRY_PARAMETERS
 from strongroom_node.agent.config.schema import RETRIES_DEFAULT
 from strongroom_node.audit.devices.registry import COMMON_OPTIONS, OPTIONS
 from strongroom_node.config import values
@@ -100,6 +100,6 @@ def test_documented_defaults_match_the_code() -> None:
         (_LOCKOUT_PARAMETERS["lockout_threshold"], f" {lockout.threshold} by default"),
         (_LOCKOUT_PARAMETERS["lockout_duration"], f" {lockout.duration / 60:g}m by default"),
         (_LOCKOUT_PARAMETERS["lockout_counter_reset"], f" {lockout.counter_reset / 60:g}m by default"),
-        (_RETRY["num_retries"], f" {RETRIES_DEFAULT} by default"),
+        (_RETRY_PARAMETERS["num_retries"], f" {RETRIES_DEFAULT} by default"),
     ]
     assert not [phrase for parameter, phrase in phrases if phrase not in parameter.description]

@@ -21,7 +21,7 @@ def project(tmp_path):
     ("version", "message"),
     [("v1.1.10", "not a version"), ("../1.1.10", "not a version"), ("1.0.0", "already"), ("1.1.1", "no section")],
 )
-def test_unsuitable_version_is_rejected(project, version, message):
+def test_malformed_or_released_version_or_one_without_a_changelog_section_is_rejected(project, version, message):
     assert message in find_obstacle(project, version)
 
 

@@ -43,5 +43,5 @@ def find_rejected_names():
 
 
 @pytest.mark.integration
-def test_source_binds_no_vague_or_retired_name():
+def test_source_defines_no_vague_or_banned_identifier():
     assert not find_rejected_names() - set(EXCEPTIONS.read_text().splitlines())

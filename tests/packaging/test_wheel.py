@@ -56,7 +56,7 @@ def test_wheel_holds_the_four_packages_and_nothing_else(wheel: zipfile.ZipFile) 
     assert len(roots) == len(PACKAGES) + 1
 
 
-def test_wheel_holds_code_types_and_licence_only(wheel: zipfile.ZipFile) -> None:
+def test_wheel_contains_only_code_type_markers_data_files_and_the_licence(wheel: zipfile.ZipFile) -> None:
     names = wheel.namelist()
     assert {f"{package}/py.typed" for package in PACKAGES} <= set(names)
     assert any(name.endswith(".dist-info/licenses/LICENSE") for name in names)

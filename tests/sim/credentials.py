@@ -107,10 +107,10 @@ class Fence:
     def view(self, prefix):
         return StorageView(self, prefix)
 
-    def admit(self, prefix):
+    def require_writable(self, prefix):
         if self._node.world.active is not self._node:
             raise NotActive("another node is active")
-        self._barrier.admit(prefix)
+        self._barrier.require_writable(prefix)
 
 
 class Node(TokenHarness):

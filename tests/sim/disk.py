@@ -239,8 +239,8 @@ class SimStages:
     def has(self, stage: bytes) -> bool:
         return stage in self._machine.disk.stages
 
-    def receive(self, stage: bytes) -> "StageWriter":
-        return StageWriter(self._machine, stage)
+    def receive(self, stage: bytes) -> "StagedSnapshotWriter":
+        return StagedSnapshotWriter(self._machine, stage)
 
     def open(self, stage: bytes) -> Reader:
         return Reader(0, 0, self._machine.disk.stages[stage])
@@ -250,7 +250,7 @@ class SimStages:
         disk.stages = {stage: image for stage, image in disk.stages.items() if stage in stages}
 
 
-class StageWriter:
+class StagedSnapshotWriter:
     """Writes a staged state. A crash discards an unfinished one, because a partial state is never read."""
 
     def __init__(self, machine: SimMachine, stage: bytes) -> None:

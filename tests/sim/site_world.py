@@ -20,7 +20,7 @@ from support.servers.server import free_port
 
 from strongroom_cluster import history
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.shipping.local_keys import is_shared_key
+from strongroom_cluster.shipping.local_keys import is_replicated_key
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.web import WebClient, WebRequestFailed, WebResponse
 from strongroom_node.sites import sender
@@ -65,7 +65,7 @@ class Site:
     def read_records(self):
         """Return the ciphertext of the shared records, without the index, which differs between sites."""
         records = self.node.store.backend.scan_records(b"\x01")(1 << 20)
-        return {key: bytes(record[FLAGS_OFFSET:]) for key, record in records if is_shared_key(key)}
+        return {key: bytes(record[FLAGS_OFFSET:]) for key, record in records if is_replicated_key(key)}
 
     async def start(self):
         node = self.node = RaftNode(self.folder, api_addr=self.address)

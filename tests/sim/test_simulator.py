@@ -66,7 +66,7 @@ def test_invariants_hold_when_a_disk_loses_synced_entries_or_is_replaced(fault: 
 
 
 @fix_set_order
-def test_invariants_hold_when_nodes_skip_the_raft_steps_around_a_sync() -> None:
+def test_invariants_hold_when_nodes_skip_raft_loop_iterations_before_and_after_an_fsync() -> None:
     acknowledged = 0
     for seed in range(20):
         world = World(seed, replace(plan_for(seed), skips_iterations=True))

@@ -463,7 +463,7 @@ class World:
         node.guard(lambda: handle(node.core))
 
     def _receive(self, core: RaftCore, source: str, message: wire.Message) -> None:
-        if isinstance(message, wire.SnapshotPart) and message.is_last:
+        if isinstance(message, wire.SnapshotChunk) and message.is_last:
             self.counts["snapshots"] += 1
         core.receive(source, message)
 

@@ -61,7 +61,7 @@ async def test_overlong_path_is_rejected(vault: Any) -> None:
             attempt("k" * 65536)
 
 
-async def test_get_checked_decodes_a_record_again_only_after_it_changes(vault: Any) -> None:
+async def test_get_cached_decodes_a_record_again_only_after_it_changes(vault: Any) -> None:
     view = vault.barrier.view("m/")
     decoded = []
 
@@ -82,7 +82,7 @@ async def test_get_checked_decodes_a_record_again_only_after_it_changes(vault: A
     assert view.get_cached("k", codec.unpack) is None
 
 
-async def test_put_checked_updates_the_cache_without_decoding(vault: Any) -> None:
+async def test_put_cached_updates_the_cache_without_decoding(vault: Any) -> None:
     view = vault.barrier.view("m/")
 
     def decode(packed: bytes) -> Any:
@@ -123,7 +123,7 @@ async def test_later_of_two_writes_with_the_same_index_wins(vault: Any) -> None:
     assert view.get_cached("k", int) == 3
 
 
-async def test_get_checked_does_not_return_an_object_cached_for_another_decoder(vault: Any) -> None:
+async def test_get_cached_does_not_return_an_object_cached_for_another_decoder(vault: Any) -> None:
     view = vault.barrier.view("m/")
     await put(view, "k", b"\x01")
     assert view.get_cached("k", bytes) == b"\x01"
@@ -152,7 +152,7 @@ async def test_sealing_clears_the_object_cache(vault: Any) -> None:
 @pytest.mark.integration
 @settings(max_examples=30)
 @given(st.lists(st.tuples(st.sampled_from("abcde"), st.none() | st.binary(max_size=2)), max_size=20))
-def test_get_checked_returns_the_same_value_as_get(create_vault: Any, steps: list[tuple[str, bytes | None]]) -> None:
+def test_get_cached_returns_the_same_value_as_get(create_vault: Any, steps: list[tuple[str, bytes | None]]) -> None:
     async def run() -> None:
         vault = await create_vault()
         vault.barrier.record_cache._budget.bytes_max = 4096

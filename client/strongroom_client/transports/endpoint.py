@@ -10,6 +10,7 @@ from strongroom_client.request import MERGE_PATCH, TOKEN_HEADER, Query, Request,
 from strongroom_client.settings import Settings, is_header_value, redact_address, split_address
 
 PORTS: Final = {"http": 80, "https": 443}
+"""The default port of each supported URL scheme."""
 
 
 class Target(NamedTuple):

@@ -1,4 +1,4 @@
-"""The format of a snapshot archive and its authentication. Pure.
+"""The format of a snapshot archive and its authentication. No I/O.
 
 `meta.json` describes the snapshot. `state.bin` is the state as `raft.snapshot` streams it, without the records specific
 to one cluster's log. `SHA256SUMS` holds the checksums of both. `SHA256SUMS.sealed` is a MAC of the checksums under a
@@ -29,7 +29,7 @@ SEALED_SUMS_FILE: Final = "SHA256SUMS.sealed"
 META_BYTES_MAX: Final = 1 << 20
 SUMS_BYTES_MAX: Final = 4 << 10
 
-_SEAL_VERSION: Final = b"\x01"
+_MAC_FORMAT_VERSION: Final = b"\x01"
 _SALT_BYTES: Final = 16
 _MAC_BYTES: Final = 32
 _HKDF_INFO: Final = b"strongroom snapshot sums 1"
@@ -162,9 +162,9 @@ class ChecksumAuthenticator:
         self._salt = random_bytes(_SALT_BYTES)
         self._key = _derive_mac_key(root_key, self._salt)
 
-    def seal(self, sums: bytes) -> bytes:
+    def sign(self, sums: bytes) -> bytes:
         """Return the content of `SHA256SUMS.sealed`."""
-        return _SEAL_VERSION + self._salt + hmac.digest(self._key, sums, "sha256")
+        return _MAC_FORMAT_VERSION + self._salt + hmac.digest(self._key, sums, "sha256")
 
     def __repr__(self) -> str:
         """Return a placeholder that hides the key."""
@@ -174,7 +174,7 @@ class ChecksumAuthenticator:
 def is_authenticated_by(root_key: bytes, sums: bytes, sealed_sums: bytes) -> bool:
     """Return whether the checksums were authenticated with this root key."""
     salt = sealed_sums[1 : 1 + _SALT_BYTES]
-    if sealed_sums[:1] != _SEAL_VERSION or len(sealed_sums) != 1 + _SALT_BYTES + _MAC_BYTES:
+    if sealed_sums[:1] != _MAC_FORMAT_VERSION or len(sealed_sums) != 1 + _SALT_BYTES + _MAC_BYTES:
         return False
     return hmac.compare_digest(
         hmac.digest(_derive_mac_key(root_key, salt), sums, "sha256"), sealed_sums[1 + _SALT_BYTES :]

@@ -1,4 +1,7 @@
-"""Validate an archive and stage its state for a restore, preserving the records of the current cluster."""
+"""Validate an archive and stage its state for a restore, preserving the cluster-local records.
+
+An *archive* is a saved snapshot file. A *draft* is the temporary store into which it is unpacked.
+"""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -50,8 +53,8 @@ class RestoreContext:
     `index` is a log index at which no record changed. The indexes of restored records are clamped to it, because later
     writes get the higher indexes, and caches and clients identify record versions by index. Records under
     `local_prefixes` belong to this cluster and are not taken from the archive. `overrides` maps paths to plaintext
-    values that replace the archive's, if the archive uses the current keys. `format` is the latest format that all
-    members can read.
+    values that replace the archive's, if the archive uses the current keys. `format` is the latest storage format
+    version that all members can read.
     """
 
     root_key: bytes = field(repr=False)

@@ -1,4 +1,4 @@
-"""Write an archive in two passes over a point-in-time view of the store, in constant memory, on any thread."""
+"""Write a snapshot archive in two passes over a point-in-time view of the store, in constant memory, on any thread."""
 
 import hashlib
 import zlib
@@ -44,7 +44,7 @@ class ArchiveWriter:
         authenticator: ChecksumAuthenticator,
     ) -> None:
         self._read_view = read_view
-        self._position = position
+        self._raft_position = position
         self._members = members
         self._origin = origin
         self._authenticator = authenticator
@@ -111,11 +111,11 @@ class ArchiveWriter:
     def _iter_tar_chunks(self) -> Iterator[bytes]:
         """Yield the uncompressed tar in chunks."""
         origin = self._origin
-        meta = layout.encode_meta(origin, self._members, self._position, self.state_bytes, self._counts)
+        meta = layout.encode_meta(origin, self._members, self._raft_position, self.state_bytes, self._counts)
         yield from self._encode_file(layout.META_FILE, meta)
         digest = hashlib.sha256()
         yield tar.build_header(layout.STATE_FILE, self.state_bytes, origin.created_seconds)
-        for chunk in stream_snapshot(self._iter_records(), *self._position):
+        for chunk in stream_snapshot(self._iter_records(), *self._raft_position):
             digest.update(chunk)
             yield chunk
         yield tar.build_padding(self.state_bytes)
@@ -123,7 +123,7 @@ class ArchiveWriter:
             {layout.META_FILE: hashlib.sha256(meta).hexdigest(), layout.STATE_FILE: digest.hexdigest()}
         )
         yield from self._encode_file(layout.SUMS_FILE, sums)
-        yield from self._encode_file(layout.SEALED_SUMS_FILE, self._authenticator.seal(sums))
+        yield from self._encode_file(layout.SEALED_SUMS_FILE, self._authenticator.sign(sums))
         yield tar.END_MARKER
 
     def _encode_file(self, name: str, content: bytes) -> Iterator[bytes]:

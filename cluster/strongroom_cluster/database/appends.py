@@ -1,4 +1,4 @@
-"""Append the active node's proposals. One statement is in flight at a time; later proposals form the next batch."""
+"""Append the active node's proposals. One SQL statement runs at a time; new proposals form the next batch."""
 
 import asyncio
 import time
@@ -30,7 +30,7 @@ class _Proposal(NamedTuple):
 class AppendQueue:
     """The proposal queue: `add` enqueues, and `run` appends while this node leads.
 
-    `load_snapshot` replaces the local copy with the latest snapshot.
+    `load_snapshot` replaces the local copy (this node's replica of the state) with the latest snapshot.
     """
 
     def __init__(
@@ -55,7 +55,7 @@ class AppendQueue:
         """The latency from sending commands to their acknowledgment."""
 
     @property
-    def is_busy(self) -> bool:
+    def has_append_in_flight(self) -> bool:
         """Return whether an append is in flight, which other nodes may see before this node applies it."""
         return bool(self._in_flight)
 

@@ -34,34 +34,39 @@ def is_snapshot_due(log_bytes: int, store_bytes: int, log_bytes_min: int) -> boo
 
 
 class LogCompactor:
-    """The compaction task, which runs while this node leads. `get_term` returns 0 once leadership is lost."""
+    """The compaction task, which runs while this node leads. `get_term` returns 0 once leadership is lost.
+
+    The log and its snapshots are in the shared database. `local_copy` is this node's replica of the applied state.
+    """
 
     def __init__(
         self,
         database: DatabaseConnector,
-        copy: LocalCopy,
+        local_copy: LocalCopy,
         snapshots: DatabaseSnapshots,
         get_term: Callable[[], int],
         log_bytes_min: int = LOG_BYTES_MIN,
         trailing_entries: int = TRAILING_ENTRIES,
     ) -> None:
-        self.get_history_retention_bytes: Callable[[], int] = int
+        self.get_history_retention_bytes: Callable[[], int] = lambda: 0
         """Returns how many bytes of the log must be retained for `LogHistory`."""
         self._database = database
-        self._copy = copy
+        self._local_copy = local_copy
         self._snapshots = snapshots
         self._get_term = get_term
         self._log_bytes_min = log_bytes_min
         self._trailing_entries = trailing_entries
         self._session: DatabaseSession | None = None
-        self._snapshot_applied_bytes: int | None = None  # the copy's `applied_bytes` at the latest snapshot
+        self._snapshot_applied_bytes: int | None = None  # the local copy's `applied_bytes` at the latest snapshot
         self._wakeup = asyncio.Event()
         self._is_stopping = False
 
     @property
     def log_bytes(self) -> int:
         """Return the size of the entries since the latest snapshot, or 0 if unknown."""
-        return 0 if self._snapshot_applied_bytes is None else self._copy.applied_bytes - self._snapshot_applied_bytes
+        return (
+            0 if self._snapshot_applied_bytes is None else self._local_copy.applied_bytes - self._snapshot_applied_bytes
+        )
 
     async def run(self) -> None:
         """Check periodically whether to compact, until `stop` is called or leadership is lost."""
@@ -92,13 +97,13 @@ class LogCompactor:
             self._session = await self._database.open()
         session = self._session
         if self._snapshot_applied_bytes is None:
-            latest_snapshot, applied_bytes = await session.find_latest_snapshot(), self._copy.applied_bytes
+            latest_snapshot, applied_bytes = await session.find_latest_snapshot(), self._local_copy.applied_bytes
             size = await session.measure_log_bytes(0 if latest_snapshot is None else latest_snapshot.log_index)
             self._snapshot_applied_bytes = applied_bytes - size
-        if not is_snapshot_due(self.log_bytes, self._copy.backend.size_bytes(), self._log_bytes_min):
+        if not is_snapshot_due(self.log_bytes, self._local_copy.backend.size_bytes(), self._log_bytes_min):
             return
-        position, applied_bytes = self._copy.position, self._copy.applied_bytes
-        read_view = self._copy.backend.open_read_view()
+        position, applied_bytes = self._local_copy.position, self._local_copy.applied_bytes
+        read_view = self._local_copy.backend.open_read_view()
         try:
             snapshot = await self._snapshots.upload(session, read_view.items(), position.index, position.term)
         finally:

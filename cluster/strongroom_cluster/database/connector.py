@@ -121,7 +121,7 @@ class DatabaseConnector:
             session.terminate()
 
     async def upgrade_format(self, term: int, node_ids: Collection[str]) -> None:
-        """Raise the cluster's format to this version's if all `node_ids` are connected and all nodes support it.
+        """Upgrade to the latest storage format if all `node_ids` are connected and all nodes support that format.
 
         `term` is this leader's term. Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
@@ -135,13 +135,13 @@ class DatabaseConnector:
         finally:
             session.terminate()
 
-    def record_format(self, number: int) -> None:
-        """Record the format that a query returned. Raises LocalCopyDiverged if this version cannot read it."""
-        if number > LATEST_FORMAT:
+    def record_format(self, format_version: int) -> None:
+        """Record the database's storage format version. Raises LocalCopyDiverged if this release cannot read it."""
+        if format_version > LATEST_FORMAT:
             raise LocalCopyDiverged(
-                f"the database has format {number}; this version supports {LATEST_FORMAT}: use a newer version"
+                f"the database has format {format_version}; this version supports {LATEST_FORMAT}: use a newer version"
             )
-        self.format = max(self.format, number)
+        self.format = max(self.format, format_version)
 
     async def claim_node_id(self, address: str) -> None:
         """Verify that no other node is connected with this node's ID. `address` is this node's cluster address.
@@ -166,12 +166,12 @@ class DatabaseConnector:
     async def _verify_session(self, session: DatabaseSession) -> None:
         """Compare the database with this node's copy. Raises LocalCopyDiverged."""
         copy_position = self._get_position()
-        extent = await session.register(copy_position.index, LATEST_FORMAT)
-        self.record_format(extent.format)
-        if reason := describe_divergence(copy_position, extent, str(self._directory)):
+        log_state = await session.register(copy_position.index, LATEST_FORMAT)
+        self.record_format(log_state.format)
+        if reason := describe_divergence(copy_position, log_state, str(self._directory)):
             raise LocalCopyDiverged(reason)
-        self.history_id = extent.history_id
-        self.is_position_verified = not copy_position.index or extent.term is not None
+        self.history_id = log_state.history_id
+        self.is_position_verified = not copy_position.index or log_state.term is not None
         for risk in session.durability_risks:
             if risk not in self._logged_risks:
                 self._logged_risks.add(risk)

@@ -1,4 +1,4 @@
-"""Decide whether leadership is available, and whether a local copy matches the database's log. Pure."""
+"""Decide whether leadership is available, and whether a local copy matches the database's log. No I/O."""
 
 from dataclasses import dataclass, replace
 from typing import Final

@@ -64,7 +64,7 @@ class DatabaseFollower:
 
         Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
-        session = await self._open()
+        session = await self._get_or_open_session()
         leader_row = await session.read_leader_row(verify_primary=verify_primary)
         self._database.record_format(leader_row.format)
         return leader_row
@@ -76,7 +76,7 @@ class DatabaseFollower:
         """
         target_index = 0
         while True:
-            session = await self._open()
+            session = await self._get_or_open_session()
             leader_row, entries = await session.fetch_entries(self._copy.machine.applied_index)
             self._database.record_format(leader_row.format)
             target_index = target_index or leader_row.last_index
@@ -93,8 +93,8 @@ class DatabaseFollower:
             if self._copy.machine.applied_index >= target_index:  # a moving target might never be reached
                 return leader_row
 
-    async def _open(self) -> DatabaseSession:
-        await self._database.not_isolated.wait()
+    async def _get_or_open_session(self) -> DatabaseSession:
+        await self._database.not_isolated.wait()  # blocks while a failover drill simulates a partition
         if self._session is None or not self._session.is_open:
             self._session = await self._database.open()
             self._is_copy_log_prefix = self._database.is_position_verified

@@ -42,7 +42,7 @@ class LeaderLease:
 
     @property
     def batch_bytes_max(self) -> int:
-        """Return the total size of the entries that fit in one append."""
+        """Return the maximum total size of the entries of one append, in bytes."""
         return BATCH_BYTES_MAX if self._session is None else self._session.batch_bytes_max
 
     @property
@@ -122,7 +122,7 @@ class LeaderLease:
 
     async def _open(self) -> DatabaseSession:
         """Return the current term's session, reconnecting if needed. Raises ProposalTimedOut if that fails."""
-        await self._database.not_isolated.wait()
+        await self._database.not_isolated.wait()  # blocks while a failover drill isolates this node
         session = self._session
         if session is not None and session.is_open:
             return session
@@ -154,7 +154,7 @@ class LeaderLease:
                     self._session.terminate()
                 self._session = session = await self._database.open()
                 if self.term:
-                    if term := await session.raise_term(self.term):
+                    if term := await session.advance_term(self.term):
                         self.term = term
                     else:
                         self._lose_leadership("another node has taken over")

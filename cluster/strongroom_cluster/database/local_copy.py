@@ -27,13 +27,14 @@ COMMAND_PREFIX: Final = bytes([KIND_COMMAND])
 
 def open_backend(directory: StoreDirectory) -> LMDBBackend:
     """Open the local copy, discarding it first if the machine has rebooted since an unclean shutdown."""
-    marker = directory.read_marker()
-    if directory.live.exists() and (marker is None or not marker.is_store_intact(read_boot_id())):
+    marker = directory.read_marker()  # records the boot ID and whether the last shutdown was clean
+    lmdb_path = directory.live
+    if lmdb_path.exists() and (marker is None or not marker.is_store_intact(read_boot_id())):
         _log.warning("local copy discarded after an unclean reboot; reloading it from the database")
-        shutil.rmtree(directory.live, ignore_errors=True)
-    directory.live.mkdir(mode=0o700, exist_ok=True)
+        shutil.rmtree(lmdb_path, ignore_errors=True)
+    lmdb_path.mkdir(mode=0o700, exist_ok=True)
     directory.write_state_marker(is_clean=False)
-    return LMDBBackend(directory.live)
+    return LMDBBackend(lmdb_path)
 
 
 class LocalCopy:

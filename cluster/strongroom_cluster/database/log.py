@@ -71,7 +71,10 @@ class DatabaseLog(NotifyingLog):
         """The leader's ID, as known to this node."""
         self.leader_address = ""
         self.term_if_leader_tags_writes = 0
-        """The known leader's term, or 0. A standby needs it to recognize its forwarded writes in the log."""
+        """The known leader's term, or 0.
+
+        The leader tags forwarded writes with their request IDs, so that a standby can find them in the log.
+        """
         self.addresses: Mapping[str, str] = {}
         """The members and their addresses. The node layer sets them, because only it can decrypt the store."""
         self.peer_addresses: Collection[str] = ()
@@ -122,7 +125,7 @@ class DatabaseLog(NotifyingLog):
     @property
     def is_behind(self) -> bool:
         """Return whether other nodes may see entries that this active node has not applied yet."""
-        return self._appends.is_busy
+        return self._appends.has_append_in_flight
 
     @property
     def append_latency_seconds(self) -> ObservationRing:

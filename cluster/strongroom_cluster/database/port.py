@@ -105,7 +105,7 @@ class DatabaseSession(Protocol):
         """
 
     async def claim_node_id(self) -> str | None:
-        """Check whether another process is connected with this node's ID.
+        """Claim this node's ID, unless another process is connected with it.
 
         Return that process's host, "" if its host is unknown, or None if there is no such process.
         """
@@ -119,17 +119,17 @@ class DatabaseSession(Protocol):
         """Read the leader row. With `verify_primary`, also check as far as possible that the server is the primary."""
 
     async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
-        """Read the leader row from a verified primary, and the next entries above index `after`. They are durable."""
+        """Read the leader row from a verified primary, and the next durable entries above index `after`."""
 
     # Leading
 
     async def take_leadership(self, term: int, address: str) -> int:
         """Start a term that belongs to this session, if no other node holds the leader's lease.
 
-        Return the new term, or 0 if none was started. Like `raise_term`, this method waits for an append in flight.
+        Return the new term, or 0 if none was started. Like `advance_term`, it waits for an append in flight.
         """
 
-    async def raise_term(self, term: int) -> int:
+    async def advance_term(self, term: int) -> int:
         """Continue this node's leadership in a new term that belongs to this session. Return that term, or 0."""
 
     async def renew(self, term: int) -> bool:

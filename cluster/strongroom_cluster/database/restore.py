@@ -47,13 +47,13 @@ class DatabaseRestorer:
         Raises ProposalRejected if nothing was changed, or ProposalOutcomeUnknown.
         """
         self._is_aborted = False
-        write_restore_metadata(draft.finished_directory, self._backend, 0, 0)
+        write_restore_metadata(draft.finished_directory, self._backend, index=0, term=0)
         store = LMDBBackend(draft.finished_directory)
         try:
             read_view = store.open_read_view()
             session = await self._database.open()
             try:
-                snapshot = await self._snapshots.upload(session, read_view.items(), 0, 0)
+                snapshot = await self._snapshots.upload(session, read_view.items(), index=0, term=0)
             finally:
                 session.terminate()
                 read_view.close()

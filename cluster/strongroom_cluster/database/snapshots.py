@@ -118,6 +118,7 @@ class DatabaseSnapshots:
             if not parser.is_complete:
                 raise SnapshotInvalid(f"the snapshot at index {snapshot.log_index} in the database is truncated")
             applied = _APPLIED_POSITION.pack(snapshot.log_index, snapshot.term)
+            # The history ID identifies the database that this store is a copy of.
             temporary_store.apply([(APPLIED_KEY, applied), (HISTORY_KEY, self._database.history_id.encode())])
             await self._run_in_executor(temporary_store.sync)
         finally:

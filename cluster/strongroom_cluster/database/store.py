@@ -73,12 +73,14 @@ class DatabaseStore:
         self.backend = files.backend
         self.log = log
         self.group_commit = GroupCommit(log, describe_disk_shortage=lambda: "the database has no space left")
-        self.barrier = Barrier(files.backend, self.group_commit, clock, lambda number: number <= database.format)
+        self.barrier = Barrier(
+            files.backend, self.group_commit, clock, lambda format_version: format_version <= database.format
+        )
         self.peer_connections = PeerConnections(
             settings.host, settings.port, None, handle_forwarded, lambda _node: True, log
         )
         self.on_replaced = copy.on_replaced
-        self.traces = copy.machine.traces
+        self.traces = copy.machine.traces  # track the log entries of the requests that this node has forwarded
         self._reader = DatabaseReader(database)
         self.history = LogHistory(copy.machine, self._reader)
         self._files = files

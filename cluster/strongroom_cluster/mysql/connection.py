@@ -18,7 +18,7 @@ from strongroom_cluster.database.port import (
 from strongroom_cluster.mysql.address import MySQLAddress
 from strongroom_cluster.mysql.schema import quote_text
 from strongroom_cluster.mysql.server import VARIABLES, ServerProfile, assess_server, is_off
-from strongroom_cluster.stalls.timer import SteppedTimer
+from strongroom_cluster.stalls.timer import StallTolerantTimer
 from strongroom_storage.mysql_driver import NO_TLS, UNSUPPORTED_PLUGIN, TLSEnforcingConnection
 
 TRANSFER_BYTES_PER_SECOND_MIN: Final = 2 << 20
@@ -30,13 +30,13 @@ PROFILE_CACHE_TTL_SECONDS: Final = 5.0
 # The settings that our guarantees and statements depend on, overriding the server's defaults. The lock timeouts exceed
 # the client's timeouts, so they only abort statements whose connection is already closed. Only MariaDB executes the
 # first SQL comment, and only MySQL the second.
-_SETTINGS: Final = (
+_SET_SESSION_VARIABLES: Final = (
     "SET NAMES utf8mb4, SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', sql_safe_updates = 0,"
     " autocommit = 1, completion_type = 'NO_CHAIN',"
     " sql_big_selects = 1, sql_select_limit = 1000000, innodb_lock_wait_timeout = 10, lock_wait_timeout = 30,"
     " wait_timeout = 3600 /*M! , max_statement_time = 0 */ /*!80000 , max_execution_time = 0 */"
 )
-_ISOLATION: Final = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"
+_SET_ISOLATION_LEVEL: Final = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"
 _SHOW_VARIABLES: Final = f"SHOW VARIABLES WHERE Variable_name IN ({', '.join(map(quote_text, VARIABLES))})"
 _QUIT: Final = b"\x01\x00\x00\x00\x01"  # COM_QUIT; without it, the server logs an aborted connection
 
@@ -89,6 +89,7 @@ class MySQLConnection:
     """One connection in autocommit mode, used by one task at a time. It is closed after DatabaseUnreachable."""
 
     profile: ServerProfile
+    """The server's properties, such as whether it is read-only, as derived from its system variables."""
 
     def __init__(self, driver: _Driver, server: str) -> None:
         self.server = server
@@ -116,7 +117,7 @@ class MySQLConnection:
         A statement that times out is not killed, and may still commit; only its connection is closed.
         """
         self._is_idle = False
-        timer = SteppedTimer(timeout_seconds, self.terminate)
+        timer = StallTolerantTimer(timeout_seconds, self.terminate)
         try:
             return int(await self._driver.query(statement))
         except Error as error:
@@ -166,8 +167,8 @@ async def connect(address: MySQLAddress) -> MySQLConnection:
     """Connect to a server, which must accept writes. Raises DatabaseUnreachable or DatabaseRejected."""
     connection = await _log_in(address)
     try:
-        await connection.execute(_SETTINGS)
-        await connection.execute(_ISOLATION)
+        await connection.execute(_SET_SESSION_VARIABLES)
+        await connection.execute(_SET_ISOLATION_LEVEL)
         await connection.refresh_profile()
     except BaseException:
         connection.terminate()
@@ -185,7 +186,7 @@ async def _log_in(address: MySQLAddress) -> MySQLConnection:
         ssl=address.tls,
         charset="utf8mb4",
         client_flag=CLIENT.FOUND_ROWS,  # fencing needs the count of matched rows, not of changed rows
-        autocommit=None,  # `_SETTINGS` sets it
+        autocommit=None,  # `_SET_SESSION_VARIABLES` sets it
         program_name="strongroom",
     )
     driver.client_flag &= ~CLIENT.MULTI_STATEMENTS

@@ -24,16 +24,16 @@ IDLE_TIMEOUT_SECONDS: Final = 10
 class NodeRegistration:
     """The values with which a node registers in the nodes table and takes its lock."""
 
-    node: str
+    node_id_hash: str
     """The node's primary key in that table: the hash of its ID, as an SQL literal."""
-    format: int
+    log_format: int
     """The latest log format version that the node can read."""
     locks: LockNames
 
     def build_upsert(self, tables: Tables) -> str:
         """Build an upsert of the node's row. It increments a counter, so that the statement is never a no-op."""
         return (
-            f"INSERT INTO {tables.nodes} VALUES ({self.node}, {self.format}, '', 0)"
+            f"INSERT INTO {tables.nodes} VALUES ({self.node_id_hash}, {self.log_format}, '', 0)"
             " ON DUPLICATE KEY UPDATE commits = commits + 1"
         )
 
@@ -52,7 +52,7 @@ class NodeLock:
         self._is_held = False
         self._keepalive_task: asyncio.Task[None] | None = None
 
-    async def claim(self, registration: NodeRegistration) -> bool:
+    async def try_acquire(self, registration: NodeRegistration) -> bool:
         """Take the lock and hold it until `close`. Return False if another process has it.
 
         Raises DatabaseUnreachable or DatabaseRejected.
@@ -69,15 +69,14 @@ class NodeLock:
             self._disconnect()
             connection = self._connection = await connect(self._address)
             await connection.execute(f"SET SESSION wait_timeout = {IDLE_TIMEOUT_SECONDS}")
+        lock_name = registration.locks.build_node_lock_name(registration.node_id_hash)
         if self._is_held:
             connection.require_writable((await connection.query("SELECT @@global.read_only"))[0][0])
-        elif (
-            await connection.query(f"SELECT GET_LOCK({registration.locks.build_node_lock_name(registration.node)}, 0)")
-        )[0][0]:
+        elif (await connection.query(f"SELECT GET_LOCK({lock_name}, 0)"))[0][0]:
             await connection.execute(registration.build_upsert(self._tables))
             await connection.execute(
-                f"UPDATE {self._tables.nodes} SET format = {registration.format},"
-                f" host = SUBSTRING_INDEX(USER(), '@', -1) WHERE node = {registration.node}"
+                f"UPDATE {self._tables.nodes} SET format = {registration.log_format},"
+                f" host = SUBSTRING_INDEX(USER(), '@', -1) WHERE node = {registration.node_id_hash}"
             )
             self._is_held = True
         return self._is_held

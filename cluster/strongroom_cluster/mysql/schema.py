@@ -22,6 +22,7 @@ PREFIX_LENGTH_MAX: Final = NAME_LENGTH_MAX - len("_states")
 _LEADER_TABLE_SUFFIX: Final = "lead"
 """The name suffix of the table whose single row identifies the leader."""
 
+# By table name suffix. `states` has one row for each snapshot, and `state` holds the parts of the snapshots' data.
 _COLUMNS: Final = {
     "log": "log_index bigint PRIMARY KEY, term bigint NOT NULL, size int NOT NULL, data longblob NOT NULL",
     "states": "id bigint PRIMARY KEY, log_index bigint NOT NULL, term bigint NOT NULL, parts int NOT NULL",

@@ -38,7 +38,7 @@ An idle leader renews one second after its last append, so renewals are at most 
 # Rows deleted per statement. The binary log gets a copy of each row, and deleting snapshot parts blocks appends.
 _DELETE_ENTRIES_MAX: Final = 100
 _DELETE_PARTS_MAX: Final = 4
-_MAINTENANCE_TIMEOUT_SECONDS: Final = 30.0  # for compaction, which scans the log and keeps no request waiting
+_MAINTENANCE_TIMEOUT_SECONDS: Final = 30.0  # for compaction, which scans the log but blocks no request
 
 _TERM_ATTEMPTS_MAX: Final = 3  # another node may choose the same random term
 
@@ -105,7 +105,11 @@ class MySQLSession:
             raise DatabaseUnsupported(f"table {name} has ENGINE = {engine}, and only InnoDB can fence a former leader")
 
     async def register(self, index: int, node_format: int) -> LogExtent:
-        """Read the log's extent, derive the lock names, and verify that the session can commit."""
+        """Derive the lock names, verify that the session can commit, and return the state of the log.
+
+        The result holds the log's random ID (`history_id`), its last index, the term of entry `index`, and the
+        cluster's format version.
+        """
         tables = self._tables
         history_id, last_index, term, cluster_format = await self._read_from_leader_row(
             f"history, {self._last_index_sql}, COALESCE((SELECT term FROM {tables.log} WHERE log_index = {index}),"
@@ -120,15 +124,17 @@ class MySQLSession:
 
     async def claim_node_id(self) -> str | None:
         """Take the node's lock, or return the host of the process that has it."""
-        if await self._node_lock.claim(self._registration):
+        if await self._node_lock.try_acquire(self._registration):
             return None
-        rows = await self._query(f"SELECT host FROM {self._tables.nodes} WHERE node = {self._registration.node}")
+        rows = await self._query(
+            f"SELECT host FROM {self._tables.nodes} WHERE node = {self._registration.node_id_hash}"
+        )
         return rows[0][0] if rows else ""
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
-        """Raise the cluster's format version to `number` if all `node_ids` run and every running node supports it.
+        """Raise the cluster's format version to `number` if every running node supports it.
 
-        A node counts as running while it holds its lock.
+        All of `node_ids` must be running. A node counts as running while it holds its lock.
         """
         is_running = f"IS_USED_LOCK({self._registration.locks.build_node_lock_name('node')}) IS NOT NULL"
         rows = await self._query(f"SELECT node, format FROM {self._tables.nodes} WHERE {is_running}")
@@ -208,7 +214,7 @@ class MySQLSession:
             f" OR ABS({_LEASE_AGE}) > {int(LEASE_SECONDS * _MICROSECONDS_PER_SECOND)})",
         )
 
-    async def raise_term(self, term: int) -> int:
+    async def advance_term(self, term: int) -> int:
         """Continue this node's leadership in a new term."""
         return await self._start_term(term)
 

@@ -190,7 +190,7 @@ class PeerConnections:
         return True
 
     def set_isolated(self, *, is_isolated: bool) -> None:
-        """Start or stop ignoring the other nodes, for a drill.
+        """Start or stop ignoring the other nodes, to simulate a network partition in a failover drill.
 
         Connections stay open, so peers notice only through their timeouts, as with a frozen host. Raft messages are
         dropped; forwarded requests and their responses are delayed until the isolation ends.

@@ -15,7 +15,7 @@ from strongroom_cluster.database.port import (
     DatabaseUnsupported,
 )
 from strongroom_cluster.postgresql.address import DatabaseAddress
-from strongroom_cluster.stalls.timer import SteppedTimer
+from strongroom_cluster.stalls.timer import StallTolerantTimer
 
 # The settings that our guarantees depend on, overriding server and role defaults. Keepalives close the session of a
 # node that has vanished. A setting that the server does not know is skipped.
@@ -80,7 +80,7 @@ class PostgresqlConnection:
         A query is never canceled, because the server would then report a commit that its standby may not have. The
         connection is terminated instead. For the same reason, a response with a warning raises DatabaseUnreachable.
         """
-        timer = SteppedTimer(timeout_seconds, self.terminate)
+        timer = StallTolerantTimer(timeout_seconds, self.terminate)
         try:
             rows: list[asyncpg.Record] = await self._connection.fetch(query, *arguments)
         except asyncpg.PostgresError as error:

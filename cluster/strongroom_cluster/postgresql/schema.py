@@ -1,7 +1,8 @@
 """The tables of the PostgreSQL storage, and every SQL statement that uses them.
 
 `lead` has one row, which names the leader (`holder`). `log` holds the log entries. `states` lists the snapshots, and
-`state` holds their data in chunks (`part`).
+`state` holds their data in chunks (`part`). In `lead`, `history` is the UUID of the log, `backend` is the process ID of
+the leader's session, and `started` is the start time of that session.
 
 Sessions run with `search_path = pg_catalog, pg_temp`, so that no other user's function or operator can shadow a
 built-in one. Tables are therefore named with their schema.
@@ -66,7 +67,7 @@ class Statements:
     append: str
     renew: str
     release: str
-    raise_term: str
+    advance_term: str
     find_entry: str
     measure_log_bytes: str
     find_latest_snapshot: str
@@ -96,9 +97,9 @@ _LEADER_ROW: Final = (
 )
 _ENTRIES: Final = (
     "e.index, e.term AS entry_term, e.data FROM {lead} AS l"
-    " LEFT JOIN (SELECT *, sum(octet_length(data)) OVER (ORDER BY index) - octet_length(data) AS before"
+    " LEFT JOIN (SELECT *, sum(octet_length(data)) OVER (ORDER BY index) - octet_length(data) AS byte_offset"
     f" FROM (SELECT * FROM {{log}} WHERE index > $1 ORDER BY index LIMIT {FETCH_ENTRIES_MAX}) AS f) AS e"
-    f" ON e.before < {FETCH_BYTES_MAX} ORDER BY e.index"
+    f" ON e.byte_offset < {FETCH_BYTES_MAX} ORDER BY e.index"
 )
 _ASSIGN_TO_THIS_SESSION: Final = (
     "renewed = clock_timestamp(), backend = pg_backend_pid(),"
@@ -160,12 +161,12 @@ _TEMPLATES: Final = Statements(
         " OR abs(extract(epoch FROM clock_timestamp() - renewed)) > $4) RETURNING term"
     ),
     append=(
-        "WITH held AS (UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING 1)"
-        " INSERT INTO {log} SELECT i, $1, d FROM unnest($2::bigint[], $3::bytea[]) AS e(i, d), held RETURNING index"
+        "WITH renewal AS (UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING 1)"
+        " INSERT INTO {log} SELECT i, $1, d FROM unnest($2::bigint[], $3::bytea[]) AS e(i, d), renewal RETURNING index"
     ),
     renew="UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING term",
     release="UPDATE {lead} SET holder = '', address = '', backend = 0 WHERE term = $1 RETURNING term",
-    raise_term=f"UPDATE {{lead}} SET term = {_NEXT_TERM}, {_ASSIGN_TO_THIS_SESSION} WHERE term = $1 RETURNING term",
+    advance_term=f"UPDATE {{lead}} SET term = {_NEXT_TERM}, {_ASSIGN_TO_THIS_SESSION} WHERE term = $1 RETURNING term",
     find_entry=(
         "SELECT (SELECT term FROM {log} WHERE index = $1) AS term,"
         " EXISTS (SELECT FROM {states} WHERE index >= $1) AS is_covered_by_snapshot"
@@ -177,27 +178,28 @@ _TEMPLATES: Final = Statements(
     # This updates the leader row, as an append does. The next leader therefore waits for it, and never deletes the
     # parts of a snapshot that is about to be committed.
     commit_snapshot=(
-        "WITH held AS (UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING 1)"
-        " INSERT INTO {states} SELECT $2, $3, $4, $5::int FROM held"
+        "WITH renewal AS (UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING 1)"
+        " INSERT INTO {states} SELECT $2, $3, $4, $5::int FROM renewal"
         " WHERE (SELECT count(*) FROM {state} WHERE id = $2) = $5::int RETURNING id"
     ),
     find_compactable_index=(
         "SELECT coalesce(max(index), 0) FROM"
-        " (SELECT index, sum(octet_length(data)) OVER (ORDER BY index DESC) AS since FROM {log}) AS l WHERE since > $1"
+        " (SELECT index, sum(octet_length(data)) OVER (ORDER BY index DESC) AS tail_bytes FROM {log}) AS l"
+        " WHERE tail_bytes > $1"
     ),
     delete_entries=(
-        "WITH gone AS (DELETE FROM {log} WHERE EXISTS (" + _TERM_IS_CURRENT + ") AND index IN"
+        "WITH deleted AS (DELETE FROM {log} WHERE EXISTS (" + _TERM_IS_CURRENT + ") AND index IN"
         " (SELECT index FROM {log} WHERE index <= $2 ORDER BY index LIMIT $3) RETURNING 1)"
-        " SELECT count(*) FROM gone HAVING count(*) > 0"
+        " SELECT count(*) FROM deleted HAVING count(*) > 0"
     ),
     delete_old_snapshots=(
         "DELETE FROM {states} WHERE EXISTS (" + _TERM_IS_CURRENT + ") AND index < (SELECT max(index) FROM {states})"
     ),
     delete_orphaned_parts=(
-        "WITH gone AS (DELETE FROM {state} WHERE EXISTS (" + _TERM_IS_CURRENT + ") AND (id, part) IN"
+        "WITH deleted AS (DELETE FROM {state} WHERE EXISTS (" + _TERM_IS_CURRENT + ") AND (id, part) IN"
         " (SELECT id, part FROM {state} WHERE id NOT IN (SELECT id FROM {states}) AND id <> ALL ($3::bigint[])"
         " LIMIT $2) RETURNING 1)"
-        " SELECT count(*) FROM gone HAVING count(*) > 0"
+        " SELECT count(*) FROM deleted HAVING count(*) > 0"
     ),
 )
 

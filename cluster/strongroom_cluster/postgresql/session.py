@@ -74,24 +74,24 @@ class PostgresqlSession:
         self._sql = context.statements = build_statements(context.table, rows[0][0])
 
     async def register(self, index: int, node_format: int) -> LogExtent:
-        """Take the advisory locks that name this node and its format, and verify that the session can commit."""
+        """Publish this node's ID and data format version as advisory locks, and verify that the session can commit."""
         rows = await self._query(self._sql.register, index, self._node_id, self._context.process_id, node_format)
         if not rows:
             raise DatabaseRejected(
                 f"the row of {self._context.table}_lead is missing: restore all tables from one backup"
             )
         row = rows[0]
-        if row["standbys"]:
+        if row["standbys"]:  # the server's synchronous_standby_names setting
             await self._run_verifying_query(self._sql.verify_primary)
         return LogExtent(row["history"], row["last_index"], row["term"], row["format"])
 
     async def claim_node_id(self) -> str | None:
-        """Look for the advisory lock of another process with this node's ID."""
+        """Return the host of another process that holds an advisory lock for this node's ID, or None."""
         duplicates = await self._query(self._sql.find_duplicates, self._context.process_id, self._node_id)
         return (duplicates[0]["host"] or "") if duplicates else None
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
-        """Raise the format to `number` if the advisory locks show that all nodes support that format."""
+        """Upgrade the data format to version `number` if the advisory locks show that all nodes support it."""
         return bool(await self._query(self._sql.upgrade_format, term, number, list(node_ids)))
 
     async def read_leader_row(self, *, verify_primary: bool) -> LeaderRow:
@@ -139,9 +139,9 @@ class PostgresqlSession:
         rows = await self._query(self._sql.take_leadership, term, self._node_id, address, LEASE_SECONDS)
         return int(rows[0]["term"]) if rows else 0
 
-    async def raise_term(self, term: int) -> int:
+    async def advance_term(self, term: int) -> int:
         """Continue this node's leadership in a new term."""
-        rows = await self._query(self._sql.raise_term, term)
+        rows = await self._query(self._sql.advance_term, term)
         return int(rows[0]["term"]) if rows else 0
 
     async def renew(self, term: int) -> bool:

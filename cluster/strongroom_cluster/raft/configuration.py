@@ -34,7 +34,7 @@ class ClusterConfiguration:
         self.cluster_disks = ClusterDiskStatus()
         self.removed_peers: dict[str, tuple[str, float]] = {}  # address, and deadline to deliver its removal entry
         self.quorum_recovery = context.quorum_recovery
-        self.excluded_by: set[str] = set()  # nodes reporting that this node is not a member
+        self.removal_reported_by: set[str] = set()  # nodes reporting that this node is not a member
         self._members_index = 0  # index of the current configuration entry
         self._encoded_members: tuple[int, bytes] | None = _NO_CONFIGURATION  # the current configuration, as in the log
 
@@ -58,26 +58,26 @@ class ClusterConfiguration:
         because a minority may have an outdated configuration. A peer's report is discarded when that peer treats this
         node as a member again. A message from a leader discards all reports.
         """
-        if not self.excluded_by:
+        if not self.removal_reported_by:
             return False
         other_voters = self.members.voters.keys() - {self._context.name}
-        return len(self.excluded_by & other_voters) > len(other_voters) // 2
+        return len(self.removal_reported_by & other_voters) > len(other_voters) // 2
 
     def record_not_member(self, peer: str) -> None:
         """Record a peer's report that this node is not a member."""
         was_excluded = self.is_excluded
         if peer in self.members.voters:
-            self.excluded_by.add(peer)
+            self.removal_reported_by.add(peer)
         if self.is_excluded and not was_excluded:
-            self._context.events.log(RaftEvent.REMOVAL_REPORTED, reported_by=",".join(sorted(self.excluded_by)))
+            self._context.events.log(RaftEvent.REMOVAL_REPORTED, reported_by=",".join(sorted(self.removal_reported_by)))
 
     def record_still_member(self, peer: str, *, is_leader: bool) -> None:
         """Record that a peer treats this node as a member."""
         was_excluded = self.is_excluded
         if is_leader:
-            self.excluded_by.clear()
+            self.removal_reported_by.clear()
         else:
-            self.excluded_by.discard(peer)
+            self.removal_reported_by.discard(peer)
         if was_excluded and not self.is_excluded:
             self._context.events.log(RaftEvent.MEMBER_AGAIN, reported_by=peer)
 
@@ -142,7 +142,7 @@ class ClusterConfiguration:
             return replace(self.members, format=common_format)
         return None
 
-    def end_quorum_recovery(self) -> None:
+    def complete_quorum_recovery(self) -> None:
         """End a `peers.json` recovery once the store holds a newer configuration, which then takes precedence."""
         stored = self._context.machine.members()
         if (
@@ -170,7 +170,7 @@ class ClusterConfiguration:
         self._raft.disconnect(peer)
         progress = self.progress.get(peer)
         if progress is not None:
-            progress.end_snapshot()
+            progress.close_snapshot()
         self.update_cluster_disk_status()
 
     def list_peers(self) -> list[PeerStatus]:
@@ -189,7 +189,7 @@ class ClusterConfiguration:
     def begin_term(self) -> None:
         """Reset the followers' progress: acks from earlier terms are not valid in this one."""
         for peer in self.progress.values():
-            peer.end_snapshot()
+            peer.close_snapshot()
         self.progress = {name: FollowerProgress(self._context.journal.last_index + 1) for name in self.progress}
 
     def may_send(self, peer: str) -> bool:
@@ -200,7 +200,7 @@ class ClusterConfiguration:
         """
         return peer not in self.removed_peers or self._raft.commit_index >= self._members_index
 
-    def release_removed_peers(self, current_time: float) -> None:
+    def disconnect_removed_peers(self, current_time: float) -> None:
         """Disconnect from removed nodes that have received the entry that removes them, or can no longer receive it."""
         released_peers = {
             name
@@ -226,7 +226,7 @@ class ClusterConfiguration:
         self._raft.reset_match_index(name)
         progress = self.progress.pop(name, None)
         if progress is not None:
-            progress.end_snapshot()
+            progress.close_snapshot()
 
     def _update_peers(self) -> None:
         """Connect to the members, and to removed nodes that have not yet received the entry that removes them."""
@@ -234,7 +234,7 @@ class ClusterConfiguration:
         addresses = {**self.members.addresses, **removed_peers}
         addresses.pop(self._context.name, None)
         for former_peer in set(self.progress) - set(addresses):
-            self.progress.pop(former_peer).end_snapshot()
+            self.progress.pop(former_peer).close_snapshot()
         for name in sorted(addresses):
             self.progress.setdefault(name, FollowerProgress(self._context.journal.last_index + 1))
         voters = set(self.members.voters) - {self._context.name}

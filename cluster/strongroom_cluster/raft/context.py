@@ -16,7 +16,7 @@ from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.sync_speed import SyncSpeed
 
-# Called with None once a chunk is stored or the complete state is durable, otherwise with the error.
+# Called with None once a chunk is stored or the complete snapshot is durable, otherwise with the error.
 StoredCallback = Callable[[BaseException | None], None]
 
 
@@ -65,7 +65,7 @@ class SnapshotWriter(Protocol):
         ...
 
 
-class StageWriter(Protocol):
+class StagedSnapshotWriter(Protocol):
     """An incoming snapshot that is being staged: stored next to the live store until a restore installs it."""
 
     def write(self, data: bytes, on_stored: StoredCallback) -> None:
@@ -73,31 +73,31 @@ class StageWriter(Protocol):
         ...
 
     def finish(self, on_stored: StoredCallback) -> None:
-        """Verify the state, make it durable under its ID, and call `on_stored`."""
+        """Verify the snapshot, make it durable under its ID, and call `on_stored`."""
         ...
 
     def close(self) -> None:
-        """Discard the state unless it is finished."""
+        """Discard the snapshot unless `finish` has completed."""
         ...
 
 
-class StagedStates(Protocol):
+class StagedSnapshots(Protocol):
     """Snapshots that are stored next to the live store until a restore installs them. `stage` is the ID of one."""
 
     def has(self, stage: bytes) -> bool:
-        """Return whether a state is completely staged."""
+        """Return whether a snapshot is completely staged."""
         ...
 
-    def receive(self, stage: bytes) -> StageWriter:
-        """Open a writer for an incoming state."""
+    def receive(self, stage: bytes) -> StagedSnapshotWriter:
+        """Open a writer for an incoming snapshot."""
         ...
 
     def open(self, stage: bytes) -> SnapshotReader:
-        """Open a staged state for sending to a peer."""
+        """Open a staged snapshot for sending to a peer."""
         ...
 
     def delete_except(self, stages: set[bytes]) -> None:
-        """Delete all staged states except `stages`."""
+        """Delete all staged snapshots except those whose IDs are in `stages`."""
         ...
 
 
@@ -109,7 +109,7 @@ class ReplicatedStateMachine(Protocol):
     `is_restored` is true if the last replacement was a restore rather than a leader's snapshot.
     """
 
-    stages: StagedStates
+    stages: StagedSnapshots
     store_generation: int
     is_restored: bool
 
@@ -175,8 +175,8 @@ class SyncObjCallbacks(Protocol):
 class RaftContext:
     """The context in which a node's consensus runs.
 
-    `random` returns a number in [0, 1). `on_recovery_completed` is called once the configuration in
-    `quorum_recovery` is no longer needed.
+    `name` is this node's ID. `random` returns a number in [0, 1). `on_recovery_completed` is called once the
+    configuration in `quorum_recovery` is no longer needed.
     """
 
     name: str

@@ -97,7 +97,10 @@ class RaftCore:
 
     @property
     def is_sole_leader(self) -> bool:
-        """Return whether this node is the leader and the only voter. It has then applied every acknowledged write."""
+        """Return whether this node is the leader and the only voter. It has then applied every acknowledged write.
+
+        A leader is established once it has applied all entries from earlier terms.
+        """
         return len(self.configuration.members.voters) == 1 and self.raft.is_established_leader and self.failure is None
 
     @property
@@ -156,7 +159,9 @@ class RaftCore:
             raise ProposalRejected("this node is not the leader")
         if self.lacks_space:
             affected_nodes = (
-                "on too many nodes of the cluster" if self.space.disk_status is DiskStatus.PLENTY else "on this node"
+                "on too many nodes of the cluster"
+                if self.space.disk_status is DiskStatus.SUFFICIENT
+                else "on this node"
             )
             raise ProposalDiskFull(f"no space left {affected_nodes}")
 
@@ -207,7 +212,7 @@ class RaftCore:
 
         Proposals are rejected until the transfer completes or times out. Raises ProposalRejected.
         """
-        successor = self.transfer.begin(target, reason)
+        successor = self.transfer.start(target, reason)
         self.wake()
         return successor
 
@@ -235,10 +240,10 @@ class RaftCore:
         """Log that a peer has been unreachable for a while."""
         self.events.log(RaftEvent.UNREACHABLE, peer=peer, address=address, reason=reason)
 
-    def withdraw(self) -> None:
+    def stop_participating(self) -> None:
         """Withdraw from the cluster: step down, fail pending reads and disconnect all peers."""
         self.elections.step_down("withdrawing from the cluster")
-        self.transfer.end()
+        self.transfer.clear()
         self.reads.fail_all()
         self.catchup.discard_incoming()
         self.restore_coordinator.abort("the node is stopping")
@@ -247,7 +252,7 @@ class RaftCore:
 
     def rejoin(self) -> None:
         """Rejoin as after a restart: wait an election timeout for a leader before campaigning."""
-        self.configuration.excluded_by.clear()
+        self.configuration.removal_reported_by.clear()
         self.elections.record_leader_contact()
         self.raft.step_down()
         self.elections.campaign_if_sole_voter()
@@ -272,12 +277,12 @@ class RaftCore:
             self.elections.campaign_if_due()
             current_time = now()
             if self.configuration.removed_peers:
-                self.configuration.release_removed_peers(current_time)
+                self.configuration.disconnect_removed_peers(current_time)
             self.reads.fail_reads_of_previous_role()
             if self.raft.is_leader:
                 self._run_leader_duties(current_time)
             else:
-                self.transfer.end()
+                self.transfer.clear()
                 self.reads.send_requests(current_time)
             self.reads.expire(current_time)
             self.restore_coordinator.run_iteration(current_time)
@@ -350,7 +355,7 @@ class RaftCore:
         self.deferred_ack.drop()
         # It is unknown whether the snapshot includes these proposals. They will time out with an unknown outcome.
         self.entries.pending.clear()
-        self.configuration.end_quorum_recovery()
+        self.configuration.complete_quorum_recovery()
         self.configuration.force_adopt_latest()
         self._follower_reads.complete_ready_reads(index)
         self.restore_coordinator.delete_unreferenced_staged_states()
@@ -362,9 +367,9 @@ class RaftCore:
         if self.failure is not None or peer == self.name:
             return
         with self._fail_stop:
-            if self.configuration.excluded_by and type(message) is not wire.NotMember:
+            if self.configuration.removal_reported_by and type(message) is not wire.NotMember:
                 self.configuration.record_still_member(
-                    peer, is_leader=isinstance(message, wire.AppendEntries | wire.SnapshotPart)
+                    peer, is_leader=isinstance(message, wire.AppendEntries | wire.SnapshotChunk)
                 )
             if self.reads.handle_fast_path(peer, message):
                 self.reads.send_requests(now())
@@ -392,14 +397,14 @@ class RaftCore:
             case wire.TimeoutNow():
                 if self.configuration.is_voter and not self.space.is_full:
                     self.raft.handle_timeout_now(peer, message.term)
-            case wire.SnapshotPart():
+            case wire.SnapshotChunk():
                 if self.follower_replication.accept_leader(peer, message.term, message.round):
-                    self.catchup.on_part(peer, message)
+                    self.catchup.on_chunk(peer, message)
             case wire.SnapshotAck():
                 self.leader_replication.on_snapshot_ack(peer, message)
             case wire.NotMember():
                 self.configuration.record_not_member(peer)
-            case wire.StagePart() | wire.StageAck() | wire.StageCancel():
+            case wire.StagedSnapshotChunk() | wire.StageAck() | wire.StageCancel():
                 self.restore_coordinator.receive(peer, message)
             case wire.ReadRequest() | wire.ReadReply():
                 raise AssertionError("read messages are handled on the fast path")
@@ -438,7 +443,7 @@ class _CallbackDispatcher:
         core = self._core
         core.configuration.begin_term()
         core.deferred_ack.drop()
-        core.transfer.end()
+        core.transfer.clear()
         core.leader_replication.begin_term()
         core.entries.abandoned_index = 0
         core.restore_coordinator.reset_leader_state()

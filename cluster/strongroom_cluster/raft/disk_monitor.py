@@ -3,7 +3,12 @@
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
-from strongroom_cluster.raft.disk.space import RETRY_SECONDS, TRANSFER_RETRY_SECONDS, DiskConsumer, DiskStatus
+from strongroom_cluster.raft.disk.space import (
+    DISK_CHECK_INTERVAL_SECONDS,
+    TRANSFER_RETRY_SECONDS,
+    DiskConsumer,
+    DiskStatus,
+)
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.progress import FollowerProgress
 from strongroom_cluster.raft.syncobj import SyncObjRaft
@@ -45,14 +50,14 @@ class DiskMonitor:
 
     def record_peer_status(self, peer: str, progress: FollowerProgress, disk_status: DiskStatus) -> None:
         """Record a follower's disk status. Entries that it dropped while its disk was full are resent."""
-        was_full, progress.disk_status = progress.is_full, disk_status
-        if progress.is_full:
-            progress.end_snapshot()
+        was_full, progress.disk_status = progress.is_disk_full, disk_status
+        if progress.is_disk_full:
+            progress.close_snapshot()
         elif was_full:
             progress.restart(progress.match_index + 1 if progress.match_index else progress.next_index)
-        if disk_status is DiskStatus.PLENTY:
+        if disk_status is DiskStatus.SUFFICIENT:
             self._delay_transfer()  # this node's disk may have recovered too, but not been checked yet
-        free_space = "none" if disk_status is DiskStatus.FULL else disk_status.name.lower()
+        free_space = {DiskStatus.SUFFICIENT: "plenty", DiskStatus.LOW: "low", DiskStatus.FULL: "none"}[disk_status]
         self._context.events.log(RaftEvent.PEER_DISK_STATUS, peer=peer, space=free_space)
         self._configuration.update_cluster_disk_status()
 
@@ -62,7 +67,7 @@ class DiskMonitor:
         After returning True, return False for `TRANSFER_RETRY_SECONDS`.
         """
         is_due = (
-            self._context.space.disk_status
+            self._context.space.disk_status is not DiskStatus.SUFFICIENT
             and self._configuration.cluster_disks.has_quorum_without_leader
             and current_time >= self._transfer_not_before
         )
@@ -72,4 +77,4 @@ class DiskMonitor:
 
     def _delay_transfer(self) -> None:
         """Delay a leadership transfer until all peers have had time to report their disk status."""
-        self._transfer_not_before = max(self._transfer_not_before, now() + 2 * RETRY_SECONDS)
+        self._transfer_not_before = max(self._transfer_not_before, now() + 2 * DISK_CHECK_INTERVAL_SECONDS)

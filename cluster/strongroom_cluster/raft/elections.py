@@ -12,7 +12,7 @@ from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
-from strongroom_cluster.raft.disk.space import RETRY_SECONDS
+from strongroom_cluster.raft.disk.space import DISK_CHECK_INTERVAL_SECONDS
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.leadership_transfer import LeadershipTransfer
 from strongroom_cluster.raft.log_matching import DeferredAck
@@ -268,7 +268,7 @@ class Elections:
     def _record_save_failure(self, error: JournalFull) -> None:
         """Record that the term and vote could not be persisted. They do not take effect; a later attempt retries."""
         if self._vote_save_retry_at <= now():
-            self._vote_save_retry_at = now() + RETRY_SECONDS
+            self._vote_save_retry_at = now() + DISK_CHECK_INTERVAL_SECONDS
             self._context.events.log(RaftEvent.VOTE_NOT_SAVED, term=self._raft.term, reason=str(error))
 
     # Callbacks that pysyncobj invokes

@@ -69,9 +69,11 @@ class EntryPipeline:
 
         Applying an unsynced entry could leave the store ahead of the journal after a crash, which counts as corruption.
         """
-        raft, journal, space = self._raft, self._context.journal, self._context.space
+        raft = self._raft
+        journal = self._context.journal
+        disk_space = self._context.space
         last_index = min(raft.commit_index, journal.durable_index, raft.applied_index + _APPLY_BATCH_ENTRIES)
-        if last_index > raft.applied_index and not space.may_attempt_write(DiskConsumer.STORE, now()):
+        if last_index > raft.applied_index and not disk_space.may_attempt_write(DiskConsumer.STORE, now()):
             return
         first_index = raft.applied_index + 1
         started_at = time.perf_counter() if last_index >= first_index else 0.0
@@ -86,7 +88,7 @@ class EntryPipeline:
                 pending.on_resolved(index if pending.term == term else None)
         if raft.applied_index >= first_index:
             self._record_apply_stats(raft.applied_index + 1 - first_index, time.perf_counter() - started_at)
-        if space.is_full and raft.applied_index == min(raft.commit_index, journal.durable_index):
+        if disk_space.is_full and raft.applied_index == min(raft.commit_index, journal.durable_index):
             self._disks.record_write_result(DiskConsumer.STORE, is_full=False)
         self._reads.complete_ready_reads(raft.applied_index)
         journal.trim(raft.applied_index)
@@ -108,7 +110,7 @@ class EntryPipeline:
                 # leave the cluster before the next replication round.
                 self._leader_replication.send_round()
         elif data[0] == KIND_MEMBERS:
-            self._configuration.end_quorum_recovery()
+            self._configuration.complete_quorum_recovery()
         return term
 
     def _record_apply_stats(self, entries: int, duration_seconds: float) -> None:

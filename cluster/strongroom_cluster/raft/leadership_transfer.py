@@ -20,15 +20,15 @@ class LeadershipTransfer:
         self.successor: str | None = None
         self._started_at = 0.0
 
-    def begin(self, target: str | None, reason: str) -> str:
-        """Choose and return the target, by default the most up-to-date voter. Raises ProposalRejected."""
+    def start(self, target: str | None, reason: str) -> str:
+        """Start a transfer and return its target, by default the most up-to-date voter. Raises ProposalRejected."""
         if not self._raft.is_established_leader:
             raise ProposalRejected("this node is not the leader")
         members, connected = self._configuration.members, self._configuration.connected
         voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
         # If the leader is low on disk space, the successor must have enough. Otherwise a low disk is acceptable.
         worst_allowed_status = (
-            DiskStatus.LOW if self._context.space.disk_status is DiskStatus.PLENTY else DiskStatus.PLENTY
+            DiskStatus.LOW if self._context.space.disk_status is DiskStatus.SUFFICIENT else DiskStatus.SUFFICIENT
         )
         eligible = sorted(
             name for name, peer in voters.items() if name in connected and peer.disk_status <= worst_allowed_status
@@ -52,13 +52,13 @@ class LeadershipTransfer:
             return
         progress = self._configuration.progress.get(successor)
         deadline = self._started_at + self._context.timings.transfer_timeout_seconds
-        if progress is None or progress.is_full or current_time >= deadline:
+        if progress is None or progress.is_disk_full or current_time >= deadline:
             self.successor = None
             self._context.events.log(RaftEvent.TRANSFER_FAILED, peer=successor, term=self._raft.term)
         elif progress.match_index == self._context.journal.last_index:
             self._context.network.send(successor, wire.TimeoutNow(self._raft.term))
 
-    def end(self) -> None:
+    def clear(self) -> None:
         """Clear the transfer in progress."""
         self.successor = None
 

@@ -14,7 +14,7 @@ from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.core import RaftCore
-from strongroom_cluster.raft.disk.space import RETRY_SECONDS
+from strongroom_cluster.raft.disk.space import DISK_CHECK_INTERVAL_SECONDS
 from strongroom_cluster.raft.journal_writer import JournalWriter
 from strongroom_cluster.raft.messages import Message
 from strongroom_cluster.raft.proposals import InFlightProposals, resolve_proposal
@@ -213,7 +213,7 @@ class RaftLog(NotifyingLog):
             self._tick_handle.cancel()
         await self._writer.finish()
         self._proposals.fail_all(ProposalTimedOut, "the node is stopping")
-        self.core.withdraw()
+        self.core.stop_participating()
         self._notifier.set_state(LeadershipState.FAILED if self.core.failure is not None else LeadershipState.STANDBY)
 
     async def close(self) -> None:
@@ -235,10 +235,10 @@ class RaftLog(NotifyingLog):
         self._proposals.add(index, future)
         return await future
 
-    async def restore(self, stage: bytes) -> int:
-        """Replace the state on every node with a staged state, and return the index of the restore entry.
+    async def restore(self, stage_id: bytes) -> int:
+        """Replace the state on every node with a staged snapshot, and return the index of the restore entry.
 
-        The cluster operates normally until a majority has staged the state. Raises ProposalRejected if nothing changed,
+        The cluster operates normally until a majority has a copy of it. Raises ProposalRejected if nothing changed,
         or ProposalOutcomeUnknown if no majority acknowledged the entry in time.
         """
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
@@ -251,7 +251,7 @@ class RaftLog(NotifyingLog):
                 future.set_exception(ProposalRejected(reason))
 
         self.core.restore_coordinator.begin(
-            stage, lambda index: resolve_proposal(future, index), on_appended, on_failed
+            stage_id, lambda index: resolve_proposal(future, index), on_appended, on_failed
         )
         return await future
 
@@ -322,7 +322,7 @@ class RaftLog(NotifyingLog):
         if self._is_running:
             current_time = now()
             if current_time >= self._next_disk_check_at:
-                self._next_disk_check_at = current_time + RETRY_SECONDS
+                self._next_disk_check_at = current_time + DISK_CHECK_INTERVAL_SECONDS
                 self._record_free_space()
                 if self.core.raft.is_leader:
                     self.core.leader_replication.record_last_contact()

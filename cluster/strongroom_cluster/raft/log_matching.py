@@ -68,7 +68,7 @@ def match_entries(
         last_index = previous + len(entries)
         if last_index <= base:
             return MatchResult(match_index=base)
-        term = entries[base - previous - 1][2]
+        _, _, term = entries[base - previous - 1]
         entries = entries[base - previous :]
         previous = base
     if previous > journal.last_index:
@@ -77,17 +77,14 @@ def match_entries(
         return MatchResult(match_index=None, resend_index=_find_term_start(journal, previous))
     if truncates_conflicts_only:
         matching_count = 0
-        while (
-            matching_count < len(entries) and journal.term_at(entries[matching_count][1]) == entries[matching_count][2]
-        ):
+        for _, entry_index, entry_term in entries:
+            if journal.term_at(entry_index) != entry_term:
+                break
             matching_count += 1
         if matching_count:
-            previous, term, entries = (
-                entries[matching_count - 1][1],
-                entries[matching_count - 1][2],
-                entries[matching_count:],
-            )
-    match_index = entries[-1][1] if entries else previous
+            _, previous, term = entries[matching_count - 1]
+            entries = entries[matching_count:]
+    match_index = entries[-1][1] if entries else previous  # an entry is (command, index, term)
     truncates = previous < journal.last_index and (bool(entries) or not truncates_conflicts_only)
     return MatchResult(match_index, 0, previous, term, entries, truncates)
 

@@ -104,7 +104,7 @@ class TimeoutNow(_RaftMessage, frozen=True, tag=6):
     term: Number
 
 
-class SnapshotPart(_RaftMessage, frozen=True, tag=7):
+class SnapshotChunk(_RaftMessage, frozen=True, tag=7):
     """InstallSnapshot: a chunk of a snapshot, sent instead of compacted log entries."""
 
     term: Number
@@ -126,8 +126,11 @@ class SnapshotAck(_RaftMessage, frozen=True, tag=8):
     disk_status: Number = msgspec.field(name="room", default=0)  # disk status, see `space.DiskStatus`
 
 
-class StagePart(_RaftMessage, frozen=True, tag=12):
-    """A chunk of a snapshot to restore. The receiver stores (*stages*) it until a restore entry is applied."""
+class StagedSnapshotChunk(_RaftMessage, frozen=True, tag=12):
+    """A chunk of a snapshot to restore. The receiver stages the snapshot until a restore entry is applied.
+
+    `stage` is the ID of the staged snapshot.
+    """
 
     term: Number
     stage: StageId
@@ -138,7 +141,7 @@ class StagePart(_RaftMessage, frozen=True, tag=12):
 
 
 class StageAck(_RaftMessage, frozen=True, tag=13):
-    """The response to `StagePart`: the next expected offset, and whether staging has completed or failed."""
+    """The response to `StagedSnapshotChunk`: the next expected offset, and whether staging has completed or failed."""
 
     term: Number
     stage: StageId
@@ -149,7 +152,7 @@ class StageAck(_RaftMessage, frozen=True, tag=13):
 
 
 class StageCancel(_RaftMessage, frozen=True, tag=14):
-    """Notice that a restore was canceled. The staged state may be deleted unless a log entry refers to it."""
+    """Notice that a restore was canceled. The staged snapshot may be deleted unless a log entry refers to it."""
 
     term: Number
     stage: StageId
@@ -182,12 +185,12 @@ Message = (
     | PreVoteRequest
     | PreVote
     | TimeoutNow
-    | SnapshotPart
+    | SnapshotChunk
     | SnapshotAck
     | ReadRequest
     | ReadReply
     | NotMember
-    | StagePart
+    | StagedSnapshotChunk
     | StageAck
     | StageCancel
 )
@@ -197,7 +200,7 @@ _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Messag
 # The number of fields in each message of the first release. Never add to this table.
 _FIRST_RELEASE_FIELD_COUNTS: Final[Mapping[type[formats.WireMessage], int]] = {
     AppendEntries: 6, AppendResponse: 5, VoteRequest: 4, Vote: 1, PreVoteRequest: 3, PreVote: 3, TimeoutNow: 1,
-    SnapshotPart: 7, SnapshotAck: 5, ReadRequest: 2, ReadReply: 3, NotMember: 0, StagePart: 6, StageAck: 6,
+    SnapshotChunk: 7, SnapshotAck: 5, ReadRequest: 2, ReadReply: 3, NotMember: 0, StagedSnapshotChunk: 6, StageAck: 6,
     StageCancel: 2,
     }  # fmt: skip
 

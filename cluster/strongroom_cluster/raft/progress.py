@@ -87,7 +87,7 @@ class FollowerProgress:
     round: int = 0  # latest round that the follower responded to
     accepted_round: int = 0  # latest round that passed its consistency check
     probe_round: int = 0  # rejections from earlier rounds are already handled
-    disk_status: DiskStatus = DiskStatus.PLENTY  # its reported disk status
+    disk_status: DiskStatus = DiskStatus.SUFFICIENT  # its reported disk status
     snapshot: OutgoingSnapshot | None = None
     _in_flight: deque[tuple[int, int]] = field(default_factory=deque)  # last index and size of each message
     _in_flight_bytes: int = 0
@@ -95,10 +95,10 @@ class FollowerProgress:
     @property
     def may_send(self) -> bool:
         """Return whether entries may be sent now."""
-        return self._in_flight_bytes < WINDOW_BYTES and len(self._in_flight) < WINDOW_MESSAGES and not self.is_full
+        return self._in_flight_bytes < WINDOW_BYTES and len(self._in_flight) < WINDOW_MESSAGES and not self.is_disk_full
 
     @property
-    def is_full(self) -> bool:
+    def is_disk_full(self) -> bool:
         """Return whether the follower's disk is full, so that it accepts no entries."""
         return self.disk_status is DiskStatus.FULL
 
@@ -139,7 +139,7 @@ class FollowerProgress:
         self._in_flight.clear()
         self._in_flight_bytes = 0
 
-    def end_snapshot(self) -> None:
+    def close_snapshot(self) -> None:
         """Release the outgoing snapshot, if any."""
         if self.snapshot is not None:
             self.snapshot.reader.close()

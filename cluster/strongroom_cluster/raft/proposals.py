@@ -57,7 +57,7 @@ class InFlightProposals:
             proposal = in_flight.popleft()
             if not proposal.future.done():
                 # Later transactions would not see this proposal, yet it may still commit before them.
-                self._context.stats.undecided += 1
+                self._context.stats.unknown_outcomes += 1
                 self._core.abandon_proposal(proposal.log_index)
                 proposal.future.set_exception(ProposalTimedOut("timed out waiting for a quorum"))
 
@@ -66,7 +66,7 @@ class InFlightProposals:
         in_flight, self._proposals = self._proposals, deque()
         for proposal in in_flight:
             if not proposal.future.done():
-                self._context.stats.undecided += 1
+                self._context.stats.unknown_outcomes += 1
                 proposal.future.set_exception(error(reason))
 
 

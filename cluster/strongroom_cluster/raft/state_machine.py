@@ -6,7 +6,7 @@ from typing import Final, Protocol
 from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.membership import MEMBERS_KEY, decode_members
-from strongroom_cluster.raft.context import SnapshotWriter, StagedStates
+from strongroom_cluster.raft.context import SnapshotWriter, StagedSnapshots
 from strongroom_cluster.raft.progress import SnapshotReader
 from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS, KIND_NOOP, KIND_RESTORE
 
@@ -23,7 +23,7 @@ class SnapshotStore(Protocol):
         ...
 
 
-class InstallableStages(StagedStates, Protocol):
+class StagedSnapshotInstaller(StagedSnapshots, Protocol):
     """Restored snapshots that are staged next to the store, until a log entry installs one in place of the store."""
 
     def install(self, stage: bytes, index: int, term: int) -> None:
@@ -37,12 +37,12 @@ class RaftStateMachine:
     The `on_replaced` callbacks run after a restore or a leader's snapshot has replaced the entire store.
     `store_generation` counts these replacements. Data read before a replacement must not be written after it, or sent
     together with data read after it.
-    `is_restored` is true if the last replacement was a restore.
+    `is_restored` is true if the last replacement was a restore. `stages` holds the snapshots staged for a restore.
     """
 
-    def __init__(self, machine: StateMachine, snapshots: SnapshotStore, stages: InstallableStages) -> None:
+    def __init__(self, machine: StateMachine, snapshots: SnapshotStore, stages: StagedSnapshotInstaller) -> None:
         self.machine: Final = machine
-        self.stages: StagedStates = stages
+        self.stages: StagedSnapshots = stages
         self.store_generation = 0
         self.is_restored = False
         self.on_replaced: list[Callable[[], None]] = []
@@ -85,12 +85,12 @@ class RaftStateMachine:
         """Prepare to receive the snapshot at `index`."""
         return self._snapshots.open_writer(index, term, lambda: self._on_installed(is_restored=False))
 
-    def _restore(self, index: int, term: int, stage: bytes) -> None:
+    def _restore(self, index: int, term: int, stage_id: bytes) -> None:
         if index != self.machine.applied_index + 1:
             raise ValueError(f"entry {index} does not follow {self.machine.applied_index}")
-        if not self._stages.has(stage):
+        if not self._stages.has(stage_id):
             raise CommandInvalid(f"entry {index} restores a snapshot that is not staged here")
-        self._stages.install(stage, index, term)
+        self._stages.install(stage_id, index, term)
         self._on_installed(is_restored=True)
 
     def _on_installed(self, *, is_restored: bool) -> None:

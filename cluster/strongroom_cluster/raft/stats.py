@@ -24,7 +24,7 @@ class RaftStats:
     proposed: int = 0
     applied: int = 0
     rejected: int = 0  # proposals
-    undecided: int = 0  # proposals whose outcome was not known in time
+    unknown_outcomes: int = 0  # proposals whose outcome was not known in time
     commit_seconds: ObservationRing = field(default_factory=ObservationRing)  # from proposal to acknowledgment
     apply_seconds: ObservationRing = field(default_factory=ObservationRing)  # per batch of entries
     entries_per_apply: ObservationRing = field(default_factory=ObservationRing)

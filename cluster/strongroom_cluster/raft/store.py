@@ -33,9 +33,9 @@ from strongroom_cluster.raft.disk.journal import TRAILING_ENTRIES, LogDiverged, 
 from strongroom_cluster.raft.disk.quorum_recovery import (
     QuorumRecovery,
     QuorumRecoveryRejected,
-    begin_quorum_recovery,
-    end_quorum_recovery,
+    complete_quorum_recovery,
     load_quorum_recovery,
+    start_quorum_recovery,
 )
 from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserved_disk_bytes, describe_disk_shortage
 from strongroom_cluster.raft.disk.vote_store import VOTE_FILE, FileVoteStore
@@ -121,8 +121,9 @@ class RaftStore:
         self.peer_connections = PeerConnections(
             settings.host, settings.port, transport, handle_forwarded, lambda node: node in log.members, log
         )
-        self.stages = components.stages
+        self.stages = components.stages  # restored snapshots that are staged to replace the store
         self.history = components.history
+        # Lets a standby find the writes of a request that it forwarded in the log.
         self.traces = components.machine.machine.traces
         self.on_replaced: list[Callable[[], None]] = []
         self._files = files
@@ -330,7 +331,7 @@ def _open_store(
             space=DiskSpace(reserve),
             stats=stats,
             quorum_recovery=quorum_recovery,
-            on_recovery_completed=lambda: end_quorum_recovery(path),
+            on_recovery_completed=lambda: complete_quorum_recovery(path),
         )
         log = RaftLog(context, on_failure=on_failure, free_bytes=lambda: free_bytes(path))
         cleanup.pop_all()
@@ -352,7 +353,7 @@ def _prepare_recovery(
     """Begin or resume a recovery from `peers.json`, if there is one, and handle missing acknowledged entries."""
     stored = _decode_stored_members(machine.backend.get(MEMBERS_KEY))
     members = stored if raft_journal.latest_members is None else _decode_stored_members(raft_journal.latest_members[1])
-    begin_quorum_recovery(path, node_id, members, raft_journal.last_index, now)
+    start_quorum_recovery(path, node_id, members, raft_journal.last_index, now)
     quorum_recovery = load_quorum_recovery(path, stored)
     _handle_missing_entries(
         raft_journal, is_sole_voter=set(members.voters) == {node_id}, is_recovering_quorum=quorum_recovery is not None
@@ -401,6 +402,7 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, RaftFileJournal
         cleanup.callback(backend.close)
         applied_index = StateMachine(backend).applied_index
         trusted_index = applied_index if source is StoreSource.LIVE else 0
+        # After a crash, the latest segment is rewritten, because some of its pages may never have reached the disk.
         journal = RaftFileJournal(directory, trusted_index=trusted_index, rewrite=not was_clean)
         cleanup.callback(journal.close)
         directory.write_state_marker(is_clean=False)

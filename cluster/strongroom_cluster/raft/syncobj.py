@@ -154,8 +154,8 @@ class _NodeID(str, Node):  # type: ignore[misc]  # the library has no types
 def _alias_attribute(name: str) -> property:
     """Create a property that maps a private pysyncobj name to one of our attributes.
 
-    pysyncobj's name is the property and ours is the plain attribute, because requests read ours. In Python 3.11, a
-    property written in Python costs a thousand instructions.
+    Our name is the plain attribute, because it is read on the hot path of requests. In Python 3.11, each access to a
+    property written in Python costs a thousand CPU instructions.
     """
     return property(attrgetter(name), lambda library, value: setattr(library, name, value))
 
@@ -270,7 +270,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         self._SyncObj__lastResponseTime[self._node(peer)] = self._responded_at[peer] = now()
 
     def record_alive(self, peer: str) -> None:
-        """Count a member whose event loop is blocked toward CheckQuorum, although it does not respond."""
+        """Count a member as alive for CheckQuorum while its blocked event loop keeps it from responding."""
         if peer in self._responded_at:
             self._SyncObj__lastResponseTime[self._node(peer)] = now()
 

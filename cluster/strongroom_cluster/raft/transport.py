@@ -94,7 +94,7 @@ class MTLSTransport:
         self.name = name
         self.traffic: dict[str, PeerTraffic] = {} if traffic is None else traffic
         self.is_isolated = False
-        """Whether a drill makes this node drop all messages, in both directions, while its connections stay open."""
+        """Whether a failover drill makes this node drop all messages, sent and received, with its connections open."""
         self._timings = timings
         self.rejection_log = RejectionLog()
         self._addresses: dict[str, str] = {}

@@ -25,7 +25,7 @@ LOCAL_PREFIXES: Final = (
     b"core/backup/",
     b"core/config/cluster",
     SITE_STATE_KEY,
-    b"core/drill",
+    b"core/drill",  # failover drills
     b"core/hsm/",
     b"core/keyring",
     b"core/raft/",
@@ -38,13 +38,13 @@ LOCAL_PREFIXES: Final = (
 _UNREPLICATED_PREFIXES: Final = (*LOCAL_PREFIXES, RESERVED_PREFIX, REQUEST_TAG_PREFIX)
 
 
-def is_shared_key(key: bytes) -> bool:
+def is_replicated_key(key: bytes) -> bool:
     """Return whether the record under a key is replicated to all sites."""
     return not key.startswith(_UNREPLICATED_PREFIXES)
 
 
-def merge_shared_operations(commands: Iterable[bytes]) -> list[Operation]:
-    """Return the last operation on each shared key in a sequence of commands. Raises CommandInvalid."""
+def merge_replicated_operations(commands: Iterable[bytes]) -> list[Operation]:
+    """Return the last operation on each replicated key in a sequence of commands. Raises CommandInvalid."""
     merged: dict[bytes | None, bytes | None] = {}
     for command in commands:
         if command:

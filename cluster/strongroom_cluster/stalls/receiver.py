@@ -29,7 +29,7 @@ class NoticeReceiver:
 
     def create_link(self) -> asyncio.Protocol:
         """Create the receiving end of a connection that the cluster listener has authenticated."""
-        return _NoticeLink(self)
+        return _NoticeConnection(self)
 
     def apply_credentials(self, credentials: NodeCredentials) -> None:
         """Apply renewed credentials by closing the connections of peers whose CA is no longer trusted."""
@@ -42,22 +42,22 @@ class NoticeReceiver:
         for transport in list(self._transports.values()):
             transport.abort()
 
-    # Called by links
+    # Called by the connections
 
-    def register_link(self, peer: str, transport: asyncio.Transport) -> None:
+    def register_connection(self, peer: str, transport: asyncio.Transport) -> None:
         """Register a peer's connection, and close its previous one."""
         previous = self._transports.get(peer)
         self._transports[peer] = transport
         if previous is not None:
             previous.abort()
 
-    def unregister_link(self, peer: str, transport: asyncio.Transport) -> None:
+    def unregister_connection(self, peer: str, transport: asyncio.Transport) -> None:
         """Unregister a closed connection."""
         if self._transports.get(peer) is transport:
             del self._transports[peer]
 
 
-class _NoticeLink(asyncio.Protocol):
+class _NoticeConnection(asyncio.Protocol):
     """A connection from a peer's reporter."""
 
     _transport: asyncio.Transport
@@ -76,7 +76,7 @@ class _NoticeLink(asyncio.Protocol):
             self._owner.rejection_log.report_rejection(str(error), str(transport.get_extra_info("peername")))
             self._transport.abort()
         else:
-            self._owner.register_link(self._peer, self._transport)
+            self._owner.register_connection(self._peer, self._transport)
 
     def data_received(self, data: bytes) -> None:
         """Pass on the last complete notice, which supersedes earlier ones."""
@@ -88,4 +88,4 @@ class _NoticeLink(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002  -- the cause does not matter
         """Unregister from the receiver."""
-        self._owner.unregister_link(self._peer, self._transport)
+        self._owner.unregister_connection(self._peer, self._transport)

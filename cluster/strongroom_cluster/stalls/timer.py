@@ -7,7 +7,7 @@ from typing import Final
 STEP_SECONDS: Final = 0.5
 
 
-class SteppedTimer:
+class StallTolerantTimer:
     """Calls `on_timeout` after `timeout_seconds`. A stall of the event loop counts as at most `step_seconds`.
 
     After a stall, a plain timer would fire before the pending response is read. That false timeout could close the

@@ -15,7 +15,7 @@ from strongroom_client.session import Session
 from strongroom_client.token_renewer import TokenRenewer
 from strongroom_node.agent.config.schema import AutoAuthConfig
 from strongroom_node.agent.errors import AgentFailed, describe_error
-from strongroom_node.agent.login_methods import build_login_method, get_read_period, list_credential_files
+from strongroom_node.agent.login_methods import build_login_method, get_file_poll_interval, list_credential_files
 from strongroom_node.agent.runtime import Runtime
 
 _FileVersion = tuple[int, int, int]
@@ -100,7 +100,7 @@ class AutoAuth:
         while True:
             if not self._config.enable_reauth_on_new_credentials:
                 await self._login_failed.wait()
-            await self._runtime.clock.sleep(get_read_period(self._config.method))
+            await self._runtime.clock.sleep(get_file_poll_interval(self._config.method))
             current = _stat_files(files)
             should_log_in = self._config.enable_reauth_on_new_credentials or self._login_failed.is_set()
             if should_log_in and current.items() - versions.items():

@@ -120,7 +120,9 @@ class DependencyStore:
                     api_path = await self._fetcher.find_api_path(entry.dependency)
                     await self._watch(entry, api_path)
                     is_first_attempt = entry.fetch_result is None and not entry.failures
-                    fetch_result = await self._fetcher.restore(entry.dependency) if is_first_attempt else None
+                    fetch_result = (
+                        await self._fetcher.load_saved_certificate(entry.dependency) if is_first_attempt else None
+                    )
                     fetch_result = fetch_result or await self._fetcher.fetch(entry.dependency, token, api_path)
                 except (ClientError, LocalError) as error:
                     is_forbidden = isinstance(error, RequestFailed) and error.status == 403

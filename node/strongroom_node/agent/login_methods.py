@@ -115,7 +115,7 @@ def list_credential_files(method: MethodConfig, settings: Settings) -> list[str]
     return [method.settings[name] for name in _FILE_SETTINGS if method.settings.get(name)]
 
 
-def get_read_period(method: MethodConfig) -> float:
+def get_file_poll_interval(method: MethodConfig) -> float:
     """Return the interval in seconds at which to check the credential files."""
     periods = (method.settings[name] for name in _PERIOD_SETTINGS if method.settings.get(name))
     return float(next(periods, _FILE_POLL_INTERVAL_SECONDS_DEFAULT))

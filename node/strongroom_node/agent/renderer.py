@@ -41,7 +41,7 @@ class _TemplateJob:
     delivered: Result | None = field(default=None, repr=False)
     burst: Burst | None = None
     """The series of changes that is being debounced before `result` is written, or None if there is none."""
-    write_at: float = 0.0
+    rewrite_at: float = 0.0
     """When to rewrite an unchanged `result`: to retry a failed write, or to restore a file that was modified."""
     write_failures: int = 0
     error: str = ""
@@ -70,8 +70,8 @@ class Renderer:
         self._on_env_rendered = on_env_rendered
         self._jobs: list[_TemplateJob] = []
         self._wake = asyncio.Event()
-        self.all_delivered = asyncio.Event()
-        """Set once every template has been delivered."""
+        self.all_templates_written = asyncio.Event()
+        """Set once the output of every template has been delivered to its destination."""
         store.subscribe(self._handle_change, self._wake.set)
 
     def set_templates(self, templates: Iterable[LoadedTemplate]) -> None:
@@ -81,7 +81,7 @@ class Renderer:
         for loaded_template in templates:
             job = previous.pop(loaded_template.config.name, None) or _TemplateJob(loaded_template)
             job.needs_evaluation |= job.loaded_template != loaded_template
-            job.loaded_template, job.write_at, job.discovery_rounds = loaded_template, 0.0, 0
+            job.loaded_template, job.rewrite_at, job.discovery_rounds = loaded_template, 0.0, 0
             self._jobs.append(job)
         for name in previous:
             self._runtime.metrics.remove_gauge("template.stale", template=name)
@@ -119,19 +119,19 @@ class Renderer:
             result = job.loaded_template.template.evaluate(self._store.values, inputs)
         except TemplateError as error:
             # The old output stays in use, so its leases must stay valid.
-            job.dependencies = frozenset(cast("tuple[Dependency, ...]", error.used)).union(
+            job.dependencies = frozenset(cast("tuple[Dependency, ...]", error.dependencies)).union(
                 job.delivered.used if job.delivered else ()
             )
             job.discovery_rounds = 0
             self._record_failure(job, describe_template_error(job.loaded_template.config, error))
             return
-        for request in result.certificates_with_lost_key:
+        for certificate in result.certificates_with_lost_key:
             _log.info(
                 "issuing a new certificate",
-                secret=str(request),
+                secret=str(certificate),
                 reason="its private key was not found in any output file",
             )
-            self._store.discard(request)
+            self._store.discard(certificate)
         if result.missing:
             job.discovery_rounds += not job.dependencies.issuperset(result.missing)
             if job.discovery_rounds > DISCOVERY_ROUNDS_MAX:
@@ -165,7 +165,7 @@ class Renderer:
         for job in ready_jobs:
             wait = job.loaded_template.config.wait
             if job.burst is None:
-                deadlines.append((job, job.write_at))
+                deadlines.append((job, job.rewrite_at))
             elif wait is None or self._runtime.config.exit_after_auth:
                 deadlines.append((job, (shared_burst or job.burst).compute_deadline(DEFAULT_WAIT)))
             else:
@@ -186,8 +186,8 @@ class Renderer:
     def _warn_about_output(self, job: _TemplateJob, result: Result) -> None:
         for reason in result.no_value_warnings:
             _log.warning("the output contains <no value>", template=job.name, reason=reason)
-        for request in result.key_only_certificates:
-            if not any(request in other.dependencies for other in self._jobs if other is not job):
+        for certificate in result.key_only_certificates:
+            if not any(certificate in other.dependencies for other in self._jobs if other is not job):
                 _log.warning(
                     "the private key from pkiCert matches no certificate of another template; "
                     "call pkiCert once, and write the second file with writeToFile",
@@ -207,24 +207,26 @@ class Renderer:
             )
         except OSError as error:
             job.write_failures += 1
-            job.write_at = runtime.clock.monotonic() + REQUEST_BACKOFF.compute_delay(
+            job.rewrite_at = runtime.clock.monotonic() + REQUEST_BACKOFF.compute_delay(
                 job.write_failures, runtime.clock.random()
             )
-            is_final = job.write_failures > runtime.config.vault.retries_max
-            self._record_failure(job, f"cannot write the output: {describe_error(error)}", is_final=is_final)
+            is_retry_exhausted = job.write_failures > runtime.config.vault.retries_max
+            self._record_failure(
+                job, f"cannot write the output: {describe_error(error)}", is_retry_exhausted=is_retry_exhausted
+            )
             return False
         if job.error:
             _log.info("template recovered", template=job.name)
         if previous is None or previous.output != result.output:
             self._warn_about_output(job, result)
         job.delivered, job.error, job.write_failures = result, "", 0
-        job.write_at = runtime.clock.monotonic() + runtime.config.template_config.static_secret_render_interval
+        job.rewrite_at = runtime.clock.monotonic() + runtime.config.template_config.static_secret_render_interval
         return is_changed or (bool(config.variable) and (previous is None or previous.output != result.output))
 
-    def _record_failure(self, job: _TemplateJob, reason: str, *, is_final: bool = True) -> None:
+    def _record_failure(self, job: _TemplateJob, reason: str, *, is_retry_exhausted: bool = True) -> None:
         self._runtime.metrics.increment("template.failure")
         if (
-            is_final
+            is_retry_exhausted
             and self._runtime.config.template_config.exit_on_retry_failure
             and job.loaded_template.config.error_fatal
         ):
@@ -238,4 +240,4 @@ class Renderer:
             is_stale = bool(job.error) or any(self._store.is_failing(dependency) for dependency in job.dependencies)
             self._runtime.metrics.set_gauge("template.stale", int(is_stale), template=job.name)
         if all(job.delivered is not None for job in self._jobs):
-            self.all_delivered.set()
+            self.all_templates_written.set()

@@ -90,7 +90,7 @@ class Agent:
         self._renderer = Renderer(self.runtime, store, commands, environ, on_env_rendered)
         self._renderer.set_templates(plan.templates)
         self._components += [store.run, self._renderer.run, commands.run]
-        self._exit_conditions += [self._renderer.all_delivered, commands.idle]
+        self._exit_conditions += [self._renderer.all_templates_written, commands.idle]
 
     def _add_proxy(self, plan: AgentPlan) -> None:
         """Add the listeners, with the API proxy and the cache behind them."""
@@ -143,11 +143,11 @@ class Agent:
             _log.error("reload failed; the previous configuration stays in effect", error=error)
         if plan.errors:
             return None
-        config, needs_restart = merge_reloaded(self.runtime.config, plan.config)
+        config, settings_needing_restart = merge_reloaded(self.runtime.config, plan.config)
         self.runtime.config = config
-        if needs_restart:
-            _log.warning("some changes need a restart", settings=",".join(needs_restart))
-        if self._renderer is not None and not {"templates", "env_templates"}.intersection(needs_restart):
+        if settings_needing_restart:
+            _log.warning("some changes need a restart", settings=",".join(settings_needing_restart))
+        if self._renderer is not None and not {"templates", "env_templates"}.intersection(settings_needing_restart):
             self._renderer.set_templates(plan.templates)
         if self._reload_tls():
             _log.info("configuration reloaded")

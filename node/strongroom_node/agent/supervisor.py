@@ -16,7 +16,7 @@ from strongroom_node.agent.runtime import Runtime
 from strongroom_node.agent.schedule import Burst, extend_burst
 
 FORWARDED_SIGNALS: Final = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
-RESTART_WAIT: Final = Wait(2.0, 30.0)
+RESTART_DEBOUNCE: Final = Wait(2.0, 30.0)
 """The debounce of a restart: 2 s without a change, as in Vault, but at most 30 s if the secrets keep changing."""
 STOP_TIMEOUT_SECONDS: Final = 30.0
 KILLED_EXIT_CODE: Final = 255
@@ -95,7 +95,7 @@ class Supervisor:
             self._wake.clear()
             if self._variables == variables or self._config.restart_on_secret_changes == "never":
                 self._burst = None
-            deadline = None if self._burst is None else self._burst.compute_deadline(RESTART_WAIT) + splay
+            deadline = None if self._burst is None else self._burst.compute_deadline(RESTART_DEBOUNCE) + splay
             if deadline is not None and deadline <= self._runtime.clock.monotonic():
                 return
             await self._runtime.wait_until(self._wake, deadline)

@@ -107,9 +107,9 @@ class AuditBroker:
         if has_side_effects:
             try:
                 await _wait_until_durable(audit_state, future)
-            except AuditWriteFailed as lost_error:
+            except AuditWriteFailed as write_error:
                 self.request_failures += 1
-                raise AuditFailed(REQUEST_NOT_AUDITED) from lost_error
+                raise AuditFailed(REQUEST_NOT_AUDITED) from write_error
 
     async def audit_response(self, request: Request, response: Response | None, error: BaseException | None) -> None:
         """Audit a response or error, and wait until the entry is durable.
@@ -129,9 +129,9 @@ class AuditBroker:
         future = self._queue_entries(audit_state, request)
         try:
             await _wait_until_durable(audit_state, future)
-        except AuditWriteFailed as lost_error:
+        except AuditWriteFailed as write_error:
             self.response_failures += 1
-            raise AuditFailed(RESPONSE_WITHHELD) from lost_error
+            raise AuditFailed(RESPONSE_WITHHELD) from write_error
 
     # --- batching: building the entries of one event loop iteration together halves their cost
 

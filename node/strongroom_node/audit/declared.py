@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.options import parse_entry_format
-from strongroom_node.audit.table import AuditDevice, DeviceTable, create_device, require_unused_path
+from strongroom_node.audit.table import AuditDevice, DeviceTable, create_device, require_device_can_be_added
 from strongroom_node.sdk.errors import BadRequest
 
 _log = structlog.get_logger("audit")
@@ -140,7 +140,7 @@ class DeclaredDevices:
         options = dict(declaration.options)
         device = devices.get(declaration.path)
         if device is None:
-            require_unused_path(declaration.path, devices)
+            require_device_can_be_added(declaration.path, devices)
             device = create_device(declaration.path, declaration.type, "", options, local=False)
         is_same_format = parse_entry_format(device.options) == parse_entry_format(options)
         if not is_same_format and not self._table.barrier.is_format_readable(_OPTION_CHANGE_FORMAT):

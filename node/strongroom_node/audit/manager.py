@@ -26,7 +26,7 @@ from strongroom_node.audit.devices.registry import create_sink
 from strongroom_node.audit.options import parse_entry_format, parse_flag
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.audit.spool import Spool
-from strongroom_node.audit.table import AuditDevice, DeviceTable, require_unused_path
+from strongroom_node.audit.table import AuditDevice, DeviceTable, require_device_can_be_added
 from strongroom_node.audit.writer import SpoolWriter
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_storage.barrier.barrier import Barrier
@@ -166,7 +166,7 @@ class AuditManager:
             raise BadRequest("path already in use")
         parse_entry_format(options)
         sink = create_sink(device.type, options, restrictions.directories)
-        require_unused_path(device.path, self.table.all())
+        require_device_can_be_added(device.path, self.table.all())
         if not parse_flag(options, "skip_test"):
             await asyncio.to_thread(probe_sink, sink)
         await self.table.add(device)

@@ -59,7 +59,7 @@ class SpoolPosition(NamedTuple):
 
 
 class ChainHead(NamedTuple):
-    """The hash chain of one device on this node: its ID and latest link."""
+    """The hash chain of one device on this node: its ID and latest link (a record's sequence number and hash)."""
 
     id: str
     link: ChainLink = ChainLink()

@@ -51,7 +51,7 @@ class DeviceTable:
         """Enable a device. Raises BadRequest if its path is in use or there are too many devices."""
         with self._view.transaction() as tx:
             devices = tx.get_cached(_DEVICES_KEY, _decode_devices) or _NO_DEVICES
-            require_unused_path(device.path, devices)
+            require_device_can_be_added(device.path, devices)
             tx.put(_DEVICES_KEY, msgspec.msgpack.encode({**devices, device.path: device}))
         await tx.commit()
 
@@ -90,7 +90,7 @@ def create_device(path: str, kind: str, description: str, options: dict[str, str
     )
 
 
-def require_unused_path(path: str, devices: Mapping[str, AuditDevice]) -> None:
+def require_device_can_be_added(path: str, devices: Mapping[str, AuditDevice]) -> None:
     """Raise BadRequest if a device is enabled at, above or below a path, or if the device limit is reached."""
     if any(existing_path.startswith(path) or path.startswith(existing_path) for existing_path in devices):
         raise BadRequest("path already in use")

@@ -81,11 +81,11 @@ class Context(NamedTuple):
 
     def run_request(self, error_prefix: str, action: Callable[[], Response]) -> Response:
         """Run a client call; a failure becomes "<error_prefix>: <error>" with exit code 2."""
-        from strongroom_node.cli.progress import show_long_wait  # help and completion need no threads
+        from strongroom_node.cli.progress import show_progress_if_slow  # help and completion need no threads
 
         wait_subject = "approval" if self.flags.get_bool("wait-for-approval") else "the server"
         try:
-            with show_long_wait(self.streams.stderr, f"Waiting for {wait_subject}"):
+            with show_progress_if_slow(self.streams.stderr, f"Waiting for {wait_subject}"):
                 return action()
         except DryRun:
             raise

@@ -79,9 +79,9 @@ def print_warnings(context: Context, warnings: list[str] | None) -> None:
 
 def print_response_warnings(context: Context, response: Response) -> None:
     """Print the warnings of a response that is not printed itself. A 204 has its warning in a header."""
-    secret = response.envelope()
+    envelope = response.envelope()
     header = response.headers.get(WARNING_HEADER)
-    print_warnings(context, [header] if header else secret.warnings if secret else None)
+    print_warnings(context, [header] if header else envelope.warnings if envelope else None)
 
 
 def print_secret(context: Context, secret: ResponseEnvelope | None) -> int:

@@ -14,6 +14,7 @@ COMPLETION_ENVIRONMENT: Final = {"BAO_CLIENT_TIMEOUT": "2s", "BAO_MAX_RETRIES": 
 """Environment overrides for completion, which must be fast because the user is waiting at the prompt."""
 
 DESCENT_DEPTH_MAX: Final = 4
+"""The maximum number of directory levels that one completion lists."""
 _HELP_PATH_PATTERN: Final = re.compile(r"^ +\^(.+)\$$", re.MULTILINE)
 
 

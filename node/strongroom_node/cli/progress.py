@@ -149,7 +149,7 @@ class ProgressLine:
 
 
 @contextlib.contextmanager
-def show_long_wait(stderr: TextIO, phase: str) -> Iterator[None]:
+def show_progress_if_slow(stderr: TextIO, phase: str) -> Iterator[None]:
     """Show the elapsed time if the block is slow, unless the command already shows its progress."""
     if _is_progress_shown.get():
         yield

@@ -90,7 +90,8 @@ def decode_block(
             continue
         if len(item.keys) > 1:
             raise HCLError(item.keys[1].position, f"{item.name} does not accept a label")
-        settings[reader[0]] = reader[1](item.name, item.value)
+        field_name, read = reader
+        settings[field_name] = read(item.name, item.value)
     return settings
 
 

@@ -49,7 +49,8 @@ def apply_environment(
     for name, setting_name in _SETTINGS_BY_VARIABLE.items():
         variable = read_variable(environ, name)
         if variable is not None and setting_name not in ignored_settings:
-            changes[setting_name] = parse_value(variable[0], variable[1], SCALARS[setting_name][1])
+            _, read_setting = SCALARS[setting_name]
+            changes[setting_name] = parse_value(*variable, read_setting)
     if "api_addr" not in changes:
         legacy_address = environ.get("VAULT_REDIRECT_ADDR") or environ.get("VAULT_ADVERTISE_ADDR")
         if legacy_address:

@@ -58,8 +58,8 @@ def plan_reload(old: ServerConfig, new: ServerConfig) -> ReloadPlan:
     """Compare a running configuration with a freshly loaded one."""
     reloaded_settings: list[str] = []
     needs_restart: list[str] = []
-    for declaration in fields(ServerConfig):
-        name = declaration.name
+    for config_field in fields(ServerConfig):
+        name = config_field.name
         if name == "listeners" or getattr(old, name) == getattr(new, name):
             continue
         (reloaded_settings if name in RELOADABLE_SETTINGS else needs_restart).append(name)
@@ -85,9 +85,9 @@ def _plan_listener_reload(old: ServerConfig, new: ServerConfig) -> tuple[tuple[L
             running_listeners.append(listener)
             continue
         changes = {
-            declaration.name: getattr(new_listener, declaration.name)
-            for declaration in fields(ListenerConfig)
-            if declaration.compare and getattr(listener, declaration.name) != getattr(new_listener, declaration.name)
+            config_field.name: getattr(new_listener, config_field.name)
+            for config_field in fields(ListenerConfig)
+            if config_field.compare and getattr(listener, config_field.name) != getattr(new_listener, config_field.name)
         }
         needs_restart += [
             f"listener {listener.address}: {name}" for name in changes if name not in RELOADABLE_LISTENER_SETTINGS

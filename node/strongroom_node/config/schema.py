@@ -172,7 +172,10 @@ class ServerConfig:
 
 
 SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = build_dataclass_readers(ServerConfig)
-"""Readers for the top-level keys that are not blocks. The recorder of promises imports this name from each release."""
+"""Parsers for the top-level keys that are not blocks.
+
+Do not rename it: `tests/support/suites/interfaces.py` imports it from each release to list that release's settings.
+"""
 
 
 def build_dev_config(address: str = "127.0.0.1:8200") -> ServerConfig:

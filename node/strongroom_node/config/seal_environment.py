@@ -84,10 +84,12 @@ def apply_seal_environment(seal: SealConfig, environ: Mapping[str, str]) -> Seal
     return replace(seal, settings={**seal.settings, **environment_settings}) if environment_settings else seal
 
 
-def _read_variables(kind: str, environ: Mapping[str, str]) -> dict[str, str]:
-    variable_values = {name: read_variable(environ, suffix) for name, suffix in _VAULT_VARIABLES.get(kind, {}).items()}
+def _read_variables(seal_type: str, environ: Mapping[str, str]) -> dict[str, str]:
+    variable_values = {
+        name: read_variable(environ, suffix) for name, suffix in _VAULT_VARIABLES.get(seal_type, {}).items()
+    }
     values_by_name = {name: value[1] for name, value in variable_values.items() if value is not None}
-    for name, variables in _PROVIDER_VARIABLES.get(kind, {}).items():
+    for name, variables in _PROVIDER_VARIABLES.get(seal_type, {}).items():
         value = next((environ[variable] for variable in variables if environ.get(variable)), "")
         if value:
             values_by_name[name] = value

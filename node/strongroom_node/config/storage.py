@@ -219,8 +219,8 @@ def decode_storage(name: str, block: Block, collector: NoticeCollector) -> Stora
         decoded_settings = decode_block({**raft_readers, **legacy_readers}, body, collector, {"retry_join", "type"})
         settings = {key: decoded_settings.pop(key) for key in list(decoded_settings) if key in legacy_readers}
         join_items = [item for variant in find_case_variants(body, "retry_join") for item in body.find_all(variant)]
-        joins = tuple(_decode_retry_join(item.value, collector) for item in join_items)
-        raft = RaftConfig(**decoded_settings, retry_join=tuple(join for group in joins for join in group))
+        retry_join_groups = tuple(_decode_retry_join(item.value, collector) for item in join_items)
+        raft = RaftConfig(**decoded_settings, retry_join=tuple(join for group in retry_join_groups for join in group))
         if raft.performance_multiplier not in range(11):
             raise HCLError(block.position, "performance_multiplier must be from 0 to 10")
         return StorageConfig(kind, settings, raft, location)
@@ -232,7 +232,7 @@ def decode_storage(name: str, block: Block, collector: NoticeCollector) -> Stora
 
 
 def list_ignored_storage_settings(storage: StorageConfig) -> list[str]:
-    """Return the names of the settings without effect in the stanza of a database or Consul."""
+    """Return the names of the settings in a database or Consul stanza that have no effect."""
     return list_ignored_settings(_PARAMETERS.get(storage.type, {}), storage.settings)
 
 

@@ -26,8 +26,7 @@ class ACLResolver:
     """Compiles the policies of a token together with those of its entity.
 
     Look up a caller's token, entity and policies here, not in the namespace's own stores. Outside the root namespace, a
-    subclass also resolves the tokens of ancestor namespaces, which those stores do not hold. A token's *home* is the
-    namespace that issued it.
+    subclass also resolves the tokens of ancestor namespaces, which those stores do not hold.
     """
 
     def __init__(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> None:
@@ -64,9 +63,10 @@ class ACLResolver:
         return {self._token_namespace_id: self._identity}
 
     def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, inline: bool = True) -> ACL:
-        """Return the caller's ACL. Unless `inline` is set, raise PolicyNotCompiled if compiling would be slow.
+        """Return the caller's ACL. With `inline=False`, raise PolicyNotCompiled instead of compiling slowly.
 
-        Use `inline` for requests that have passed the policy check, whose policies are already compiled.
+        `inline=True` compiles on the event loop, however long that takes. Use it for requests that have passed the
+        policy check, whose policies are already compiled.
         """
         if entry.namespace != self._token_namespace_id:
             return NO_RULES  # the token's policy names refer to another namespace's policies

@@ -21,7 +21,7 @@ from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.thread_pool import PoolShare
-from strongroom_node.core.token_support import CoreTokenSupport, declare_token_type
+from strongroom_node.core.token_support import CoreTokenSupport, build_token_engine_type
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.engines.identity import declare_identity_engine
@@ -60,6 +60,7 @@ class Components:
     namespace: Namespace
     scope: Scope
     descendants: DescendantAccess
+    """Access to the components of this namespace's descendants."""
     config: CoreConfig
     now: Callable[[], float]
     metrics: Metrics
@@ -81,6 +82,7 @@ class Components:
     """The external systems, such as databases, that the namespace's engines connect to."""
     wrapping: ResponseWrapper
     approvals: ApprovalStep
+    """The pipeline step for control groups."""
     engine_pool: PoolShare
     long_work_pool: PoolShare
     """The namespace's share of the thread pool for long-running calls, such as key generation."""
@@ -121,12 +123,12 @@ class Components:
 def build_components(node: NodeServices, deps: NamespaceDependencies) -> Components:
     """Construct a namespace's components without reading or starting anything."""
     namespace, scope, config, now = deps.namespace, deps.scope, node.config, node.now
-    mounts = MountTable(scope, TTLLimits(config.default_lease_ttl, config.max_lease_ttl), deps.child_names)
+    mounts = MountTable(scope, TTLLimits(config.default_lease_ttl, config.max_lease_ttl), deps.child_namespace_names)
     tenant = namespace.tenant
     offload = PoolShare(node.policy_pool, tenant).run
     policies = PolicyStore(scope, now, node.policy_budgets, has_root=namespace.is_root, offload=offload, tenant=tenant)
     identity = IdentityStore(scope, now, node.entity_budget, deps.list_ancestor_views("identity/"), tenant)
-    index = LeaseIndex(scope, node.lease_pacer)
+    index = LeaseIndex(scope, node.lease_rate_limiter)
     tokens = deps.create_token_store(index)
     acl_resolver = deps.create_acl_resolver(policies, identity, tokens)
     wrapping, approvals = _build_wrapping(node, deps, tokens, acl_resolver)
@@ -139,7 +141,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=node.hold.is_on_hold)
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
-    plugins.register(declare_token_type(tokens, support))
+    plugins.register(build_token_engine_type(tokens, support))
     list_auth_types = partial(plugins.list_names, "auth")
     engine_type = declare_identity_engine(identity, mounts.get_by_accessor, list_auth_types, tokens.lookup_access_grant)
     plugins.register(engine_type)
@@ -163,7 +165,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
         secrets=secrets,
         leases=leases,
         expiration=expiration,
-        connections=services.connections,
+        connections=services.external_systems,
         wrapping=wrapping,
         approvals=approvals,
         engine_pool=services.engine_pool,
@@ -234,7 +236,7 @@ def _build_engine_services(
         intents=IntentStore(scope, index, tokens, node.now, node.require_primary, node.hold.require_no_hold),
         tasks=tasks,
         sync=sync_store.SyncStore(*sync_views, tasks, lambda: mounts.all()["sys/"].accessor, node.now),
-        connections=connections,
+        external_systems=connections,
         external_keys=external_keys,
         acl_resolver=acl_resolver,
         namespace=tokens.namespace,

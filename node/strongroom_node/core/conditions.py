@@ -18,7 +18,9 @@ class ConditionChecker:
         self._components = components
         self._require_active = require_active
 
-    async def admit(self, request: Request, decision: Decision, validated_mfa: tuple[str, ...]) -> bool:
+    async def allow_if_conditions_met(
+        self, request: Request, decision: Decision, validated_mfa: tuple[str, ...]
+    ) -> bool:
         """Allow a request that meets its conditions, or return False if it still needs MFA. Raises PermissionDenied.
 
         A request that needs approval is allowed here, and deferred before its engine is called.
@@ -32,7 +34,8 @@ class ConditionChecker:
             approvals.mark_needs_approval(request, decision)
             await self._require_active()  # before the request is audited, or an MFA passcode is used up
         lacks_mfa = not set(decision.mfa_methods) <= set(validated_mfa)
-        # With `written`, the write has already consumed its passcode; only the response is rebuilt.
+        # `request.written` lists the keys that this request wrote on a node that then failed to respond. That attempt
+        # has already consumed the MFA passcode, and this one only rebuilds the response.
         if lacks_mfa and not request.written and not approvals.has_passed_mfa(request, decision):
             if validated_mfa:  # the policies changed during the validation, which has used up the passcodes
                 raise PolicyDenied

@@ -47,7 +47,8 @@ class NamespaceDependencies(Protocol):
 
     namespace: Namespace
     scope: Scope
-    child_names: StorageView
+    """The part of the store that holds the namespace's data."""
+    child_namespace_names: StorageView
     """A view with one key for the name of each child namespace."""
     schedule_expiration: Callable[[], None] | None
     """Schedules a run of the namespace's lease expiration; None for root, which has a background loop of its own."""

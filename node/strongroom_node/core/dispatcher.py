@@ -72,7 +72,10 @@ class RequestDispatcher:
         } | self._list_other_requests()
 
     async def _handle_locally(self, request: Request) -> Response | None:
-        """Handle a request on this node, without the forwarder."""
+        """Handle a request on this node, without the forwarder.
+
+        The request may see writes that are not committed yet. Its response or error is delayed until they are.
+        """
         writes = RequestWrites(self._log.store_generation)
         reset_token = CURRENT_WRITES.set(writes)
         try:

@@ -82,10 +82,10 @@ class LeasedSecrets:
         if handler is None:
             for lease in leases:
                 _log.warning("lease deleted without revocation, its mount does not exist", lease_id=lease.id)
-        elif handler.secret_type.drop is not None:
+        elif (delete_engine_records := handler.secret_type.drop) is not None:
             engine_tx = tx.for_view(handler.route.engine.view)
             for lease in leases:
-                handler.secret_type.drop(engine_tx, lease.internal)
+                delete_engine_records(engine_tx, lease.internal)
 
     async def renew(self, lease: Lease, increment: float) -> Response:
         """Renew a lease through its engine. Raises BadRequest if it is not renewable, or ClusterOnHold."""

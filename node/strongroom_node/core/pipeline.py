@@ -50,7 +50,7 @@ _NO_MEDIA_TYPES: frozenset[str] = frozenset()
 
 
 class ForeignTokenChecker(Protocol):
-    """The interface through which a pipeline gets information about other namespaces."""
+    """Detects tokens that were issued outside a namespace and its ancestors."""
 
     def is_foreign_token(self, token: str, namespace: Namespace) -> bool:
         """Return whether a token's suffix names an existing namespace other than this one and its ancestors."""
@@ -77,7 +77,7 @@ class Pipeline:
         """
         components = self._components
         has_empty_segment = "//" in request.path or request.path.startswith("/")
-        declaration = None if route is None else self._match(request, route)
+        declaration = None if route is None else self._match_declaration(request, route)
         if has_empty_segment and (declaration is None or not declaration.allows_empty_segments):
             # Some handlers trim slashes, so `sys/mounts//x` could otherwise bypass a denial of `sys/mounts/x`.
             raise BadRequest("path must not contain empty segments")
@@ -85,7 +85,7 @@ class Pipeline:
             raise UnsupportedOperation(verbs=VERBS)
         try:
             if self._is_tenant:
-                self._admit(request, route)
+                self._check_namespace_restrictions(request, route)
             if declaration is not None and declaration.takes_wrapping_token:
                 await read_body(request)
                 components.wrapping.require_wrapping_token(request)
@@ -125,7 +125,7 @@ class Pipeline:
 
     # --- route: find the declaration, so that later steps know what the path requires ----------------
 
-    def _match(self, request: Request, route: Route) -> Path | None:
+    def _match_declaration(self, request: Request, route: Route) -> Path | None:
         mount = request.mount = route.mount
         if mount.config.trim_request_trailing_slashes:  # before the policy check, or a slash would evade a denial
             request.path = trim_trailing_slash(request.path, request.operation)
@@ -142,7 +142,7 @@ class Pipeline:
             request.path = path + "/" if request.operation in LISTS and not path.endswith("/") else path
         return declaration
 
-    def _admit(self, request: Request, route: Route | None) -> None:
+    def _check_namespace_restrictions(self, request: Request, route: Route | None) -> None:
         """Do nothing. Non-root namespaces override this to reject requests for root-only paths, or while locked."""
 
     # --- token ---------------------------------------------------------------------------------------
@@ -217,6 +217,7 @@ class Pipeline:
             raise PermissionDenied
         fields = _NO_FIELDS if declaration is None else declaration.fields
         try:
+            # `inline=False` raises instead of compiling large policies synchronously.
             acl = self._components.acl_resolver.get_acl(entry, request.identity_policies, inline=False)
             path = request.path
         except PolicyNotCompiled:
@@ -232,7 +233,9 @@ class Pipeline:
         )
         needs_sudo = declaration is not None and declaration.sudo
         request.is_allowed = decision.allowed and (decision.sudo or not needs_sudo)
-        if not request.is_allowed and not await self._conditions.admit(request, decision, validated_mfa):
+        if not request.is_allowed and not await self._conditions.allow_if_conditions_met(
+            request, decision, validated_mfa
+        ):
             await self._validate_mfa_and_authorize(request, route, decision.mfa_methods)
             return
         request.granting_policies = decision.granting_policies

@@ -17,7 +17,7 @@ from strongroom_node.events.log import EventLog
 from strongroom_node.identity.imported_lockouts import ImportedLockouts
 from strongroom_node.identity.lockout import LockoutTables
 from strongroom_node.identity.store import ENTITY_CACHE_BYTES_MAX
-from strongroom_node.lease_index.time_slices import SliceRateLimiter
+from strongroom_node.lease_index.time_slices import TimeSliceRateLimiter
 from strongroom_node.plugin_host.host import PluginHost
 from strongroom_node.policy.acl_cache import PolicyCacheBudgets
 from strongroom_node.quotas.bucket import RateLimitBuckets
@@ -58,7 +58,7 @@ class NodeServices:
         self.audit, self.metrics, self.buckets = audit, metrics, buckets
         self.require_active, self.now = require_active, now
         self.monotonic = monotonic
-        self.hold = TakeoverHold(barrier)
+        self.hold = TakeoverHold(barrier)  # blocks external changes after a migration; see `require_primary`
         self.quotas = QuotaStore(barrier, now, buckets)
         self.engine_pool = ThreadPool("engine", ENGINE_THREADS)
         self.long_work_pool = ThreadPool("long", ENGINE_THREADS)
@@ -76,7 +76,7 @@ class NodeServices:
         self.path_tables: PathTables = {}
         self.engine_close_tasks = BackgroundTasks()
         self.remount_statuses: OrderedDict[tuple[str, str], dict[str, Any]] = OrderedDict()
-        self.lease_pacer = SliceRateLimiter()
+        self.lease_rate_limiter = TimeSliceRateLimiter()  # throttles background work on leases
         self.lockouts = LockoutTables(config.user_lockout)
         self.imported_lockouts = ImportedLockouts(barrier)  # user lockouts migrated from a Vault or OpenBao backup
         self.policy_budgets = PolicyCacheBudgets()

@@ -35,7 +35,7 @@ async def back_up_tasks(components: Components, mount: Mount) -> None:
         after = keys[-1]
 
 
-async def restore_tasks(components: Components, mount: Mount) -> None:
+async def restore_scheduled_tasks(components: Components, mount: Mount) -> None:
     """Reschedule each backed-up task that has been deleted since. Call this before the mount is restored."""
     tasks = TaskStore(LeaseIndex(components.scope), components.now)
     backup = components.scope.view(mount.storage_prefix + _PREFIX)
@@ -51,7 +51,7 @@ async def restore_tasks(components: Components, mount: Mount) -> None:
         after = keys[-1]
 
 
-async def delete_task_backup(components: Components, mount: Mount) -> None:
+async def delete_scheduled_task_backup(components: Components, mount: Mount) -> None:
     """Delete the backup of a mount that was restored, and start its tasks that are due."""
     backup = components.scope.view(mount.storage_prefix + _PREFIX)
     if backup.walk(limit=1):

@@ -120,6 +120,6 @@ class CoreTokenSupport:
         return self._expiration.start_tidy(kind)
 
 
-def declare_token_type(tokens: TokenStore, support: CoreTokenSupport) -> EngineType:
+def build_token_engine_type(tokens: TokenStore, support: CoreTokenSupport) -> EngineType:
     """Return the engine type of `auth/token/`, bound to a token store."""
     return replace(ENGINE, create=lambda context: TokenEngine(context, tokens, support))

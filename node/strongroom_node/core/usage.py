@@ -13,7 +13,7 @@ from strongroom_node.engines.kv.catalog import SECRET_KEY_PREFIXES, has_secret, 
 from strongroom_node.expiration.key_scan import BACKGROUND_DELAY_FACTOR, count_keys, iter_key_pages
 from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import OwnedLease
-from strongroom_node.usage.census import INTERVAL_SECONDS, CensusStore, Group, classify_lease
+from strongroom_node.usage.census import INTERVAL_SECONDS, CensusGroup, CensusStore, classify_lease
 from strongroom_node.usage.counting import ProcessCounters, RequestCounter
 from strongroom_node.usage.last_reads import KVSecretRef, LastReads
 from strongroom_node.usage.rollup import DAY
@@ -84,15 +84,15 @@ class NamespaceUsage:
                 if (lease := read_owned_lease(leases, tokens, lease_id, self._mounts.all())) is not None:
                     yield lease
 
-    async def count_records(self, delay_factor: float) -> Counter[Group]:
+    async def count_records(self, delay_factor: float) -> Counter[CensusGroup]:
         """Count the entities, and the secrets of each KV mount."""
         counts = Counter(
-            {Group("entities", ""): await count_keys(self._open_view("identity/"), "entity/id", delay_factor)}
+            {CensusGroup("entities", ""): await count_keys(self._open_view("identity/"), "entity/id", delay_factor)}
         )
         for mount in tuple(filter(is_kv_mount, self._mounts.all().values())):
             for prefix in SECRET_KEY_PREFIXES:
                 view = self._open_view(mount.storage_prefix)
-                counts[Group("secrets", mount.path)] += await count_keys(view, prefix, delay_factor)
+                counts[CensusGroup("secrets", mount.path)] += await count_keys(view, prefix, delay_factor)
         return +counts
 
     # --- maintenance on the active node

@@ -90,22 +90,22 @@ class ResponseWrapper:
         now: Callable[[], float],
         api_address: Callable[[], str],
         key_view: StorageView,
-        find_issuer_wrapper: Callable[[str], "ResponseWrapper | None"],
+        find_namespace_wrapper: Callable[[str], "ResponseWrapper | None"],
     ) -> None:
         """Create one namespace's wrapper.
 
         `key_view` holds the JWT signing key, which all namespaces share so that a rekey replaces it.
-        `find_issuer_wrapper` returns the wrapper of a token's namespace, or None for a token of this namespace. A
+        `find_namespace_wrapper` returns the wrapper of a token's namespace, or None for a token of this namespace. A
         wrapping token is its holder's credential, so it can be unwrapped from any namespace.
         """
-        self._find_issuer_wrapper = find_issuer_wrapper
+        self._find_namespace_wrapper = find_namespace_wrapper
         self._tokens = tokens
         self._now = now
         self._api_address = api_address
         self._cubbyholes = scope.view("cubbyhole/")
         self._key_view = key_view
 
-    def build_rotation_records(self) -> dict[str, None]:
+    def build_rekey_records(self) -> dict[str, None]:
         """Return the records to delete when the root key changes. A new signing key is generated for the next JWT."""
         return {self._key_view.prefix + SIGNING_KEY_PATH: None}
 
@@ -126,7 +126,7 @@ class ResponseWrapper:
             request.data["token"] = inner_token
         else:
             inner_token = request.token = self.extract_token(request.token)
-        if (self._find_issuer_wrapper(inner_token) or self)._lookup_wrapping_entry(inner_token) is None:  # noqa: SLF001
+        if (self._find_namespace_wrapper(inner_token) or self)._lookup_wrapping_entry(inner_token) is None:  # noqa: SLF001
             raise BadRequest(INVALID_TOKEN)
 
     def _lookup_wrapping_entry(self, token: str) -> TokenEntry | None:
@@ -196,8 +196,8 @@ class ResponseWrapper:
             if stored_response is None:
                 raise BadRequest(NO_WRAP_INFO_MESSAGE)
             return _STORED_RESPONSE_DECODER.decode(stored_response).response.encode()
-        if (issuer_wrapper := self._find_issuer_wrapper(token)) is not None:
-            return await issuer_wrapper.unwrap(request, token)
+        if (other_wrapper := self._find_namespace_wrapper(token)) is not None:
+            return await other_wrapper.unwrap(request, token)
         with self._tokens.view.transaction() as tx:
             _, body = self._consume_token(tx, token)
         await tx.commit()
@@ -205,8 +205,8 @@ class ResponseWrapper:
 
     async def rewrap(self, token: str) -> Response:
         """Replace a wrapping token with a new one that has the same TTL and creation path. Raises BadRequest."""
-        if (issuer_wrapper := self._find_issuer_wrapper(token)) is not None:
-            return await issuer_wrapper.rewrap(token)
+        if (other_wrapper := self._find_namespace_wrapper(token)) is not None:
+            return await other_wrapper.rewrap(token)
         with self._tokens.view.transaction() as tx:
             record, body = self._consume_token(tx, token)
             renewed_record = msgspec.structs.replace(record, creation_time=self._now())
@@ -220,10 +220,10 @@ class ResponseWrapper:
         Clients check the path to detect a substituted token. Any tenant can mount an engine at the same path. If the
         token is from a descendant or sibling namespace, its path is therefore prefixed with that namespace's path.
         """
-        if (issuer_wrapper := self._find_issuer_wrapper(token)) is not None:
-            issuer_record = issuer_wrapper.lookup(token)
-            prefix = self._tokens.namespace.build_relative_path(issuer_wrapper._tokens.namespace)  # noqa: SLF001
-            return msgspec.structs.replace(issuer_record, creation_path=prefix + issuer_record.creation_path)
+        if (other_wrapper := self._find_namespace_wrapper(token)) is not None:
+            other_record = other_wrapper.lookup(token)
+            prefix = self._tokens.namespace.build_relative_path(other_wrapper._tokens.namespace)  # noqa: SLF001
+            return msgspec.structs.replace(other_record, creation_path=prefix + other_record.creation_path)
         entry = self._lookup_wrapping_entry(self.extract_token(token))
         if entry is None:
             raise BadRequest(INVALID_TOKEN)
@@ -237,7 +237,7 @@ class ResponseWrapper:
         auth = request.auth
         if auth is None or auth.policies != (RESPONSE_WRAPPING_POLICY,) or auth.num_uses != LAST_USE:
             return None
-        stored_tokens = [extract_stored_token(form).encode() for form in (token, request.token)]
+        stored_tokens = [extract_stored_token(value).encode() for value in (token, request.token)]
         is_same = not token or hmac.compare_digest(*stored_tokens)
         return auth if is_same else None
 

@@ -52,7 +52,7 @@ decode_event: Final = msgspec.msgpack.Decoder(Event).decode
 def generate_event_id(sequence: int) -> str:
     """Generate a UUID that ends with the event's sequence number.
 
-    The random part distinguishes events that share a number, as they can after a restore or a site's promotion.
+    The random part distinguishes events that share a number, as they can after a restore or a DR promotion.
     """
     return f"{random_uuid()[:-_SEQUENCE_DIGITS]}{sequence:0{_SEQUENCE_DIGITS}x}"
 

@@ -32,7 +32,7 @@ class SubscriptionTerminated(Exception):
 class CachedEvent:
     """An event and its encoded WebSocket frames. `frames` is keyed by `is_json`: True for JSON, False for protobuf."""
 
-    logged: LoggedEvent
+    logged_event: LoggedEvent
     frames: dict[bool, bytes] = field(default_factory=dict)
 
 
@@ -54,8 +54,8 @@ class EventFeed:
         self._next_event_by_position: OrderedDict[str, CachedEvent] = OrderedDict()
         self._waiters: set[asyncio.Future[float]] = set()
         self._idle_waiters: dict[asyncio.Future[float], TimeSliceRequest] = {}
-        """The waiting subscriptions that have caught up with the log. Those with pending events are in `_slices`."""
-        self._slices = TimeSliceQueue()
+        """The waiting subscriptions that have caught up with the log. The others are in `_time_slice_queue`."""
+        self._time_slice_queue = TimeSliceQueue()
         self._last_seen_position = ""
         self._wakeup = asyncio.Event()
 
@@ -70,9 +70,9 @@ class EventFeed:
         """Return the event after a position, or None if there is none yet. Raises EventsLost."""
         if position not in self._next_event_by_position and position != self.log.get_position():
             previous = position
-            for logged in self.log.read_after(position, _READ_BATCH_EVENTS):
-                self._next_event_by_position.setdefault(previous, CachedEvent(logged))
-                previous = logged.event.id
+            for logged_event in self.log.read_after(position, _READ_BATCH_EVENTS):
+                self._next_event_by_position.setdefault(previous, CachedEvent(logged_event))
+                previous = logged_event.event.id
             cached = self._next_event_by_position.get(position)
             while len(self._next_event_by_position) > CACHED_EVENTS_MAX:
                 self._next_event_by_position.popitem(last=False)
@@ -90,7 +90,7 @@ class EventFeed:
         if position == self.log.get_position():
             self._idle_waiters[waiter] = request
         else:
-            self._slices.add(request)
+            self._time_slice_queue.add(request)
             self._wakeup.set()
         self._waiters.add(waiter)
         try:
@@ -137,7 +137,7 @@ class EventFeed:
                 yielded_at = time.perf_counter()
                 await asyncio.sleep(0)  # the granted slices run now
                 iteration_seconds = time.perf_counter() - yielded_at
-                if not self._slices:
+                if not self._time_slice_queue:
                     with suppress(TimeoutError):
                         async with asyncio.timeout_at(next_tick):
                             await self._wakeup.wait()
@@ -149,7 +149,7 @@ class EventFeed:
                     self.terminate_all(NO_QUORUM)
                 elif self._idle_waiters:
                     self._queue_idle_subscriptions(is_tick=is_tick)
-                self._slices.grant_slices(iteration_seconds)
+                self._time_slice_queue.grant_slices(iteration_seconds)
         finally:
             self.close()
 
@@ -161,4 +161,4 @@ class EventFeed:
             for request in [
                 request for request in self._idle_waiters.values() if is_tick or request.position != position
             ]:
-                self._slices.add(self._idle_waiters.pop(request.granted))
+                self._time_slice_queue.add(self._idle_waiters.pop(request.waiter))

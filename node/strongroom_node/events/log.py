@@ -2,7 +2,8 @@
 
 The key `events/head` holds the latest event's ID, and the keys `events/ring/<slot>` hold the events. Recording is off
 while `events/head` does not exist.
-A *position* is the ID of the last event that a consumer has processed. It is valid on every node and site.
+A *position* is the ID of the last event that a consumer has processed. It is valid on every node, and on every
+site (a cluster that takes part in replication).
 """
 
 import asyncio

@@ -113,7 +113,7 @@ class Subscription:
                 is_allowed = self._access.authorize()
                 self._last_authorized_tick = tick
             while (cached := self._feed.get_next(position)) is not None:
-                event = cached.logged.event
+                event = cached.logged_event.event
                 if self._selector.matches(event):
                     # Authorize in every slice, so that no event is sent after the caller's access is revoked.
                     is_allowed = is_allowed or self._access.authorize()
@@ -137,8 +137,8 @@ class Subscription:
         if frame is None:
             cluster_id = self._feed.get_cluster_id()
             frame = cached.frames[self._is_json] = encode_message_frame(
-                encode_json(cached.logged, cluster_id).decode() + "\n"  # Vault's CLI does not add a newline
+                encode_json(cached.logged_event, cluster_id).decode() + "\n"  # Vault's CLI does not add a newline
                 if self._is_json
-                else encode_protobuf(cached.logged, cluster_id)
+                else encode_protobuf(cached.logged_event, cluster_id)
             )
         return frame

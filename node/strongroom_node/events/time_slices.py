@@ -16,9 +16,9 @@ SLICE_SECONDS_MIN: Final = 0.00025
 
 
 class TimeSliceRequest(NamedTuple):
-    """A waiting subscription. The result of `granted` is the length of its slice in seconds."""
+    """A waiting subscription. The result of `waiter` is the length of its slice in seconds."""
 
-    granted: asyncio.Future[float]
+    waiter: asyncio.Future[float]
     position: str
     """The subscription's position in the event log."""
     tenant: str
@@ -53,8 +53,8 @@ class TimeSliceQueue:
             while requests and remaining_slices > 0:
                 request = requests.popleft()
                 self._count -= 1
-                if not request.granted.done():
-                    request.granted.set_result(slice_seconds)
+                if not request.waiter.done():
+                    request.waiter.set_result(slice_seconds)
                     remaining_slices -= max(1.0, request.previous_slice_seconds / slice_seconds)
             if requests:
                 self._requests_by_tenant[tenant] = requests

@@ -26,7 +26,7 @@ async def iter_future_dated_entries(view: StorageView, prefix: str, now: float) 
     """Yield each index entry of scheduled work whose write time is in the future, and how many seconds ahead it is."""
     after = build_due_key(now, "").rstrip("/")
     while entries := view.walk(prefix.rstrip("/"), after, PAGE_SIZE):
-        async for entry in pace(entries):
+        async for entry in pace(entries):  # yields to the event loop periodically
             try:
                 seconds_ahead = int(view.get(prefix + entry) or 0) - now
             except (ValueError, *DECODE_ERRORS):

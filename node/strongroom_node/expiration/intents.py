@@ -1,8 +1,8 @@
-"""Intents in the lease store: a lease is computed and stored before its secret is created, and issued afterwards.
+"""Lease intents: write-ahead records that are stored before a secret is created, and then become its lease.
 
 An intent is a lease with `intent` set, stored under the future lease's key. It is therefore revoked like any lease:
-when it is due, when its token is revoked, or when its mount is disabled. `issue_lease` replaces the intent with
-the final lease. A revocation first *claims* the intent, after which `issue_lease` fails.
+at its revocation time (`due`), when its token is revoked, or when its mount is disabled. `issue_lease` replaces the
+intent with the final lease. A revocation first *claims* the intent, after which `issue_lease` fails.
 """
 
 from collections.abc import Awaitable, Callable
@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from strongroom_node.expiration.owners import GUEST_ORIGIN, get_token_origin
+from strongroom_node.expiration.owners import ANCESTOR_TOKEN_ORIGIN, get_token_origin
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.lease_index.lease import Lease, PendingCreation, encode_lease, generate_lease_id
 from strongroom_node.sdk.deprecation import renamed_members
@@ -74,7 +74,7 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
         expiry_limit=expiry_limit,
         renewable=secret.renewable,
         due=expire_time,
-        batch_token_origin=(GUEST_ORIGIN if is_ancestor_namespace_token else get_token_origin(owner))
+        batch_token_origin=(ANCESTOR_TOKEN_ORIGIN if is_ancestor_namespace_token else get_token_origin(owner))
         if owner.type == "batch"
         else None,
     )

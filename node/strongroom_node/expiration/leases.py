@@ -54,7 +54,7 @@ class LeaseStore:
         self._index = index
         self._view = scope.view("lease/")
         self._tokens = tokens
-        self._renewals: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._renewal_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     # --- reading
 
@@ -98,7 +98,7 @@ class LeaseStore:
         serves a path. `extend_expiry` extends the expiry in the external system before the new expiry is stored. If the
         node crashes between these two steps, the secret is still valid until its lease expires, and is then revoked.
         """
-        lock = self._renewals.setdefault(lease_id, asyncio.Lock())
+        lock = self._renewal_locks.setdefault(lease_id, asyncio.Lock())
         async with lock:  # concurrent renewals could leave different expiries here and in the external system
             return await self._renew_lease(lease_id, increment, renew_secret, limits, extend_expiry)
 
@@ -224,7 +224,7 @@ class LeaseStore:
         """
         after = ""
         while lease_ids := self._view.walk("id", after, PAGE_SIZE):
-            await self._index.pacer.wait_for_slot()
+            await self._index.rate_limiter.wait_for_slot()
             now = self.now()
             leases = [lease for lease_id in lease_ids if (lease := self.get_stored(lease_id)) is not None]
             self._index.evict_cached(leases)
@@ -276,5 +276,5 @@ class LeaseStore:
         """Return a lease as it is stored, even if it is only an intent."""
         try:
             return self._index.get_lease(lease_id)
-        except InputRefused:
+        except InputRefused:  # the ID is not a valid storage key
             return None

@@ -17,8 +17,8 @@ def read_owned_lease(
     """
     try:
         lease = decode_lease(leases.get(lease_id) or b"")
-        packed = tokens.get("id/" + lease.token) if lease.token else None
-        entry = None if packed is None else decode_entry(packed)
+        encoded_token_entry = tokens.get("id/" + lease.token) if lease.token else None
+        entry = None if encoded_token_entry is None else decode_entry(encoded_token_entry)
     except DECODE_ERRORS:
         return None
     origin = lease.batch_token_origin or (entry and get_token_origin(entry))

@@ -17,8 +17,8 @@ from strongroom_node.sdk.token import TokenEntry
 UNKNOWN_ID: Final = "unknown"
 HOUR_SECONDS: Final = 3600.0
 
-GUEST_ORIGIN: Final = ("", "", "", "token of an ancestor namespace")
-"""The placeholder origin that is reported for a guest's token, which is a token of an ancestor namespace.
+ANCESTOR_TOKEN_ORIGIN: Final = ("", "", "", "token of an ancestor namespace")
+"""The placeholder origin that is reported for a token of an ancestor namespace.
 
 The users of a namespace must not learn an ancestor's roles or policies. Those names would also be misleading, because
 they refer to different roles and policies in each namespace.
@@ -52,8 +52,8 @@ def get_token_origin(entry: TokenEntry) -> tuple[str, str, str, str]:
 
     A role in the metadata of a token created through `auth/token/` is ignored, because the caller chose that metadata.
     """
-    if entry.type == "shadow":
-        return GUEST_ORIGIN
+    if entry.type == "shadow":  # a record that represents an ancestor namespace's token in this namespace
+        return ANCESTOR_TOKEN_ORIGIN
     role = entry.role
     if not role and not entry.path.startswith(_TOKEN_MOUNT_PATH):
         role = next((entry.meta[key] for key in _ROLE_KEYS if entry.meta.get(key)), "")

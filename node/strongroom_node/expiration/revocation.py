@@ -1,7 +1,8 @@
 """Revokes leased secrets through their engines, and deletes the leases.
 
-A revocation first *claims* a lease: it records that revocation has started, so that an intent can no longer become a
-lease. A *held* lease is due, but waits in the store until its external system is reachable and has capacity.
+An *intent* is the write-ahead record of a secret that is about to be created. A revocation first *claims* a lease: it
+records that revocation has started, so that an intent can no longer become a lease. A *postponed* lease is due for
+revocation, but waits in the store until its external system is reachable and has capacity.
 """
 
 import asyncio
@@ -33,11 +34,11 @@ The interrupted revocation may already have deleted the secret. Without a retry,
 expires.
 """
 
-HELD_RETRY_SECONDS: Final = 3600.0
-"""The delay after which a held lease becomes due again, whatever the state of its system.
+POSTPONED_RETRY_SECONDS: Final = 3600.0
+"""The delay after which a postponed lease becomes due again, whatever the state of its external system.
 
 This is needed because the active node may run Strongroom's first release during an upgrade, and that release does not
-know about held leases.
+know about postponed leases.
 """
 
 OUTAGE_ERRORS: Final = (SystemUnreachable, ConnectionError, TimeoutError, ClusterOnHold)
@@ -231,9 +232,9 @@ class LeaseRevoker:
                     continue
                 if lease.intent is not None and lease.intent.second_revocation_seconds:
                     due = self._now() + lease.intent.second_revocation_seconds
-                    pending_creation = replace(lease.intent, second_revocation_seconds=0.0)
+                    updated_intent = replace(lease.intent, second_revocation_seconds=0.0)
                     self._index.put(
-                        tx, replace(lease, intent=pending_creation, due=due, is_revocation_postponed=False), lease
+                        tx, replace(lease, intent=updated_intent, due=due, is_revocation_postponed=False), lease
                     )
                 else:
                     self._index.delete(tx, lease)
@@ -264,18 +265,20 @@ class LeaseRevoker:
 
         await self.apply_rate_limited(list(errors), record_failure)
 
-    async def mark_held(self, leases: Iterable[Lease]) -> None:
-        """Mark leases as held until their system has capacity. This costs one write per lease per hour."""
+    async def mark_postponed(self, leases: Iterable[Lease]) -> None:
+        """Postpone revocations until their external system has capacity. This costs one write per lease per hour."""
         now = self._now()
-        held_leases = list(leases)
+        postponed_leases = list(leases)
 
         def mark_lease(tx: Transaction, candidate: Lease) -> None:
             lease = self._index.get_in_transaction(tx, candidate.id)
             if lease is not None and not (lease.is_revocation_postponed and lease.due > now):
-                self._index.put(tx, replace(lease, is_revocation_postponed=True, due=now + HELD_RETRY_SECONDS), lease)
+                self._index.put(
+                    tx, replace(lease, is_revocation_postponed=True, due=now + POSTPONED_RETRY_SECONDS), lease
+                )
 
-        await self.apply_rate_limited(held_leases, mark_lease)
-        self._index.evict_cached(held_leases)
+        await self.apply_rate_limited(postponed_leases, mark_lease)
+        self._index.evict_cached(postponed_leases)
 
     async def apply_rate_limited(self, items: Sequence[T], change: Callable[[Transaction, T], None]) -> None:
         """Apply `change` to each item, in small, rate-limited transactions."""
@@ -288,7 +291,7 @@ class LeaseRevoker:
 
     async def _change_in_slices(self, items: Sequence[T], change: Callable[[Transaction, Sequence[T]], None]) -> None:
         """Apply `change` to slices of the items, yielding to requests between slices."""
-        commits = CommitPipeline(self._index.pacer)
+        commits = CommitPipeline(self._index.rate_limiter)
         for start in range(0, len(items), SLICE_SIZE):
             await commits.wait_for_slot()
             with self._index.view.transaction() as tx:

@@ -1,6 +1,7 @@
 """Revocation queues per external system, so that an unreachable system does not delay the others.
 
-If a system is unreachable or its queue is full, its due leases are *held*: they wait in the store instead of in memory.
+If a system is unreachable or its queue is full, the revocation of its due leases is postponed: the leases wait in the
+store instead of in memory.
 """
 
 import asyncio
@@ -18,14 +19,14 @@ from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_storage.errors import StorageError
 
-HOLD_BATCH_SIZE: Final = 256
-"""Leases that are marked as held in one batch."""
+POSTPONE_BATCH_SIZE: Final = 256
+"""Leases that are marked as postponed in one batch."""
 
 CAPACITY_WAIT_SECONDS: Final = 30.0
 """The total time that one scan may wait for busy but responsive systems.
 
-Holding a lease in the store costs more than revoking it, so a system that barely keeps up would fall further behind
-with each held lease. The wait is limited because it delays the leases of other systems.
+Postponing a lease costs more than revoking it, so a system that barely keeps up would fall further behind
+with each postponed lease. The wait is limited because it delays the leases of other systems.
 """
 
 RESPONSIVE_BATCH_SECONDS: Final = 0.25
@@ -63,7 +64,7 @@ class RevocationQueues:
         return lease_id in self._queued_ids or self._revoker.get_running_revocation(lease_id) is not None
 
     def try_enqueue(self, lease: Lease) -> bool:
-        """Queue a due lease. Return False if it has to be held in the store instead."""
+        """Queue a due lease. Return False if its revocation must be postponed."""
         queue = self._queues.setdefault(_get_system_key(lease), SystemQueue())
         if not queue.has_capacity:
             return False
@@ -71,7 +72,7 @@ class RevocationQueues:
         return True
 
     async def enqueue_with_wait(self, lease: Lease) -> bool:
-        """Wait briefly for capacity, then queue a due lease. Return False if it has to be held in the store."""
+        """Wait briefly for capacity, then queue a due lease. Return False if its revocation must be postponed."""
         if self._wait_budget_seconds <= 0:
             return False
         key = _get_system_key(lease)
@@ -93,23 +94,23 @@ class RevocationQueues:
         self._queued_ids.add(lease.id)
 
     async def count_due(self, key: str) -> int:
-        """Return the number of due leases, queued or held, for the system with this key."""
-        held_count = await self._count_held(key)
+        """Return the number of due leases, queued or postponed, for the system with this key."""
+        postponed_count = await self._count_postponed(key)
         queue = self._queues.get(key)
-        return held_count + (0 if queue is None else len(queue.queued))
+        return postponed_count + (0 if queue is None else len(queue.queued))
 
-    async def _count_held(self, key: str) -> int:
+    async def _count_postponed(self, key: str) -> int:
         return await count_keys(self._index.view, f"{POSTPONED_INDEX}/{key}", FOREGROUND_DELAY_FACTOR)
 
-    async def hold_leases(self, leases: Iterable[Lease]) -> None:
-        """Hold leases in the store until their system has capacity for them."""
+    async def postpone_revocations(self, leases: Iterable[Lease]) -> None:
+        """Postpone the revocation of leases until their system has capacity for them."""
         all_leases = list(leases)
-        for start in range(0, len(all_leases), HOLD_BATCH_SIZE):
-            await self._revoker.mark_held(all_leases[start : start + HOLD_BATCH_SIZE])
+        for start in range(0, len(all_leases), POSTPONE_BATCH_SIZE):
+            await self._revoker.mark_postponed(all_leases[start : start + POSTPONE_BATCH_SIZE])
 
-    def start_workers(self, *, include_held: bool = True) -> None:
-        """Start a task for every system that has none yet and has queued leases or, with `include_held`, held ones."""
-        for name in self._index.view.list_page(POSTPONED_INDEX) if include_held else ():
+    def start_workers(self, *, include_postponed: bool = True) -> None:
+        """Start a task for each idle system that has queued leases or, with `include_postponed`, postponed leases."""
+        for name in self._index.view.list_page(POSTPONED_INDEX) if include_postponed else ():
             self._queues.setdefault(name.rstrip("/"), SystemQueue())
         for key, queue in self._queues.items():
             self._start_worker(key, queue)
@@ -123,7 +124,7 @@ class RevocationQueues:
         """Return the time of the next probe of an unreachable system, or None if all are reachable."""
         return min((queue.probe_at for queue in self._queues.values() if queue.is_unreachable), default=None)
 
-    # --- one system
+    # --- the worker task of one external system
 
     async def _drain_queue(self, key: str, queue: SystemQueue) -> None:
         """Revoke due leases until none are left or the system is unreachable."""
@@ -141,7 +142,7 @@ class RevocationQueues:
                     if not (batch := [lease for lease in batch if not self._must_wait_for_intent(lease)]):
                         continue
                 try:
-                    await self._index.pacer.wait_for_slot()
+                    await self._index.rate_limiter.wait_for_slot()
                     await self._warn_if_late(key, queue, batch)
                     results = await self._revoker.revoke_batch(batch, unchanged_only=True, skip_creation_wait=True)
                 finally:
@@ -183,7 +184,7 @@ class RevocationQueues:
             self._index.evict_cached(intents)
 
     async def _refill_queue(self, key: str, queue: SystemQueue) -> None:
-        """Load held leases from the store into the queue. Unreadable leases are left to the scan for due leases."""
+        """Load postponed leases into the queue. Unreadable leases are left to the scan for due leases."""
         limit = queue.get_batch_size(self._now())
         prefix, view = f"{POSTPONED_INDEX}/{key}", self._index.view
         names = view.walk(prefix, queue.cursor, limit) or view.walk(prefix, "", limit)
@@ -211,8 +212,8 @@ class RevocationQueues:
         self._revocable_intent_ids -= results.keys() - outage_ids
         if outage_ids and len(outage_ids) == len(results):
             queue.record_unreachable(self._now())
-            await self.hold_leases([lease for lease in batch if lease.id in outage_ids])
-            await self.hold_leases(queue.queued.values())
+            await self.postpone_revocations([lease for lease in batch if lease.id in outage_ids])
+            await self.postpone_revocations(queue.queued.values())
             await self._log_outage(queue, batch[0], next(iter(results.values())))
             return
         queue.record_reachable()
@@ -253,7 +254,7 @@ class RevocationQueues:
                 "external system unreachable; lease revocation postponed",
                 mount=lease.mount,
                 system=lease.system,
-                count=await self._count_held(_get_system_key(lease)),
+                count=await self._count_postponed(_get_system_key(lease)),
                 seconds=round(now - queue.unreachable_since),
                 error=type(error).__name__,
             )

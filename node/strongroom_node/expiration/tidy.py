@@ -46,10 +46,10 @@ class LeaseTidy:
 
     def _check_and_repair_lease(self, tx: Transaction, lease_id: str, orphaned_ids: list[str]) -> int:
         """Check and repair one lease. Return 1 if it was inconsistent, otherwise 0."""
-        packed = tx.get("id/" + lease_id)
-        if packed is None:
+        encoded_lease = tx.get("id/" + lease_id)
+        if encoded_lease is None:
             return 0
-        lease = decode_lease(packed)
+        lease = decode_lease(encoded_lease)
         if lease.is_token:
             if self._tokens.is_stored(tx, lease.token):
                 return 0
@@ -58,6 +58,7 @@ class LeaseTidy:
         if lease.token and not lease.is_irrevocable and not self._tokens.is_stored(tx, lease.token):
             orphaned_ids.append(lease_id)
             return 1
+        # `due` is the time of the next revocation attempt, and `due/` is the index by that time.
         if lease.due and tx.get("due/" + build_due_key(lease.due, lease_id)) is None:
             self._index.set_due(tx, lease_id, 0.0, lease.due)
             return 1

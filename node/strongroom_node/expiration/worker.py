@@ -16,7 +16,7 @@ from strongroom_node.expiration.tasks import HOLD_RECHECK_SECONDS, TaskRunner
 from strongroom_node.expiration.tidy import LeaseTidy
 from strongroom_node.lease_index.index import POSTPONED_INDEX, DueEntry, LeaseIndex, build_due_key, parse_due_key
 from strongroom_node.lease_index.lease import DECODE_ERRORS
-from strongroom_node.tokens.record import ORPHAN_CHILDREN, build_expiration_index_name
+from strongroom_node.tokens.record import ORPHAN_CHILDREN, build_expiration_index_id
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.errors import StorageError
 from strongroom_storage.transaction import Transaction
@@ -42,7 +42,11 @@ _log = structlog.get_logger("expiration")
 
 
 class ExpirationWorker:
-    """Scans for due leases, tokens and tasks on the active node. `now` returns Unix seconds."""
+    """Scans for due leases, tokens and tasks on the active node. `now` returns Unix seconds.
+
+    A task is an engine's scheduled job, such as a password rotation. After a migration from Vault, the cluster is
+    *on hold* until an operator activates it: it revokes nothing in external systems.
+    """
 
     def __init__(
         self,
@@ -121,18 +125,18 @@ class ExpirationWorker:
     def find_next_due(self, tx: Transaction, *, with_tasks: bool = True) -> float:
         """Return the next due time of any work, including uncommitted writes; infinity for never."""
         first_keys = tx.for_view(self._index.view).walk("due", limit=1)
-        has_held_leases = self._leases.secrets.is_on_hold() and tx.for_view(self._index.view).walk(
+        has_postponed_leases = self._leases.secrets.is_on_hold() and tx.for_view(self._index.view).walk(
             POSTPONED_INDEX, limit=1
         )
         return min(
-            self._now() + HOLD_RECHECK_SECONDS if has_held_leases else math.inf,
+            self._now() + HOLD_RECHECK_SECONDS if has_postponed_leases else math.inf,
             parse_due_key(first_keys[0])[0] if first_keys else math.inf,
             self.revocation_queues.get_next_probe_time() or math.inf,
             self._tasks.find_next_due(tx) if with_tasks else math.inf,
         )
 
     def on_became_active(self, since: float | None = None) -> None:
-        """Start the delay that tasks wait after a failover.
+        """Start the post-failover delay, during which no task runs.
 
         `since` is the monotonic time at which this node became active. It defaults to now.
         """
@@ -154,7 +158,8 @@ class ExpirationWorker:
     async def scan_due(self, *, with_tasks: bool = True) -> float | None:
         """Revoke due tokens, and queue due leases for revocation. Return the next due time, or None.
 
-        Each external system has its own queue. A lease that cannot be queued yet is *held*: it waits in the store.
+        Each external system has its own queue. A lease that cannot be queued yet, because its system is unreachable or
+        overloaded or the cluster is on hold, is postponed: it waits in the store, in `POSTPONED_INDEX`.
         """
         previous_key, next_due_time = "", None
         while True:
@@ -162,7 +167,7 @@ class ExpirationWorker:
             if not first_due_key or first_due_key == previous_key:
                 break  # no token is due, or the same entry is still due because it could not be rescheduled
             previous_key = first_due_key  # scan again: the leases of the revoked tokens are now due
-        self.revocation_queues.start_workers(include_held=not self._leases.secrets.is_on_hold())
+        self.revocation_queues.start_workers(include_postponed=not self._leases.secrets.is_on_hold())
         times = (
             next_due_time,
             self.revocation_queues.get_next_probe_time(),
@@ -183,7 +188,7 @@ class ExpirationWorker:
             if plan.is_complete:
                 return first_token_key, plan.next_due_time
             after = plan.due[-1].key
-            await self._index.pacer.wait_for_slot()
+            await self._index.rate_limiter.wait_for_slot()
 
     # --- tokens
 
@@ -198,7 +203,7 @@ class ExpirationWorker:
             if (
                 entry is None
                 or not entry.due
-                or build_due_key(entry.due, build_expiration_index_name(entry)) != due_entry.key
+                or build_due_key(entry.due, build_expiration_index_id(entry)) != due_entry.key
             ):
                 stale_entries.append(due_entry)
             elif entry.revoked == ORPHAN_CHILDREN:  # resume an interrupted `revoke-orphan`
@@ -207,7 +212,7 @@ class ExpirationWorker:
                 expired_entries.append(due_entry)
         await self._delete_stale_entries(stale_entries)
         if expired_entries:
-            await self._index.pacer.wait_for_slot()
+            await self._index.rate_limiter.wait_for_slot()
         try:
             await self._tokens.revoke(*(due_entry.token for due_entry in expired_entries))
         except DECODE_ERRORS:
@@ -221,7 +226,7 @@ class ExpirationWorker:
     # --- secrets
 
     async def _queue_due_secrets(self, due_entries: list[DueEntry]) -> None:
-        stale_entries, held_leases, corrupt_entries = [], [], []
+        stale_entries, postponed_leases, corrupt_entries = [], [], []
         for due_entry in due_entries:
             if self.revocation_queues.has_lease(due_entry.lease_id):
                 continue
@@ -235,11 +240,11 @@ class ExpirationWorker:
             elif self._leases.secrets.is_blocked_by_hold(lease) or not (
                 self.revocation_queues.try_enqueue(lease) or await self.revocation_queues.enqueue_with_wait(lease)
             ):
-                held_leases.append(lease)
+                postponed_leases.append(lease)
         await self._delete_stale_entries(stale_entries)
         await self._postpone_corrupt_entries(corrupt_entries)
-        if held_leases:
-            await self.revocation_queues.hold_leases(held_leases)
+        if postponed_leases:
+            await self.revocation_queues.postpone_revocations(postponed_leases)
 
     async def _delete_stale_entries(self, stale_entries: list[DueEntry]) -> None:
         if not stale_entries:

@@ -1,6 +1,7 @@
 """The 19 functions that every Go template has.
 
-`@shallow` marks a function that neither traverses nor creates collections. The size of its collection arguments
+`@ignores_collection_size` marks a function that neither traverses nor creates collections.
+The size of its collection arguments
 therefore does not count towards the template's execution limit.
 """
 
@@ -10,7 +11,7 @@ from typing import Any, Final
 from strongroom_node.gotemplate.errors import FunctionError
 from strongroom_node.gotemplate.formatting import format_printable, format_value, sprint, sprintf
 from strongroom_node.gotemplate.limits import replace_matches
-from strongroom_node.gotemplate.signatures import Function, shallow
+from strongroom_node.gotemplate.signatures import Function, ignores_collection_size
 from strongroom_node.gotemplate.values import (
     AnyMap,
     Byte,
@@ -34,13 +35,13 @@ _JS_SPECIAL: Final = re.compile(r"""[\\'"<>&=]|[^ -\x7f]""")
 _URL_SPECIAL: Final = re.compile(r"[^A-Za-z0-9_.~-]")
 
 
-@shallow
+@ignores_collection_size
 def _return_last(first: Any, *others: Any) -> Any:
     """Return the last argument of `and` or `or`. The evaluator has already short-circuited on the earlier ones."""
     return others[-1] if others else first
 
 
-@shallow
+@ignores_collection_size
 def _negate(value: Any) -> bool:
     return not value
 
@@ -50,7 +51,7 @@ def _call(function: Any, *_arguments: Any) -> Any:
     raise FunctionError("call of nil" if function is None else f"non-function of type {get_type_name(function)}")
 
 
-@shallow
+@ignores_collection_size
 def _measure_length(value: Any) -> int:
     if isinstance(value, str):
         return len(value) if value.isascii() else len(to_bytes(value))
@@ -86,7 +87,7 @@ def _index_map(mapping: dict[Any, Any], key: Any) -> Any:
     return mapping.get(key, "" if isinstance(mapping, StringMap) else None)
 
 
-@shallow
+@ignores_collection_size
 def _index(value: Any, *keys: Any) -> Any:
     if value is None:
         raise FunctionError("index of untyped nil")
@@ -186,16 +187,16 @@ def _is_greater_or_equal(left: Any, right: Any) -> bool:
     return not _is_less(left, right)
 
 
-def _print_line(*values: Any) -> str:
+def _format_line(*values: Any) -> str:
     return " ".join(map(format_value, values)) + "\n"
 
 
-def _print_arguments(values: tuple[Any, ...]) -> str:
+def _format_arguments(values: tuple[Any, ...]) -> str:
     return sprint(*(format_printable(v) if v is None or isinstance(v, Struct) else v for v in values))
 
 
 def _escape_html(*values: Any) -> str:
-    return replace_matches(_HTML_SPECIAL, lambda match: _HTML_ESCAPES[match[0]], _print_arguments(values))
+    return replace_matches(_HTML_SPECIAL, lambda match: _HTML_ESCAPES[match[0]], _format_arguments(values))
 
 
 def _escape_js(*values: Any) -> str:
@@ -206,14 +207,14 @@ def _escape_js(*values: Any) -> str:
         is_safe = not character.isascii() and (character.isprintable() or is_invalid_byte(character))
         return character if is_safe else f"\\u{ord(character):04X}"
 
-    return replace_matches(_JS_SPECIAL, escape, _print_arguments(values))
+    return replace_matches(_JS_SPECIAL, escape, _format_arguments(values))
 
 
 def _escape_query(*values: Any) -> str:
     def escape(match: re.Match[str]) -> str:
         return "+" if match[0] == " " else "%" + to_bytes(match[0]).hex("%").upper()
 
-    return replace_matches(_URL_SPECIAL, escape, _print_arguments(values))
+    return replace_matches(_URL_SPECIAL, escape, _format_arguments(values))
 
 
 BUILTINS: Final[dict[str, Function]] = {
@@ -232,7 +233,7 @@ BUILTINS: Final[dict[str, Function]] = {
     "ge": _is_greater_or_equal,
     "print": sprint,
     "printf": sprintf,
-    "println": _print_line,
+    "println": _format_line,
     "html": _escape_html,
     "js": _escape_js,
     "urlquery": _escape_query,

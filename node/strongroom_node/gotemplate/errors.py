@@ -15,7 +15,7 @@ class TemplateError(ValueError):
         self.name = name
         self.line = source.count("\n", 0, offset) + 1
         self.column = len(source[line_start:offset].encode(errors="replace"))
-        self.used: tuple[Hashable, ...] = ()
+        self.dependencies: tuple[Hashable, ...] = ()
         """The secrets and other dependencies that the template read before it failed. The caller sets them."""
         super().__init__(f"template: {name}:{self.line}:{self.column}: {message}")
 

@@ -326,7 +326,7 @@ class Evaluator:
         return convert_argument(_unwrap(value), go_type)
 
     def _call_function(self, function: Function, name: str, node: Node, dot: Any, call: _Call) -> Any:
-        fixed_types, variadic_type, is_shallow = read_signature(function)
+        fixed_types, variadic_type, is_collection_size_ignored = read_signature(function)
         count = len(call.operands) + len(call.piped)
         if variadic_type and count < len(fixed_types):
             raise FunctionError(
@@ -344,7 +344,7 @@ class Evaluator:
             arguments.append(convert_argument(call.piped[0], next(go_types)))
         last_argument = self._node
         try:
-            if not is_shallow:
+            if not is_collection_size_ignored:
                 return self._call_metered(function, arguments)
             self._budget.spend(
                 sum(len(argument) for argument in arguments if isinstance(argument, str)) // COPIED_BYTES_PER_STEP

@@ -25,7 +25,7 @@ BYTES_PER_STEP: Final = 64
 """Bytes that functions may read or create for the cost of one step, so one evaluation allocates at most 64 MB."""
 
 COPIED_BYTES_PER_STEP: Final = 4096
-"""Bytes of string arguments that cost one step in a function marked `shallow`, such as `len`.
+"""Bytes of string arguments that cost one step in an `ignores_collection_size` function, such as `len`.
 
 The cost is lower than usual, because such a function does no more than copy its arguments.
 """

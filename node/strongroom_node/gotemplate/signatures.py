@@ -49,15 +49,15 @@ class Signature(NamedTuple):
 
     fixed: tuple[str, ...]
     variadic: str
-    is_shallow: bool
+    is_collection_size_ignored: bool
 
 
-def shallow(function: _F) -> _F:
+def ignores_collection_size(function: _F) -> _F:
     """Mark a function that neither traverses nor creates collections.
 
     The size of the collections that it receives or returns does not count against the template's evaluation budget.
     """
-    function.__dict__["is_shallow"] = True
+    function.__dict__["is_collection_size_ignored"] = True
     return function
 
 
@@ -68,7 +68,7 @@ def read_signature(function: Function) -> Signature:
     return _read_annotations(function, skip=0)
 
 
-@lru_cache(maxsize=512)  # more than the agent has functions; bounded, because a caller may create closures
+@lru_cache(maxsize=512)  # fits all of the agent's template functions; bounded, because callers may create closures
 def _read_annotations(function: Function, skip: int) -> Signature:
     fixed, variadic = [], ""
     for parameter in list(inspect.signature(function).parameters.values())[skip:]:
@@ -77,7 +77,7 @@ def _read_annotations(function: Function, skip: int) -> Signature:
             variadic = go_type
         else:
             fixed.append(go_type)
-    return Signature(tuple(fixed), variadic, getattr(function, "is_shallow", False))
+    return Signature(tuple(fixed), variadic, getattr(function, "is_collection_size_ignored", False))
 
 
 def convert_literal(literal: Literal, go_type: str) -> object:

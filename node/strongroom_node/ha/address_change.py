@@ -5,16 +5,16 @@ from typing import Final
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
 from strongroom_cluster.network.peer_connections import PeerConnections
-from strongroom_node.ha.forwarder import KIND
+from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.ha.node_records import NodeRecord
 
-ADDRESS_QUERY: Final = {KIND: "address"}
+ADDRESS_QUERY: Final = {KIND_FIELD: "address"}
 """The header of a request that queries the cluster address that a node advertises. The request has no payload."""
 
 ADDRESS_TIMEOUT_SECONDS: Final = 2.0
 
 
-async def has_left_address(connections: PeerConnections, node_id: str, address: str, record: NodeRecord) -> bool:
+async def verify_address_change(connections: PeerConnections, node_id: str, address: str, record: NodeRecord) -> bool:
     """Return whether a node is unreachable at its old address, or responds there and confirms the new one.
 
     Without this check, an attacker with a certificate for the node's ID could report a new address, and would then
@@ -30,7 +30,7 @@ async def has_left_address(connections: PeerConnections, node_id: str, address: 
 async def find_member_at(
     connections: PeerConnections, own_id: str, node_id: str, address: str, members: Mapping[str, str]
 ) -> str:
-    """Return the ID of another member that is configured at an address and still responds there, or "".
+    """Return the ID of a member other than `node_id` that is configured at `address` and still responds there, or "".
 
     A member may have left its configured address, for example when two members swap addresses.
     """

@@ -47,7 +47,7 @@ class Autopilot:
         update_interval_seconds: float = UPDATE_INTERVAL_SECONDS,
     ) -> None:
         self._view = barrier.view(_PREFIX)
-        self._log = log
+        self._raft_log = log
         self._membership = membership
         self._node_records = node_records
         self._now = now
@@ -86,7 +86,7 @@ class Autopilot:
             "healthy": all(health[node_id].is_healthy for node_id in peers_by_id),
             "failure_tolerance": compute_failure_tolerance(peers_by_id.values(), health),
             "optimistic_failure_tolerance": 0,
-            "leader": self._log.leader or "",
+            "leader": self._raft_log.leader or "",
             "voters": sorted(peer.node_id for peer in peers_by_id.values() if peer.is_voter),
             "non_voters": sorted(peer.node_id for peer in peers_by_id.values() if not peer.is_voter) or None,
             "servers": servers,
@@ -103,9 +103,9 @@ class Autopilot:
                 peer.last_index,
                 may_vote=not self._node_records.find(peer.node_id).non_voter,
             )
-            for peer in self._log.list_peers()
+            for peer in self._raft_log.list_peers()
         ]
-        self._health = assess_health(peers, self._health, self.config(), self._log.last_index, self._monotonic())
+        self._health = assess_health(peers, self._health, self.config(), self._raft_log.last_index, self._monotonic())
         return peers
 
     async def _reconcile_members(self) -> None:
@@ -129,11 +129,11 @@ class Autopilot:
         return {
             "id": peer.node_id,
             "name": peer.node_id,
-            "address": self._log.members.addresses.get(peer.node_id, ""),
+            "address": self._raft_log.members.addresses.get(peer.node_id, ""),
             "node_status": "alive" if is_alive else "failed",
             "node_type": "voter" if peer.may_vote else "non-voter",
             "last_contact": "0s" if peer.is_leader else f"{peer.seconds_since_contact * 1000:.3f}ms",
-            "last_term": self._log.core.raft.term,
+            "last_term": self._raft_log.core.raft.term,
             "last_index": peer.last_index,
             "healthy": health.is_healthy,
             "stable_since": format_micros(micros(stable_since)),

@@ -10,20 +10,21 @@ from strongroom_node.ha.cluster_ca import ClusterCAStore
 class NodeCertificate:
     """This node's certificate, issued by the cluster's CA.
 
-    `connect` is called with each new certificate, so that peer connections use it. `now` returns Unix seconds.
+    `apply_credentials` is called with each new certificate, so that peer connections use it. `now` returns Unix
+    seconds.
     """
 
     def __init__(
         self,
         ca_store: ClusterCAStore,
         node_id: str,
-        connect: Callable[[NodeCredentials], None],
+        apply_credentials: Callable[[NodeCredentials], None],
         now: Callable[[], float],
     ) -> None:
         """Start without a certificate; `renew` issues the first."""
         self._ca_store = ca_store
         self._node_id = node_id
-        self._connect = connect
+        self._apply_credentials = apply_credentials
         self._now = now
         self._ca_index = -1  # log index of the CA record when the certificate was issued
         self._credentials: NodeCredentials | None = None
@@ -40,7 +41,7 @@ class NodeCertificate:
     def renew(self) -> bool:
         """Issue a certificate if renewal is due or the CAs have changed, and return whether one was issued.
 
-        An error from `connect` propagates, and the next call retries.
+        An error from `apply_credentials` propagates, and the next call retries.
         """
         index = self._ca_store.index
         if (
@@ -52,6 +53,6 @@ class NodeCertificate:
         credentials = self._ca_store.issue_credentials(self._node_id)
         if credentials is None:
             return False
-        self._connect(credentials)
+        self._apply_credentials(credentials)
         self._credentials, self._ca_index = credentials, index
         return True

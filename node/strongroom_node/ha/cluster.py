@@ -12,10 +12,15 @@ from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.write_tracker import record_side_effect
-from strongroom_node.ha.address_change import ADDRESS_QUERY, find_address_conflicts, find_member_at, has_left_address
+from strongroom_node.ha.address_change import (
+    ADDRESS_QUERY,
+    find_address_conflicts,
+    find_member_at,
+    verify_address_change,
+)
 from strongroom_node.ha.autopilot import Autopilot
 from strongroom_node.ha.components import ClusterComponents, ClusterNodeInfo, CoreHooks
-from strongroom_node.ha.forwarder import KIND, REQUEST
+from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD
 from strongroom_node.ha.join.admission import JoinAdmission
 from strongroom_node.ha.members import Membership
 from strongroom_node.ha.node_records import NodeRecord, decode_echo, format_leader, format_node
@@ -41,11 +46,11 @@ REMOVAL_GRACE_SECONDS: Final = 0.5
 SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a single-voter node to apply its journal and become active."""
 
-ECHO: Final = {KIND: "echo"}
-KINDS_FOR_ALL_MEMBERS: Final = ROOT_KEY_KINDS | {ADDRESS_QUERY[KIND]}
+ECHO_HEADER: Final = {KIND_FIELD: "echo"}
+KINDS_FOR_ALL_MEMBERS: Final = ROOT_KEY_KINDS | {ADDRESS_QUERY[KIND_FIELD]}
 """The message kinds that every member handles, whether or not it is active."""
 
-CEREMONY: Final = {KIND: "ceremony"}
+LEGACY_CEREMONY_HEADER: Final = {KIND_FIELD: "ceremony"}
 """The first release's message kind for rekey and generate-root steps. Later versions send ordinary requests."""
 
 
@@ -152,7 +157,7 @@ class RaftCluster(ClusterComponents):
         await self.ca_store.maintain(self._list_node_records())
         self._renew_certificate()
         self.node_records.reset_echo_times()
-        await self.store_node_record(self.node_info.node_id, self.ca_store.add_trust_report(self._own_record))
+        await self.store_node_record(self.node_info.node_id, self.ca_store.add_ca_fingerprints(self._own_record))
 
     # --- background tasks
 
@@ -171,15 +176,15 @@ class RaftCluster(ClusterComponents):
         while True:
             try:
                 self._renew_certificate()
-                record = self.ca_store.add_trust_report(self._own_record)
+                record = self.ca_store.add_ca_fingerprints(self._own_record)
                 if self.log.is_active:
                     await self.store_node_record(self.node_info.node_id, record)
                     await self.ca_store.maintain(self._list_node_records())
                 else:
-                    await self.forwarder.send(ECHO, encode_echo(record, self._read_status()))
+                    await self.forwarder.send(ECHO_HEADER, encode_echo(record, self._read_status()))
             except (RequestError, StorageError) as error:
                 _log.debug("echo to the active node failed", error=type(error).__name__)
-            self.statuses.sample_index()
+            self.statuses.sample_applied_index()
             await asyncio.sleep(ECHO_INTERVAL_SECONDS)
 
     async def handle_echo(self, node_id: str, payload: bytes) -> None:
@@ -195,7 +200,7 @@ class RaftCluster(ClusterComponents):
         if (
             has_address_changed
             and node_id != self.node_info.node_id
-            and not await has_left_address(self.store.peer_connections, node_id, member_address, record)
+            and not await verify_address_change(self.store.peer_connections, node_id, member_address, record)
         ):
             _log.warning("address change ignored: the node still responds at its old address", node_id=node_id)
             return
@@ -219,7 +224,7 @@ class RaftCluster(ClusterComponents):
 
     async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle a message whose kind is in `KINDS_FOR_ALL_MEMBERS`, on any member. Raises ForwardRejected."""
-        if request.header.get(KIND) == ADDRESS_QUERY[KIND]:
+        if request.header.get(KIND_FIELD) == ADDRESS_QUERY[KIND_FIELD]:
             return ForwardedResponse({}, self.node_info.cluster_address.encode())
         return await self.root_key_distributor.handle_message(request)
 
@@ -273,13 +278,13 @@ class RaftCluster(ClusterComponents):
 
     async def _forward(self, header: Mapping[str, str], payload: bytes, timeout_seconds: float) -> ForwardedResponse:
         """Forward a message to the active node, in a format that its version understands."""
-        if self.log.members.format == OLDEST_FORMAT and header == REQUEST:
+        if self.log.members.format == OLDEST_FORMAT and header == CLIENT_REQUEST_HEADER:
             try:
                 legacy_payload = convert_to_legacy_ceremony(payload)
             except ForwardedMessageInvalid as error:
                 raise BadRequest(str(error)) from error
             if legacy_payload is not None:
-                header, payload = CEREMONY, legacy_payload
+                header, payload = LEGACY_CEREMONY_HEADER, legacy_payload
         return await self.store.forward(header, payload, timeout_seconds)
 
     # --- status

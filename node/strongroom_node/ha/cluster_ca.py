@@ -113,7 +113,7 @@ class ClusterCAStore:
         ca = ClusterCA(signing_ca.certificate, SecretBytes(signing_ca.key))
         return issue_node_certificate(ca, node_id, self._now(), other_ca=other_certificates)
 
-    def add_trust_report(self, record: NodeRecord) -> NodeRecord:
+    def add_ca_fingerprints(self, record: NodeRecord) -> NodeRecord:
         """Add to a node's record the latest CA that it trusts and the CA that issued its certificate."""
         cas = self.all
         if not cas:

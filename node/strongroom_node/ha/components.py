@@ -24,7 +24,7 @@ from strongroom_node.ha.root_key_distribution import RootKeyDistributor
 from strongroom_node.ha.snapshots.automated import AutoSnapshots, SnapshotObserver
 from strongroom_node.ha.snapshots.directory import AllowedDirectories
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
-from strongroom_node.ha.snapshots.stream import SnapshotSource, SnapshotStreamer
+from strongroom_node.ha.snapshots.stream import SnapshotSourceMetadata, SnapshotStreamer
 from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
 
 
@@ -45,7 +45,7 @@ class CoreHooks:
 
     forwarder: ForwarderHooks
     seal_info: ClusterSealInfo
-    get_snapshot_source: Callable[[], SnapshotSource]
+    get_snapshot_source: Callable[[], SnapshotSourceMetadata]
     """Returns the metadata that identifies the source of a snapshot."""
     get_snapshot_observer: Callable[[], SnapshotObserver]
     now: Callable[[], float]
@@ -65,11 +65,13 @@ class _MemberStore(ClusterStore, Protocol):
     @property
     def traces(self) -> RequestTraces: ...
 
-    def connect(self, credentials: NodeCredentials) -> None: ...
+    def connect(self, credentials: NodeCredentials) -> None:
+        """Open the cluster port, or replace its certificate."""
+        ...
 
 
 class ClusterComponents(ABC):
-    """Builds the components. Each storage adds the `restorer`, and decides how leadership and membership work."""
+    """Builds the components. Each storage backend's subclass sets `restorer` and handles leadership and membership."""
 
     restorer: SnapshotRestorer
 

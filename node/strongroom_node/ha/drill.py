@@ -21,7 +21,7 @@ from strongroom_node.ha.drill_record import (
     find_failure_tolerance_blocker,
     format_nodes,
 )
-from strongroom_node.ha.forwarder import KIND, RequestForwarder
+from strongroom_node.ha.forwarder import KIND_FIELD, RequestForwarder
 from strongroom_node.ha.node_records import NodeRecordStore
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
@@ -31,8 +31,8 @@ from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.drill")
 
-OUTCOME_HEADER: Final = {KIND: "drill"}
-"""Header of the message in which the drilled node reports the outcome to the active node."""
+OUTCOME_HEADER: Final = {KIND_FIELD: "drill"}
+"""Header of the message in which the drill's target node reports the outcome to the active node."""
 
 PROBE_INTERVAL_SECONDS: Final = 0.25
 PROBE_TIMEOUT_SECONDS: Final = 2.0
@@ -173,7 +173,7 @@ class DrillManager:
                 await self._started.wait()
 
     async def receive_outcome(self, payload: bytes) -> None:
-        """Store the outcome that the drilled node sends. Raises BadRequest."""
+        """Store the outcome that the drill's target node sends. Raises BadRequest."""
         try:
             drill_id, abort_reason = msgpack.decode(payload, type=tuple[str, str])
         except DecodeError as error:
@@ -213,7 +213,7 @@ class DrillManager:
             tx.put(_KEY, msgpack.encode(final_record))
         await tx.commit()
 
-    # --- on the drilled node
+    # --- on the drill's target node
 
     async def stop(self) -> None:
         """End a running fault at once, before this node is sealed or stopped."""

@@ -50,10 +50,10 @@ _TRUE_HEADER_VALUES: Final = frozenset({"1", "t", "T", "true", "True", "TRUE"})
 _NO_FORWARDING_HEADER: Final = "X-Vault-No-Request-Forwarding"
 _FORWARD_HEADER: Final = "X-Vault-Forward"
 
-KIND: Final = "kind"
+KIND_FIELD: Final = "kind"
 """The header field that holds the kind of a forwarded message."""
 
-REQUEST: Final = {KIND: "request"}
+CLIENT_REQUEST_HEADER: Final = {KIND_FIELD: "request"}
 """The header of a message that forwards a client's request."""
 
 TERM_FIELD: Final = "lead"
@@ -92,14 +92,15 @@ class ForwarderHooks:
 
 
 class _NothingWritten(ForwardRejected):
-    """The active node was lost, a new leader is elected, and the log has no write from the forwarded request."""
+    """The active node did not respond, a new leader was elected, and the log has no write from the request."""
 
 
 class RequestForwarder:
     """Handles requests from clients (`handle`) and from other nodes (`handle_forwarded`).
 
-    `forward` sends to the active node. `active_address` returns an empty string if that is unknown. `traces` records
-    what forwarded requests have written to the log.
+    `log` is the replicated log. `forward` sends a message to the active node. `active_address` returns the active
+    node's address, or an empty string if it is unknown. `traces` records what forwarded requests have written to the
+    log.
     """
 
     def __init__(
@@ -328,11 +329,13 @@ class RequestForwarder:
         request.is_forwarded = True
         active_term = self._log.term_if_leader_tags_writes
         if not (active_term and self._is_replayable(request)):
-            response, request.index = await self._forward_or_raise_unknown(REQUEST, payload)
+            response, request.index = await self._forward_or_raise_unknown(CLIENT_REQUEST_HEADER, payload)
             return Response(raw=response)
         self._traces.start_trace(request.id, active_term)
         try:
-            response, request.index = await self._send_to_active({**REQUEST, TERM_FIELD: str(active_term)}, payload)
+            response, request.index = await self._send_to_active(
+                {**CLIENT_REQUEST_HEADER, TERM_FIELD: str(active_term)}, payload
+            )
             return Response(raw=response)
         except ForwardOutcomeUnknown as error:
             return await self._rebuild_lost_response(request, error)

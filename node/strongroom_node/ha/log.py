@@ -18,7 +18,7 @@ class ForwarderLog(OrderedLog, Protocol):
     def term_if_leader_tags_writes(self) -> int:
         """Return the current leader's term, or 0 if no leader is known or the leader does not tag writes.
 
-        A tag holds a request ID, so that a standby can find the writes of a request that it forwarded in the log
+        A tag holds a request ID. A standby uses it to find the log entries that a forwarded request wrote
         (`traces.py`).
         """
         ...

@@ -27,10 +27,10 @@ class Membership:
         self._log = log
         self._node_records = node_records
         self._change_lock = asyncio.Lock()
-        self.is_frozen = False
+        self.is_restore_in_progress = False
         """Whether a snapshot restore is in progress, during which nodes must not join or change roles."""
 
-    def configuration(self) -> dict[str, Any]:
+    def describe_configuration(self) -> dict[str, Any]:
         """Return the members for `sys/storage/raft/configuration`.
 
         `format` is the storage format that all members support. While it is still the format of the previous version,
@@ -69,12 +69,12 @@ class Membership:
                     raise NotActive(str(error)) from error
                 raise Unavailable(f"cluster membership cannot be changed now: {error}") from error
 
-    def require_no_restore(self) -> None:
+    def require_no_restore_in_progress(self) -> None:
         """Raise Unavailable during a restore, when nodes must not join or change roles.
 
         A restore carries over the node records as they were when it started, so later changes would be lost.
         """
-        if self.is_frozen:
+        if self.is_restore_in_progress:
             raise Unavailable("a snapshot is being restored; retry when the restore has completed")
 
     async def remove(self, node_id: str) -> bool:
@@ -89,13 +89,13 @@ class Membership:
 
     async def promote(self, node_id: str) -> None:
         """Make a permanent non-voter eligible for promotion. Autopilot promotes it once it has caught up."""
-        self.require_no_restore()
+        self.require_no_restore_in_progress()
         self._require_member(node_id)
         await self._node_records.set_non_voter(node_id, non_voter=False)
 
     async def demote(self, node_id: str) -> None:
         """Make a node a permanent non-voter."""
-        self.require_no_restore()
+        self.require_no_restore_in_progress()
         self._require_member(node_id)
         await self._transfer_leadership_if_self(node_id)
         await self._node_records.set_non_voter(node_id, non_voter=True)

@@ -22,7 +22,7 @@ DISK_STATUSES: Final = ("ok", "low", "full")
 has failed.
 """
 
-STALE_SECONDS: Final = 10.0
+STATUS_AGE_SECONDS_MAX: Final = 10.0
 """The age above which a status is no longer reported: five echo intervals."""
 
 SAMPLES_MAX: Final = 1800
@@ -68,7 +68,7 @@ class StatusTracker:
         self._samples: deque[tuple[int, float]] = deque(maxlen=SAMPLES_MAX)
         """Increasing log indexes, each with the time at which this node was first seen to have applied it."""
 
-    def sample_index(self) -> None:
+    def sample_applied_index(self) -> None:
         """Record this node's applied index. Call this once per echo interval."""
         index = self.read_status().applied_index or 0
         if not self._samples or index > self._samples[-1][0]:
@@ -92,7 +92,7 @@ class StatusTracker:
         own_status, now = self.read_status(), self._monotonic()
         own_report = _Report(own_status, now, own_status.applied_index or 0)
         report = own_report if node_id == self._node_id else self._reports.get(node_id, _Report(NodeStatus(), now, 0))
-        is_fresh = now - report.time <= STALE_SECONDS
+        is_fresh = now - report.time <= STATUS_AGE_SECONDS_MAX
         status = report.status if is_fresh else NodeStatus()
         index = replicated_index or report.status.applied_index
         reference = report if is_fresh and not replicated_index else own_report

@@ -11,7 +11,7 @@ import structlog
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
-from strongroom_cluster.stalls.timer import SteppedTimer
+from strongroom_cluster.stalls.timer import StallTolerantTimer
 
 _log = structlog.get_logger("core.ha")
 
@@ -85,7 +85,7 @@ class ReadinessProbe:
         """Return whether the read completes in time, not counting a stall of this node or of a peer."""
         timed_out: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         step_seconds = PROBE_TIMEOUT_SECONDS / _TIMEOUT_STEPS
-        timer = SteppedTimer(PROBE_TIMEOUT_SECONDS, lambda: timed_out.set_result(None), step_seconds=step_seconds)
+        timer = StallTolerantTimer(PROBE_TIMEOUT_SECONDS, lambda: timed_out.set_result(None), step_seconds=step_seconds)
         try:
             await asyncio.wait([read_task, timed_out], return_when=asyncio.FIRST_COMPLETED)
         finally:

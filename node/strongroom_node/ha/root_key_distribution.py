@@ -20,23 +20,23 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardRejected,
 )
 from strongroom_cluster.port import ClusterStore
-from strongroom_node.ha.forwarder import KIND
+from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_storage.barrier.root_key_transfer import KEY_TRANSFER_FORMAT
 from strongroom_storage.errors import RootKeyInvalid, StorageError
 
 _log = structlog.get_logger("core.ha")
 
-NEXT_ROOT_KEY: Final = {KIND: "next-root-key"}
+NEXT_ROOT_KEY: Final = {KIND_FIELD: "next-root-key"}
 """Message kind: retain the enclosed next root key. The response is empty."""
 
-ROOT_KEY_REQUEST: Final = {KIND: "root-key"}
+ROOT_KEY_REQUEST: Final = {KIND_FIELD: "root-key"}
 """Message kind: send the current root key to the requesting member as `NEXT_ROOT_KEY`.
 
 The response is empty, and is sent after the key has been delivered.
 """
 
-ROOT_KEY_KINDS: Final = frozenset({NEXT_ROOT_KEY[KIND], ROOT_KEY_REQUEST[KIND]})
+ROOT_KEY_KINDS: Final = frozenset({NEXT_ROOT_KEY[KIND_FIELD], ROOT_KEY_REQUEST[KIND_FIELD]})
 """The message kinds that `RootKeyDistributor` handles."""
 
 PEER_TIMEOUT_SECONDS: Final = 2.0
@@ -70,9 +70,9 @@ class RootKeyDistributor:
         for node_id in members.addresses:
             if node_id != own_id and await self._send_key_message(node_id, NEXT_ROOT_KEY, encrypted_key):
                 holders.add(node_id)
-        if 2 * len(holders & set(members.voters)) <= len(members.voters) and self._barrier.is_format_readable(
-            KEY_TRANSFER_FORMAT
-        ):
+        has_quorum = 2 * len(holders & set(members.voters)) > len(members.voters)
+        # While a member is too old for `KEY_TRANSFER_FORMAT`, the new key is also stored, so no quorum is needed.
+        if not has_quorum and self._barrier.is_format_readable(KEY_TRANSFER_FORMAT):
             raise Unavailable("the root key was not replaced: a quorum of voters is unreachable")
         if missing := set(members.addresses) - holders:
             _log.info(
@@ -119,7 +119,7 @@ class RootKeyDistributor:
     async def handle_message(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle another member's root key message, whether or not this node is active. Raises ForwardRejected."""
         try:
-            if request.header.get(KIND) == NEXT_ROOT_KEY[KIND]:
+            if request.header.get(KIND_FIELD) == NEXT_ROOT_KEY[KIND_FIELD]:
                 self._barrier.keys.import_root_key(request.payload)
                 self._received_at = time.monotonic()
             elif not await self._send_key_message(request.peer, NEXT_ROOT_KEY, self._barrier.keys.export_root_key()):

@@ -81,7 +81,7 @@ def decode_request(data: bytes, defer_body: Callable[[bytes, str], DeferredBody]
     """Decode the output of `encode_request` into a request for the pipeline. Raises ForwardedMessageInvalid.
 
     If `request.data` was not sent, the body is passed undecoded to `defer_body`, because the client is not
-    authenticated yet. Without `defer_body`, the body is decoded here.
+    authenticated yet. `request.unread` then holds the deferred body. Without `defer_body`, the body is decoded here.
     """
     if len(data) > PAYLOAD_BYTES_MAX:
         raise ForwardedMessageInvalid("a forwarded request is too large")

@@ -89,9 +89,9 @@ class _HCLParser(_BaseParser):
 
     def _parse_value(self) -> Value:
         kind = self._lexer.next()
-        literal = _LITERAL_KINDS.get(kind)
-        if literal is not None:
-            return self._build_literal(literal)
+        literal_kind = _LITERAL_KINDS.get(kind)
+        if literal_kind is not None:
+            return self._build_literal(literal_kind)
         if kind == "LBRACK":
             return self._parse_list()
         if kind == "LBRACE":
@@ -122,9 +122,9 @@ class _HCLParser(_BaseParser):
             if needs_comma:
                 raise lexer.build_unexpected_token_error(f"error parsing list, expected comma or list end, got: {kind}")
             needs_comma = True
-            literal = _LITERAL_KINDS.get(kind)
-            if literal is not None:
-                items.append(self._build_literal(literal))
+            literal_kind = _LITERAL_KINDS.get(kind)
+            if literal_kind is not None:
+                items.append(self._build_literal(literal_kind))
             elif kind == "LBRACE":
                 items.append(self._parse_object())
             elif kind == "LBRACK":
@@ -160,9 +160,9 @@ class _JSONParser(_BaseParser):
         return root_object
 
     def _parse_value(self, kind: TokenType) -> Value:
-        literal = _LITERAL_KINDS.get(kind)
-        if literal is not None:
-            return self._build_literal(literal)
+        literal_kind = _LITERAL_KINDS.get(kind)
+        if literal_kind is not None:
+            return self._build_literal(literal_kind)
         if kind == "LBRACE":
             return self._parse_object()
         if kind == "LBRACK":

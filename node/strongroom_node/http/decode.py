@@ -13,7 +13,7 @@ from strongroom_node.http.fields import decode_unauthenticated_body, is_form, is
 from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.wire.head import RequestHead, RequestOptions
-from strongroom_node.namespaces.names import normalize_header
+from strongroom_node.namespaces.names import normalize_namespace_path
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.path import VERBS
 from strongroom_node.sdk.request import LISTS, Operation, Request, is_object
@@ -101,7 +101,7 @@ def parse_request_options(headers: CIMultiDictProxy[str]) -> RequestOptions:
     wrap_ttl = headers.get("X-Vault-Wrap-TTL")
     return RequestOptions(
         extract_token(headers),
-        normalize_header(namespace) if namespace else "",
+        normalize_namespace_path(namespace) if namespace else "",
         0.0 if wrap_ttl is None else _parse_wrap_ttl(wrap_ttl),
         "" if wrap_ttl is None else headers.get("X-Vault-Wrap-Format", ""),
     )

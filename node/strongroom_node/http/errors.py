@@ -85,7 +85,10 @@ def get_error_headers(error: BaseException) -> dict[str, str] | None:
 
 
 def get_outcome_headers(error: BaseException, *, has_effect: bool) -> dict[str, str]:
-    """Return the header of a 5xx response that tells clients whether a retry could apply the request twice."""
+    """Return the header of a 5xx response that tells clients whether a retry could apply the request twice.
+
+    `has_effect` is true if the request may already have changed something.
+    """
     return {OUTCOME_HEADER: "rejected" if isinstance(error, _REJECTIONS) and not has_effect else "unknown"}
 
 

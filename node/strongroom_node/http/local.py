@@ -46,7 +46,7 @@ def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedRespons
         else _HEALTH_STATUS_CODES
     )
     is_standby_ok = _read_flag(fields, "standbyok") or _read_flag(fields, "perfstandbyok")
-    state = core.health()
+    state = core.build_health_status()
     if core.cluster.is_removed:
         status = codes["removedcode"]
         state = {**state, "removed_from_cluster": True}
@@ -86,7 +86,7 @@ def handle_leader(core: "Core", head: RequestHead, _query: str) -> EncodedRespon
     """Handle `sys/leader`: report the active node."""
     if head.method != "GET":
         raise HTTPLayerError(405, verbs=["GET"])
-    return build_json_response(core.leader())
+    return build_json_response(core.build_leader_status())
 
 
 def is_local_client(client_address: str, local_address: object) -> bool:
@@ -96,13 +96,13 @@ def is_local_client(client_address: str, local_address: object) -> bool:
     return not client_address or client_address == own_address or is_in_networks(client_address, _LOOPBACK)
 
 
-def require_local_client(core: "Core", *, is_local: bool) -> None:
+def require_local_client(core: "Core", *, is_client_local: bool) -> None:
     """Raise HTTPLayerError 403 if a remote client requests that an uninitialized node join a cluster.
 
     Such a node cannot check tokens, and it connects to whatever address it is given. An unauthenticated client could
     use the responses to probe its network (SSRF).
     """
-    if not is_local and not core.seal_manager.is_initialized:
+    if not is_client_local and not core.seal_manager.is_initialized:
         raise HTTPLayerError(
             403, "a join request must come from the node's own machine; otherwise configure retry_join"
         )
@@ -125,7 +125,7 @@ async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedRe
 async def handle_ceremony(
     core: "Core", head: RequestHead, body: bytes, path: str, remote: tuple[str, int]
 ) -> EncodedResponse:
-    """Handle the ceremony endpoints, which work while sealed: initialization, unsealing and joining a cluster.
+    """Handle the key ceremonies (initialization and unsealing) and joining a cluster, which work while sealed.
 
     Replication messages from other clusters also arrive here. They carry their own authentication, and are not audited.
 
@@ -133,7 +133,7 @@ async def handle_ceremony(
     """
     if path == JOIN_PATH:
         return await handle_join(core, head, body)
-    if path == LINK_PATH:
+    if path == LINK_PATH:  # the DR replication endpoint
         if head.method != "POST":
             raise HTTPLayerError(405, verbs=["POST"])
         return await core.replication.handle_link_message(body)

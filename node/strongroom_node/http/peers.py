@@ -15,7 +15,7 @@ from strongroom_cluster.forwarding.outcome import (
 )
 from strongroom_node.core.ceremonies import endpoints, seal_peers
 from strongroom_node.ha.cluster import KINDS_FOR_ALL_MEMBERS
-from strongroom_node.ha.forwarder import KIND, REDIRECT_FIELD, TERM_FIELD, RequestForwarder
+from strongroom_node.ha.forwarder import KIND_FIELD, REDIRECT_FIELD, TERM_FIELD, RequestForwarder
 from strongroom_node.ha.wire import ForwardedMessageInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
@@ -68,9 +68,10 @@ class PeerRequestHandler:
             raise ForwardRejected("this node is not active")
         index = 0
         try:
-            if forwarded.header.get(KIND) == "request":
+            if forwarded.header.get(KIND_FIELD) == "request":
                 request = decode_request(forwarded.payload, defer_forwarded_body)
-                request.lead = _parse_term(forwarded.header.get(TERM_FIELD, "0"), request.id)
+                expected_term = _parse_term(forwarded.header.get(TERM_FIELD, "0"), request.id)
+                request.lead = expected_term
                 response = await self._handle_request(request)
                 index = request.index
             else:
@@ -90,7 +91,7 @@ class PeerRequestHandler:
     ) -> ForwardedResponse | None:
         """Handle a message that a standby serves too. Return None for any other kind."""
         core = self._core
-        kind = forwarded.header.get(KIND)
+        kind = forwarded.header.get(KIND_FIELD)
         if kind in KINDS_FOR_ALL_MEMBERS:
             return await peers.handle_peer_message(forwarded)
         if kind in seal_peers.REQUEST_KINDS:
@@ -117,22 +118,22 @@ class PeerRequestHandler:
             return build_exception_response(error, request.id, has_effect=request.has_effect)
 
     async def _handle_internal_message(self, peers: PeerHandlers, forwarded: ForwardedRequest) -> EncodedResponse:
-        match forwarded.header.get(KIND):
+        match forwarded.header.get(KIND_FIELD):
             case "ceremony":
                 return await self._handle_legacy_ceremony(forwarded.payload)
             case "echo":
                 await peers.handle_echo(forwarded.peer, forwarded.payload)
-            case "audit":
+            case "audit":  # links of the peer's audit hash chain
                 await self._core.audit_manager.anchors.handle_peer_links(forwarded.peer, forwarded.payload)
             case usage_service.COUNTERS_KIND:
                 await self._core.usage.handle_peer_counters(forwarded.payload)
             case event_recording.START_MESSAGE_KIND:
                 await self._core.components.node.event_log.start_recording()
-            case sites.LINK_KIND:
+            case sites.LINK_KIND:  # a replication message from another site
                 return await self._core.replication.handle_forwarded_link_message(forwarded.payload)
             case sites.STATUS_KIND:
                 return self._core.replication.encode_active_status()
-            case "drill" if self._core.drills is not None:
+            case "drill" if self._core.drills is not None:  # the outcome of a failover drill
                 await self._core.drills.receive_outcome(forwarded.payload)
             case _:
                 raise BadRequest("the forwarded request has an unknown type")

@@ -1,8 +1,8 @@
 """User lockout: after too many failed logins, a user is temporarily denied even with the correct password.
 
-The state is in memory on the active node, which handles all logins. It is bounded: a flood of invented names evicts the
-oldest counters, not the active lockouts, which have their own limit. An attacker gains nothing by evicting a counter.
-That takes 50,000 logins, and hashing their passwords takes longer than the counter reset interval.
+The state is in memory on the active node, which handles all logins. It is bounded: a flood of bogus usernames evicts
+the oldest failure counters, not the active lockouts, which have their own limit. An attacker gains nothing by evicting
+a counter: eviction takes 50,000 logins, and hashing their passwords takes longer than the counter reset interval.
 """
 
 from collections import OrderedDict

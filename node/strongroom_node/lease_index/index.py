@@ -22,7 +22,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease, decode_lease, encode_lease, shorten_lease_id
-from strongroom_node.lease_index.time_slices import SliceRateLimiter
+from strongroom_node.lease_index.time_slices import TimeSliceRateLimiter
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
@@ -97,10 +97,10 @@ def build_external_system_key(mount_accessor: str, system: str) -> str:
 class LeaseIndex:
     """Reads and writes the indexes. Write methods use the caller's transaction, which may belong to any view."""
 
-    def __init__(self, scope: Scope, pacer: SliceRateLimiter | None = None) -> None:
-        """Create the index without reading anything. A shared `pacer` throttles all namespaces together."""
+    def __init__(self, scope: Scope, rate_limiter: TimeSliceRateLimiter | None = None) -> None:
+        """Create the index without reading anything. `rate_limiter` is shared by all namespaces."""
         self.view = scope.view("lease/")
-        self.pacer = pacer or SliceRateLimiter()
+        self.rate_limiter = rate_limiter or TimeSliceRateLimiter()
         self._listener: Callable[[float], None] | None = None
 
     def set_listener(self, listener: Callable[[float], None] | None) -> None:
@@ -127,10 +127,10 @@ class LeaseIndex:
         for lease in leases:
             self.view.evict("id/" + lease.id)
 
-    def put(self, tx: Transaction, lease: Lease, before: Lease | None) -> None:
-        """Store a secret's lease and update its index entries. `before` is the previous version, or None."""
+    def put(self, tx: Transaction, lease: Lease, previous: Lease | None) -> None:
+        """Store a secret's lease and update its index entries. `previous` is the stored version, or None."""
         index_tx = tx.for_view(self.view)
-        old_records = {} if before is None else build_records(before)
+        old_records = {} if previous is None else build_records(previous)
         new_records = build_records(lease)
         for key in old_records.keys() - new_records.keys():
             index_tx.delete(key)
@@ -154,8 +154,8 @@ class LeaseIndex:
                 for lease_id in lease_ids:
                     lease = None
                     with suppress(*DECODE_ERRORS):  # skip a corrupt record, so that it does not block the others
-                        packed = tx.get("id/" + lease_id)
-                        lease = None if packed is None else decode_lease(packed)
+                        encoded_lease = tx.get("id/" + lease_id)
+                        lease = None if encoded_lease is None else decode_lease(encoded_lease)
                     if lease is not None and is_selected(lease):
                         self.expire(tx, lease, now, include_irrevocable=True)
             await tx.commit()
@@ -212,9 +212,9 @@ class LeaseIndex:
         for key in keys:
             lease_id = (index_tx.get(f"token/{token}/{key}") or b"").decode()
             index_tx.delete(f"token/{token}/{key}")
-            packed = index_tx.get("id/" + lease_id) if lease_id else None
-            if packed is not None:
-                self.expire(tx, decode_lease(packed), now)
+            encoded_lease = index_tx.get("id/" + lease_id) if lease_id else None
+            if encoded_lease is not None:
+                self.expire(tx, decode_lease(encoded_lease), now)
         return len(keys)
 
     def expire(self, tx: Transaction, lease: Lease, now: float, *, include_irrevocable: bool = False) -> None:

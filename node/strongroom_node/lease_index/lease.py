@@ -80,10 +80,10 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     intent: PendingCreation | None = msgspec.field(default=None, name="making")
     """Set for an intent, which is not a lease yet and is revoked when it is due. None for a lease.
 
-    The first release treats an intent as a lease that expires at that time, and revokes it in the same way.
+    Strongroom's first release treats an intent as a lease that expires at its due time, and revokes it like any lease.
     """
     system: str = ""
-    """The mount's name for the external system that holds the secret; empty if the mount has only one."""
+    """The name of the external system, such as a database, that holds the secret; empty if the mount has only one."""
     is_revocation_postponed: bool = msgspec.field(default=False, name="is_held")
     """Whether revocation is due but postponed, because the external system is unreachable or overloaded."""
     batch_token_origin: tuple[str, str, str, str] | None = msgspec.field(name="batch_origin", default=None)

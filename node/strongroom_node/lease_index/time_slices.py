@@ -19,7 +19,7 @@ Concurrent transactions are applied in one batch, which blocks requests, so a fa
 """
 
 
-class SliceRateLimiter:
+class TimeSliceRateLimiter:
     """A rate limiter that decides when the next slice may start. All background lease work shares one instance."""
 
     def __init__(self) -> None:
@@ -42,8 +42,8 @@ class CommitPipeline:
 
     Each transaction sees the writes of the earlier ones, and fails if one of them fails.
 
-    The first transaction does not wait for the pacer. It is often the only one that a request needs, and concurrent
-    requests would otherwise wait for each other.
+    The first transaction does not wait for the rate limiter. It is often the only one that a request needs, and
+    concurrent requests would otherwise wait for each other.
 
         while more:
             await commits.wait_for_slot()
@@ -53,8 +53,8 @@ class CommitPipeline:
         await commits.finish()
     """
 
-    def __init__(self, pacer: SliceRateLimiter) -> None:
-        self._pacer = pacer
+    def __init__(self, rate_limiter: TimeSliceRateLimiter) -> None:
+        self._rate_limiter = rate_limiter
         self._in_flight: list[Transaction] = []
         self._in_flight_max = 1
         self._previous_tx_has_written = False
@@ -74,9 +74,9 @@ class CommitPipeline:
                 IN_FLIGHT_COMMITS_MAX, 1 + int((time.perf_counter() - started_at) / LATENCY_PER_COMMIT_SECONDS)
             )
         if self._previous_tx_has_written:
-            await self._pacer.wait_for_slot()
+            await self._rate_limiter.wait_for_slot()
         else:
-            self._pacer.record_slice()
+            self._rate_limiter.record_slice()
             await asyncio.sleep(0)
 
     async def finish(self) -> None:

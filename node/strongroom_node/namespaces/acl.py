@@ -1,4 +1,4 @@
-"""The ACL of a guest: a caller whose token was issued by an ancestor of the request's namespace. No I/O."""
+"""The ACL of a caller whose token was issued by an ancestor of the request's namespace. No I/O."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -34,10 +34,10 @@ class ACLLayer(NamedTuple):
 
 
 class NestedACL(ACL):
-    """A guest's ACL, with one layer of policies per namespace. Paths are relative to the request's namespace.
+    """The ACL of a token from an ancestor namespace, with one layer of policies per namespace.
 
     Each namespace's policies are evaluated separately. One layer must allow a request, and a `deny` in any layer wins.
-    The control groups and MFA methods of all layers apply.
+    The conditions (control groups and MFA methods) of all layers apply. Paths are relative to the request's namespace.
     """
 
     __slots__ = ("_cached_decisions", "_caller_info_paths", "_has_conditions", "layers")
@@ -240,8 +240,10 @@ def find_granting_depth(acl: ACL, request: Request, *, needs_sudo: bool) -> int 
     if isinstance(acl, NestedACL):
         layers = acl.layers
     else:
-        is_tenant = request.auth is not None and bool(request.auth.namespace)
-        layers = (ACLLayer(request.resolved_namespace if is_tenant else ROOT_NAMESPACE, "", acl),)
+        is_token_from_non_root_namespace = request.auth is not None and bool(request.auth.namespace)
+        layers = (
+            ACLLayer(request.resolved_namespace if is_token_from_non_root_namespace else ROOT_NAMESPACE, "", acl),
+        )
     fields = _NO_FIELDS if request.declaration is None else request.declaration.fields
     for namespace, prefix, layer_acl in layers:
         wrap_ttl = request.wrap_ttl

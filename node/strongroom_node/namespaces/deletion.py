@@ -50,7 +50,7 @@ async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", r
         has_leases = bool(tx.walk(limit=1))
     if has_leases and not record.is_forced:
         return False
-    if has_leases:
+    if has_leases:  # the ledger holds each namespace's usage counters
         _log.warning(
             "leases deleted without revocation", namespace=record.path, count=tree.ledger.get(record.id).usage.leases
         )
@@ -72,7 +72,7 @@ async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", r
 
 async def _purge(tree: "NamespaceTree", components: Components, record: NamespaceRecord) -> None:
     """Delete the namespace's data in batches. The first transaction that finds no data deletes its record."""
-    commits = CommitPipeline(tree.node.lease_pacer)
+    commits = CommitPipeline(tree.node.lease_rate_limiter)
     is_purged = False
     while not is_purged:
         await commits.wait_for_slot()
@@ -93,7 +93,7 @@ async def _purge(tree: "NamespaceTree", components: Components, record: Namespac
 def _delete_tokens(tree: "NamespaceTree", components: Components, tx: Transaction) -> int:
     """Delete a batch of token records and return their number.
 
-    A shadow token stands for a token of an ancestor namespace. The ancestor namespace stores a link from its token to
+    A shadow token represents a token of an ancestor namespace. The ancestor namespace stores a link from its token to
     the shadow token, and that link is deleted too.
     """
     keys = tx.walk("token/id", limit=DELETE_BATCH_SIZE)

@@ -36,7 +36,7 @@ class TreeDependencies:
         self.ancestors = {ancestor.token_namespace_id: ancestor for ancestor in lineage.chain[:-1]}
         """The ancestors from root down to the parent, keyed by the `TokenEntry.namespace` of their tokens."""
         self.scope = tree.store.create_scope(self.namespace.id)
-        self.child_names = tree.store.get_child_names_view(self.namespace.id)
+        self.child_namespace_names = tree.store.get_child_names_view(self.namespace.id)
         self.descendants = Descendants(tree, lineage)
         self.schedule_expiration: Callable[[], None] | None = (
             None if self.namespace.is_root else partial(tree.scheduler.request_job, self.namespace.id)
@@ -68,17 +68,17 @@ class TreeDependencies:
         return TenantACLResolver(self, policies, identity, tokens, self._tree.node.policy_budgets.lookups)
 
     def find_issuing_namespace_components(self, token: str) -> Components | None:
-        """Return the components of the namespace that issued a wrapping token (its home). Raises NamespaceLocked.
+        """Return the components of the namespace that issued a wrapping token. Raises NamespaceLocked.
 
         Return None if that is this namespace.
         """
-        home = self._tree.store.find_by_suffix(token) or ROOT_LINEAGE
-        if home.namespace.id == self.namespace.id or not token:
+        issuer_lineage = self._tree.store.find_by_suffix(token) or ROOT_LINEAGE
+        if issuer_lineage.namespace.id == self.namespace.id or not token:
             return None
-        components = self._tree.open(home.namespace.id).components
+        components = self._tree.open(issuer_lineage.namespace.id).components
         # The error reveals the namespace's path, so it is raised only for a valid token.
-        if home.locked_path and components.tokens.lookup(token) is not None:
-            raise build_locked_error(home)
+        if issuer_lineage.locked_path and components.tokens.lookup(token) is not None:
+            raise build_locked_error(issuer_lineage)
         return components
 
     def run_request(self, request: Request) -> Awaitable[Response | None]:
@@ -96,4 +96,4 @@ class TreeDependencies:
         if lineage is None or lineage.is_tainted:
             return None
         scope = tree.store.create_scope(namespace_id)
-        return TokenTree(scope, LeaseIndex(scope, tree.node.lease_pacer), tree.node.now, self._open_token_tree)
+        return TokenTree(scope, LeaseIndex(scope, tree.node.lease_rate_limiter), tree.node.now, self._open_token_tree)

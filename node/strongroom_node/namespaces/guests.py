@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class TenantACLResolver(ACLResolver):
-    """Builds callers' ACLs in a namespace other than root. A guest's token and entity come from its home."""
+    """Builds callers' ACLs in a namespace other than root. A guest's token and entity are in an ancestor."""
 
     def __init__(
         self,
@@ -67,7 +67,9 @@ class TenantACLResolver(ACLResolver):
     def list_identity_stores(self) -> dict[str, IdentityStore]:
         """Return the identity stores from the root namespace down to this one, keyed by `TokenEntry.namespace`."""
         deps = self._deps
-        stores = {home: deps.open_ancestor(ancestor).identity for home, ancestor in deps.ancestors.items()}
+        stores = {
+            namespace_id: deps.open_ancestor(ancestor).identity for namespace_id, ancestor in deps.ancestors.items()
+        }
         return {**stores, self._token_namespace_id: self._identity}
 
     def get_acl(self, entry: TokenEntry, identity_policies: tuple[str, ...], *, inline: bool = True) -> ACL:
@@ -132,7 +134,7 @@ class TenantACLResolver(ACLResolver):
         return self._nest_acls(acls_by_path)
 
     def list_memberships(self, entry: TokenEntry) -> list[tuple[Namespace, PolicyStore, ResolvedEntity]]:
-        """Resolve a guest's entity in each namespace below its home, down to this one.
+        """Resolve a guest's entity in each namespace below its home namespace, down to this one.
 
         Each item is a namespace, its policy store, and the entity with the policies of its groups there.
         """

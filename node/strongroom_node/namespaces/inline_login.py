@@ -6,7 +6,7 @@ import msgspec
 from multidict import CIMultiDict, CIMultiDictProxy, istr
 
 from strongroom_client.common import inline_auth
-from strongroom_node.namespaces.names import normalize_header
+from strongroom_node.namespaces.names import normalize_namespace_path
 from strongroom_node.namespaces.router import CHROOT_HEADER
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
@@ -75,7 +75,7 @@ def build_inline_login(request: Request, login_id: str) -> Request:
         remote_address=request.remote_address,
         remote_port=request.remote_port,
         headers=CIMultiDictProxy(other_headers),
-        namespace=f"{other_headers.get(CHROOT_HEADER, '')}/{normalize_header(namespace)}".strip("/"),
+        namespace=f"{other_headers.get(CHROOT_HEADER, '')}/{normalize_namespace_path(namespace)}".strip("/"),
         client_certificate=request.client_certificate,
         client_chain=request.client_chain,
         is_inline_login=True,

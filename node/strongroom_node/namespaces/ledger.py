@@ -24,7 +24,7 @@ from strongroom_node.namespaces.store import PREFIX, NamespaceRecord, NamespaceS
 from strongroom_node.sdk.errors import TooManyRequests
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.entry import TENANT_PREFIX
+from strongroom_storage.entry import NAMESPACE_PREFIX
 from strongroom_storage.transaction import Transaction
 
 CURRENT_REQUEST: Final[ContextVar[Request | None]] = ContextVar("tenant request", default=None)
@@ -104,8 +104,8 @@ class Ledger:
         """Add the ledger updates for a transaction's writes. Raises TooManyRequests or NotFound to abort it."""
         by_namespace: dict[str, list[tuple[str, int, int]]] = {}
         for key, old_size, new_size in tx.list_size_changes():
-            if key.startswith(TENANT_PREFIX):
-                namespace_id, _, relative_key = key[len(TENANT_PREFIX) :].partition("/")
+            if key.startswith(NAMESPACE_PREFIX):
+                namespace_id, _, relative_key = key[len(NAMESPACE_PREFIX) :].partition("/")
                 by_namespace.setdefault(namespace_id, []).append((relative_key, old_size, new_size))
         for namespace_id, changes in by_namespace.items():
             record = self._store.get(namespace_id, tx) if namespace_id else None
@@ -115,40 +115,41 @@ class Ledger:
                 raise build_not_found_error()  # namespace deletion could miss the keys of a late write
 
     def _record_changes(self, tx: Transaction, record: NamespaceRecord, changes: list[tuple[str, int, int]]) -> None:
-        change, due, changes_tenant_data = summarize_write(changes)
+        usage_delta, earliest_lease_due, changes_tenant_data = summarize_write(changes)
         if not changes_tenant_data:
             return
         entries = tx.for_view(self._entries)
         entry = entries.get_cached(record.id, decode_entry)
         if entry is None or record.tainted:  # built-in mounts are not counted; `delete_entry` subtracts the others
-            change = replace(change, mounts=0)
+            usage_delta = replace(usage_delta, mounts=0)
         core_keys = [key.encode() for key, _, _ in changes if not key.startswith(_ENGINE_DATA_PREFIX)]
         if core_keys and not record.tainted:
+            # Invalidate the caches of each class of records that is written, such as mounts or policies.
             for name in list_generation_classes(core_keys):
                 self._store.create_tenant_scope(record.id).mark_changed(tx, name.decode())
         if entry is None:
-            self._put_entry(entries, record.id, LedgerEntry(), LedgerEntry(change))
-            change = replace(change, namespaces=1)
+            self._put_entry(entries, record.id, LedgerEntry(), LedgerEntry(usage_delta))
+            usage_delta = replace(usage_delta, namespaces=1)
         else:
             periodic_due = min(entry.periodic_due, self._now() + PERIODIC_INTERVAL_SECONDS)
             updated_entry = LedgerEntry(
-                entry.usage.add(change), min(entry.leases_due, due), periodic_due, entry.writes + 1
+                entry.usage.add(usage_delta), min(entry.leases_due, earliest_lease_due), periodic_due, entry.writes + 1
             )
             if record.limits is not None:
-                _enforce_limits(record, updated_entry.usage, change)
+                _enforce_limits(record, updated_entry.usage, usage_delta)
             self._put_entry(entries, record.id, entry, updated_entry)
         if record.ancestors:
-            self._add_to_ancestors(entries, record, change)
-        if change.size > 0 and CURRENT_REQUEST.get() is not None:
+            self._add_to_ancestors(entries, record, usage_delta)
+        if usage_delta.size > 0 and CURRENT_REQUEST.get() is not None:
             CURRENT_REQUEST.set(_BYTE_LIMIT_EXEMPT_REQUEST)
 
-    def _add_to_ancestors(self, entries: Transaction, record: NamespaceRecord, change: Usage) -> None:
-        for ancestor_id in record.ancestors if change != ZERO_USAGE else ():
+    def _add_to_ancestors(self, entries: Transaction, record: NamespaceRecord, usage_delta: Usage) -> None:
+        for ancestor_id in record.ancestors if usage_delta != ZERO_USAGE else ():
             entry = entries.get_cached(ancestor_id, decode_entry) or LedgerEntry()
-            updated_entry = replace(entry, usage=entry.usage.add(change))
+            updated_entry = replace(entry, usage=entry.usage.add(usage_delta))
             ancestor = self._store.get(ancestor_id, entries)
             if ancestor is not None and ancestor.limits is not None:
-                _enforce_limits(ancestor, updated_entry.usage, change)
+                _enforce_limits(ancestor, updated_entry.usage, usage_delta)
             self._put_entry(entries, ancestor_id, entry, updated_entry)
 
     def _put_entry(self, entries: Transaction, namespace_id: str, before: LedgerEntry, after: LedgerEntry) -> None:
@@ -196,7 +197,7 @@ class Ledger:
             self._put_entry(tx.for_view(self._entries), namespace_id, entry, updated_entry)
 
     async def correct_due_times(self) -> None:
-        """Make all work that was scheduled while the clock was ahead due now.
+        """Reschedule to the current time all work that was scheduled while the clock was ahead.
 
         The scheduler then runs the work and sets its next due time.
         """
@@ -208,7 +209,10 @@ class Ledger:
             await tx.commit()
 
     async def advance_due_times(self, seconds: float) -> None:
-        """Make all work of the next `seconds` due now. The scheduler then runs it and sets its next due time."""
+        """Reschedule to the current time all work that is due within `seconds`.
+
+        The scheduler then runs the work and sets its next due time.
+        """
         now = self._now()
         after = build_due_key(now, "~")
         end = build_due_key(now + seconds, "~")
@@ -234,7 +238,7 @@ class Ledger:
         entries.delete(record.id)
 
 
-def _enforce_limits(record: NamespaceRecord, new_usage: Usage, change: Usage) -> None:
+def _enforce_limits(record: NamespaceRecord, new_usage: Usage, usage_delta: Usage) -> None:
     """Raise TooManyRequests if the current request's change exceeds one of a namespace's limits."""
     request = CURRENT_REQUEST.get()
     if request is None or record.limits is None:
@@ -243,7 +247,7 @@ def _enforce_limits(record: NamespaceRecord, new_usage: Usage, change: Usage) ->
     if request.stores_input:
         new_usage = replace(new_usage, size=new_usage.size - REVOCATION_OVER_QUOTA_BYTES_MAX)
     elif request.operation is Operation.DELETE or (declaration is not None and declaration.may_exceed_byte_limit):
-        change = replace(change, size=0)
-    if (exceeded_limit := find_exceeded_limit(record.limits, new_usage, change)) is not None:
+        usage_delta = replace(usage_delta, size=0)
+    if (exceeded_limit := find_exceeded_limit(record.limits, new_usage, usage_delta)) is not None:
         name, limit = exceeded_limit
         raise TooManyRequests(f'namespace quota exceeded: {name} of "{record.path}" is {limit}')

@@ -49,7 +49,7 @@ def parse_namespace_suffix(text: str) -> str:
     return suffix if suffix.isascii() and suffix.isalnum() else ""
 
 
-def normalize_header(text: str) -> str:
+def normalize_namespace_path(text: str) -> str:
     """Return a namespace's path without empty segments, or "" for root. Some tools send `team//child`."""
     path = "/".join(filter(None, text.split("/")))
     return "" if path == "root" else path

@@ -35,6 +35,7 @@ class TenantAdmission:
         """Count a request against the namespace's rate limits and root's quotas. Raises TooManyRequests.
 
         The innermost limit is checked first, so that a rejected request does not count against an ancestor's limit.
+        The error's `is_recorded` flag decides whether the rejection is written to the audit log.
         """
         node = self._node
         for record in self.lineage.rate_limited:
@@ -66,7 +67,7 @@ class TenantPipeline(Pipeline):
         self._check_quotas = admission.check_quotas
         self._root_router = root_router
 
-    def _admit(self, request: Request, route: Route | None) -> None:
+    def _check_namespace_restrictions(self, request: Request, route: Route | None) -> None:
         """Reject all requests while the namespace is locked, and always reject requests for root-only paths.
 
         Root-only paths manage the node or the cluster. The namespace's `sys/` does not have them, so this check only

@@ -1,6 +1,7 @@
 """Select the namespace that handles a request.
 
 This is the namespace that the request addresses, or the one that issued the token or lease that the request refers to.
+A lineage is a namespace together with its ancestors.
 Nothing here grants access. The chosen namespace's pipeline authenticates and authorizes the request from the start.
 """
 
@@ -61,14 +62,14 @@ class NamespaceRouter:
 
     def _may_need_other_namespace(self, request: Request, route: Route | None) -> bool:
         """Return whether a non-root namespace may have to handle a request that matches a built-in mount, or none."""
-        if not self._store.is_in_use:
+        if not self._store.has_ever_had_namespaces:
             return False
         if route is None:
             return True
         declaration = self._tree.root.components.router.find_built_in_declaration(request.path, request.operation)
         source = None if declaration is None else declaration.namespace_from
         if source is NamespaceFrom.CALLER or source is NamespaceFrom.MOUNT_PATH:
-            return request.token.count(".") > 1
+            return request.token.count(".") > 1  # a second dot starts the namespace suffix
         return source is not None
 
     def is_foreign_token(self, token: str, namespace: Namespace) -> bool:
@@ -96,7 +97,7 @@ class NamespaceRouter:
         request.resolved_namespace = lineage.namespace
         runtime = self._tree.open(lineage.namespace.id)
         route = runtime.components.router.find(request.path)
-        if runtime.admission is None:
+        if runtime.admission is None:  # the root namespace has no admission control
             return await runtime.pipeline.handle(request, route)
         runtime.admission.lineage = lineage
         runtime.reference_count += 1

@@ -2,7 +2,7 @@
 
 A job opens (loads) one namespace, runs its due work, and stores the next due time in the ledger, which holds each
 namespace's usage and due times. An idle namespace is never opened. Jobs run concurrently. All background lease work
-shares one rate limiter, the pacer, so a namespace with many due leases cannot starve the others.
+shares one rate limiter, so a namespace with many due leases cannot starve the others.
 """
 
 import asyncio
@@ -49,13 +49,13 @@ class NamespaceScheduler:
         self._wake = asyncio.Event()
         self._sleeps_until = math.inf
         self._active_since = -math.inf
-        self._clock_steps = ClockStepDetector(self._now, tree.node.monotonic)
+        self._clock_step_detector = ClockStepDetector(self._now, tree.node.monotonic)
         self._ledger.add_due_listener(self._on_due)
 
     async def run(self) -> None:
         """Start due jobs until canceled. Cancellation loses no work, because unfinished work stays due."""
         self._active_since = self._tree.node.monotonic()
-        self._clock_steps.reset()
+        self._clock_step_detector.reset()
         try:
             while True:
                 self._wake.clear()
@@ -84,12 +84,12 @@ class NamespaceScheduler:
             self._wake.set()
 
     async def start_due_jobs(self) -> float:
-        """Start the jobs that are due, at the rate that the pacer allows. Return the next job's due time."""
-        if not self._store.is_in_use:
+        """Start the jobs that are due, as fast as the rate limiter allows. Return the next job's due time."""
+        if not self._store.has_ever_had_namespaces:
             return math.inf
-        if self._clock_steps.needs_correction():
+        if self._clock_step_detector.needs_correction():
             await self._ledger.correct_due_times()
-            self._clock_steps.mark_due_times_corrected()
+            self._clock_step_detector.mark_due_times_corrected()
         for namespace_id in list(self._requested_ids):
             if self._start_job(DueWork(0.0, namespace_id, WorkKind.LEASES, "")):
                 self._requested_ids.remove(namespace_id)
@@ -100,7 +100,7 @@ class NamespaceScheduler:
             if work.due_time > self._now():
                 return work.due_time
             if len(self._running_jobs) < JOBS_MAX and self._start_job(work):
-                await self._tree.node.lease_pacer.wait_for_slot()
+                await self._tree.node.lease_rate_limiter.wait_for_slot()
         # A job wakes the scheduler when it finishes. If the list was truncated, more jobs may already be due.
         has_more = len(self._running_jobs) < JOBS_MAX and len(due_entries) == limit
         return self._now() if has_more else math.inf
@@ -133,7 +133,7 @@ class NamespaceScheduler:
 
     async def _do_work(self, work: DueWork) -> None:
         if work.key and not self._ledger.is_scheduled(work):
-            return  # an earlier job completed the work while the scheduler waited for the pacer
+            return  # an earlier job completed the work while the scheduler waited for the rate limiter
         record = self._store.get(work.namespace_id)
         if record is None:
             await self._postpone(work)

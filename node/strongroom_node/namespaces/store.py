@@ -1,6 +1,7 @@
 """The records of all namespaces, and the lookup of a namespace by path or ID without loading its components.
 
-Below `namespaces/`, `id/<id>` holds the record, and `name/<parent id>/<name>` the ID. `ledger.py` has the other keys.
+Below `namespaces/`, `id/<id>` holds the record, and `name/<parent id>/<name>` the ID.
+The other keys hold per-namespace usage counters and due times; see `ledger.py`.
 """
 
 from dataclasses import dataclass
@@ -12,7 +13,7 @@ from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX, is_valid_name,
 from strongroom_node.sdk.errors import NamespaceLocked, NotFound
 from strongroom_node.sdk.namespace import ROOT_ID, ROOT_NAMESPACE, Namespace
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.entry import TENANT_PREFIX
+from strongroom_storage.entry import NAMESPACE_PREFIX
 from strongroom_storage.scope import PrefixScope, Scope
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -25,7 +26,8 @@ CACHED_LOOKUPS_MAX: Final = 4096
 It is four times the number of namespaces that can be loaded at once, because misses are cached too.
 """
 
-_GENERATION: Final = "records"
+_GENERATION_NAME: Final = "records"
+"""Name of the generation counter that changes with every write of a record, and so invalidates the lookup caches."""
 
 
 class NamespaceLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -120,9 +122,9 @@ class NamespaceStore:
         self._by_id: dict[str, NamespaceLineage | None] = {}
 
     @property
-    def is_in_use(self) -> bool:
+    def has_ever_had_namespaces(self) -> bool:
         """Return whether the cluster has ever had a namespace."""
-        return self._scope.generation(_GENERATION) != 0
+        return self._scope.generation(_GENERATION_NAME) != 0
 
     def create_scope(self, namespace_id: str) -> Scope:
         """Return the part of the store that holds a namespace's data."""
@@ -130,7 +132,7 @@ class NamespaceStore:
 
     def create_tenant_scope(self, namespace_id: str) -> PrefixScope:
         """Return the part of the store that holds the data of a namespace other than root."""
-        return PrefixScope(self._barrier, f"{TENANT_PREFIX}{namespace_id}/")
+        return PrefixScope(self._barrier, f"{NAMESPACE_PREFIX}{namespace_id}/")
 
     def get_child_names_view(self, parent_id: str) -> StorageView:
         """Return the view that maps the names of a namespace's children to their IDs."""
@@ -158,13 +160,13 @@ class NamespaceStore:
         """Store a record."""
         tx.for_view(self._records).put(record.id, msgspec.msgpack.encode(record))
         tx.for_view(self.get_child_names_view(record.parent_id)).put(record.name, record.id.encode())
-        self._scope.mark_changed(tx, _GENERATION)
+        self._scope.mark_changed(tx, _GENERATION_NAME)
 
     def delete(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Delete a record, which frees its name."""
         tx.for_view(self._records).delete(record.id)
         tx.for_view(self.get_child_names_view(record.parent_id)).delete(record.name)
-        self._scope.mark_changed(tx, _GENERATION)
+        self._scope.mark_changed(tx, _GENERATION_NAME)
 
     # --- lookups
 
@@ -204,14 +206,14 @@ class NamespaceStore:
 
     def find_tenant(self, key: str) -> str:
         """Return the top-level namespace that a storage key belongs to; "" for the root namespace."""
-        if not key.startswith(TENANT_PREFIX):
+        if not key.startswith(NAMESPACE_PREFIX):
             return ""
-        namespace_id = key[len(TENANT_PREFIX) :].partition("/")[0]
+        namespace_id = key[len(NAMESPACE_PREFIX) :].partition("/")[0]
         lineage = self.find_by_id(namespace_id)
         return namespace_id if lineage is None else lineage.namespace.tenant
 
     def _drop_stale_lookups(self) -> None:
-        generation = self._scope.generation(_GENERATION)
+        generation = self._scope.generation(_GENERATION_NAME)
         if generation != self._generation:
             self._generation, self._by_header, self._by_id = generation, {}, {}
 

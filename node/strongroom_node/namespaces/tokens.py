@@ -16,7 +16,7 @@ from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.record import decode_entry, encode_entry, is_alive
-from strongroom_node.tokens.revocation import FindTree
+from strongroom_node.tokens.revocation import TokenTreeLookup
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
@@ -41,10 +41,10 @@ class TenantTokenStore(TokenStore):
         index: LeaseIndex,
         now: Callable[[], float],
         namespace: Namespace,
-        find_tree: FindTree,
+        find_token_tree: TokenTreeLookup,
         ancestors: Sequence[StorageView],
     ) -> None:
-        super().__init__(scope, index, now, namespace, find_tree)
+        super().__init__(scope, index, now, namespace, find_token_tree)
         self._ancestors = ancestors
         self._views_from_root = (*ancestors, self._view)
 

@@ -35,6 +35,7 @@ class NamespaceRuntime:
         self.components = components = build_components(node, deps)
         self.mount_manager = MountManager(components, node.remount_statuses)
         self.logins = LoginProcessor(components)
+        # After a migration from a Vault backup, the cluster is on hold until an operator activates it.
         self.periodic = PeriodicRunner(
             components.mounts, components.router.get_route, is_on_hold=components.hold.is_on_hold
         )
@@ -71,9 +72,9 @@ class NamespaceTree:
     def __init__(self, node: NodeServices) -> None:
         self.node = node
         self.store = NamespaceStore(node.barrier)
-        self.ledger = Ledger(node.barrier, self.store, node.now)
+        self.ledger = Ledger(node.barrier, self.store, node.now)  # accounts for each namespace's storage usage
         node.barrier.add_tenant_write_hook(self.ledger.record_write)
-        node.barrier.record_cache.add_tenant_shares(self.store.find_tenant)
+        node.barrier.record_cache.partition_by_tenant(self.store.find_tenant)
         self.router = NamespaceRouter(self)
         self.scheduler = NamespaceScheduler(self)
         self.root = NamespaceRuntime(self, ROOT_LINEAGE)

@@ -29,6 +29,7 @@ async def list_accessible_paths(
             if child.tainted:
                 continue
             child_acl, child_base_path, child_entity = acl, base_path, entity
+            # A guest is a caller whose token belongs to an ancestor namespace.
             if entity is not None and list_guest_group_ids(descendants.create_view(child, "identity/"), entity):
                 try:
                     with descendants.keep_open(child.id) as child_components:
@@ -50,5 +51,6 @@ def _resolve_entity(components: Components, entry: TokenEntry) -> ResolvedEntity
     """Return the caller's entity as resolved in a namespace, or None if the token has no entity."""
     resolver = components.acl_resolver
     if isinstance(resolver, TenantACLResolver) and (memberships := resolver.list_memberships(entry)):
-        return memberships[-1][2]
+        _namespace, _policy_store, entity = memberships[-1]
+        return entity
     return components.identity.resolve(entry.entity_id) if entry.entity_id else None

@@ -46,7 +46,10 @@ _log = structlog.get_logger("plugin")
 
 
 class PluginProcess:
-    """A plugin and its supervisor. `on_exit` is called once both have exited, and all resources are released."""
+    """A plugin process and its parent, the supervisor process.
+
+    `on_exit` is called once both have exited, and all resources are released.
+    """
 
     def __init__(self, binary: PluginBinary, on_exit: Callable[["PluginProcess"], None]) -> None:
         self.binary = binary
@@ -106,15 +109,17 @@ class PluginProcess:
         environment = handshake.build_environment(self.binary, os.environ, self._directory, certificate)
         # The environment may hold secrets, so it does not go into the supervisor's command line.
         command = msgspec.json.encode([[self.binary.command, *self.binary.args], environment]) + b"\n"
-        self._first_line: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        self._handshake_line: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
         self._tasks.spawn("stdout", self._read_stdout(command))
-        outcomes: list[asyncio.Future[Any]] = [self._first_line, self._exit_task]
+        outcomes: list[asyncio.Future[Any]] = [self._handshake_line, self._exit_task]
         try:
             async with asyncio.timeout(START_TIMEOUT_SECONDS):
                 await asyncio.wait(outcomes, return_when=asyncio.FIRST_COMPLETED)
                 if self._exit_task.done():
                     raise PluginUnavailable(name, f"{self._exit_reason} before its handshake; see the server's log")
-                await self._open_channel(handshake.parse_handshake(self._first_line.result(), self.binary, environment))
+                await self._open_channel(
+                    handshake.parse_handshake(self._handshake_line.result(), self.binary, environment)
+                )
         except TimeoutError:
             raise PluginUnavailable(name, f"the process did not start within {START_TIMEOUT_SECONDS:g} s") from None
         except handshake.HandshakeInvalid as error:
@@ -146,7 +151,7 @@ class PluginProcess:
                 if not (chunk := await loop.sock_recv(self._stdout, _HANDSHAKE_BYTES_MAX)):
                     return
                 output += chunk
-            self._first_line.set_result(output.partition(b"\n")[0])
+            self._handshake_line.set_result(output.partition(b"\n")[0])
             await self._relay_output("stdout", self._stdout)
 
     async def _relay_output(self, stream: str, source: socket.socket) -> None:

@@ -1,4 +1,7 @@
-"""Compute the access that a list of policies grants for one request, for `sys/who`. No I/O."""
+"""Compute the access that a list of policies grants for one request. No I/O.
+
+`sys/who` uses this to report who may send a request. A `Query` describes that request.
+"""
 
 from collections.abc import Sequence
 from enum import StrEnum
@@ -73,8 +76,8 @@ def decide_access(
     for access in (Access.ALLOWED, Access.CONSTRAINED, Access.NEEDS_MFA, Access.NEEDS_APPROVAL):
         if access in accesses:
             return access
-    required = sum({capability.REQUIRED[operation] for operation in query.operations})
+    required_capabilities = sum({capability.REQUIRED[operation] for operation in query.operations})
     rules = (rule for policy in policies for rule in policy.rules if not 0 < rule.expires_at <= now)
-    if identity is None and any(rule.is_templated and rule.capabilities & required for rule in rules):
+    if identity is None and any(rule.is_templated and rule.capabilities & required_capabilities for rule in rules):
         return Access.TEMPLATED
     return None

@@ -81,9 +81,9 @@ class _Test(NamedTuple):
 
 
 def run_policy_tests(
-    files: Mapping[str, str], now: float, *, before_assertion: Callable[[], object] = int
+    files: Mapping[str, str], now: float, *, before_assertion: Callable[[], object] = lambda: None
 ) -> dict[str, Any]:
-    """Run the tests among the files, which map file names to texts, and return the report. Raises PolicyTestsInvalid.
+    """Run the tests in `files` (contents by file name) and return the report. Raises PolicyTestsInvalid.
 
     `before_assertion` is called before each assertion, and may raise to abort the run.
     """

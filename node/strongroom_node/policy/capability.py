@@ -32,7 +32,7 @@ BITS_BY_NAME: Final = {
 }
 """The bit of each capability, by its name in Vault. `scan` comes from OpenBao."""
 
-LEGACY_POLICIES: Final = {
+BITS_BY_LEGACY_POLICY: Final = {
     "deny": DENY,
     "read": READ | LIST,
     "write": CREATE | READ | UPDATE | DELETE | LIST,

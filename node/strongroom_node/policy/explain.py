@@ -45,7 +45,7 @@ class Reason(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """A request to explain. It is allowed if all `operations` are: a write may turn out to be a create or an update.
+    """A request to explain. All its `operations` must be allowed, because a write may be a create or an update.
 
     `path` is the full path below `/v1/`, with a trailing slash for LIST and SCAN. `fields`, `needs_sudo` and
     `canonicalizer` come from the path's declaration.
@@ -145,7 +145,7 @@ def explain(
     else:
         reason = Reason.MISSING_CAPABILITY if missing else Reason.CONSTRAINT
     is_fixable = reason in {Reason.NO_RULE, Reason.MISSING_CAPABILITY} and violation is None
-    is_fixable &= not any(rule.has_conditions for _, _, rule in matching_rules)  # a new rule could bypass conditions
+    is_fixable &= not any(rule.has_conditions for _, _, rule in matching_rules)  # a new rule may skip approval or MFA
     condition_rules = _select_condition_rules(canonical_acl, query, matching_rules)
     expiries = _find_next_expiry_by_pattern(policies, query, identity, now) if is_fixable else {}
     explanation = Explanation(

@@ -20,9 +20,9 @@ class Effect(StrEnum):
 
 
 def decide_without_parameters(acl: ACL, query: Query, operation: Operation) -> bool | dict[str, Any]:
-    """Return whether a request is granted. If that depends on its parameters or wrapping, return the constraints.
+    """Return whether a request is allowed. If that depends on its parameters or wrapping, return the constraints.
 
-    A granted request may still need approval or MFA; see `find_conditions`.
+    An allowed request may still need approval or MFA; see `find_conditions`.
     """
     if acl.is_root:
         return True
@@ -48,7 +48,7 @@ def find_conditions(acl: ACL, query: Query, operation: Operation) -> tuple[tuple
     return acl.find_conditions(operation, query.canonicalize(query.path))
 
 
-def _collect_conditions(acl: ACL, query: Query) -> set[object]:
+def _collect_approval_and_mfa_conditions(acl: ACL, query: Query) -> set[object]:
     groups, methods = find_conditions(acl, query, query.operations[0])
     return {*(factor for group in groups for factor in group.factors), *methods}
 
@@ -62,7 +62,7 @@ def assess_change(before: ACL, after: ACL, query: Query, *, was_allowed: bool) -
     """
     old, new = (decide_without_parameters(acl, query, query.operations[0]) for acl in (before, after))
     if old and new:
-        old_conditions, new_conditions = (_collect_conditions(acl, query) for acl in (before, after))
+        old_conditions, new_conditions = (_collect_approval_and_mfa_conditions(acl, query) for acl in (before, after))
         if new_conditions - old_conditions:
             return Effect.DENIED
         if old_conditions != new_conditions:

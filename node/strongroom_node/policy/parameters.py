@@ -117,6 +117,7 @@ class _Parameter:
 
 
 def _parse_value(field: Field, value: Any) -> Any:
+    """Return the canonical value that the handler would act on (`Field.meaning`), or `_INVALID`."""
     try:
         field.check_size(value)
         return _INVALID if value is None else field.meaning(value)

@@ -48,7 +48,7 @@ class _ParseError(ValueError):
     """A parse error without the prefix that PolicyInvalid adds."""
 
 
-def decode_text(text: str) -> str:
+def decode_policy_text(text: str) -> str:
     """Return the policy text of a request, decoded if the entire text is base64."""
     try:
         return base64.b64decode("".join(text.split("\n")).replace("\r", ""), validate=True).decode() or text
@@ -109,14 +109,14 @@ def _parse_rule(raw_path: str, body: hcl.ObjectValue, line: int, warnings: list[
     if "+*" in path:
         raise _ParseError(f"path {_quote_string(path)}: invalid use of wildcards ('+*' is forbidden)")
     try:
-        bits = _parse_capabilities(body)
+        capability_bits = _parse_capabilities(body)
         if names <= _COMMON_KEYS:
-            return PathRule(path, bits, line=line)
-        if bits & capability.DENY:
+            return PathRule(path, capability_bits, line=line)
+        if capability_bits & capability.DENY:
             return PathRule(path, capability.DENY, expires_at=_parse_expiration(body), line=line)
         rule = PathRule(
             path,
-            bits,
+            capability_bits,
             allowed_parameters=_parse_parameters(body, "allowed_parameters"),
             denied_parameters=_parse_parameters(body, "denied_parameters"),
             required_parameters=tuple(_parse_strings(body, "required_parameters")),
@@ -160,19 +160,19 @@ def _convert_to_deny_rule(rule: PathRule, reason: str, warnings: list[str]) -> P
 
 
 def _parse_capabilities(body: hcl.ObjectValue) -> int:
-    bits = 0
+    capability_bits = 0
     legacy_policy = _parse_string(body.find("policy"), "policy")
     if legacy_policy:
-        if legacy_policy not in capability.LEGACY_POLICIES:
+        if legacy_policy not in capability.BITS_BY_LEGACY_POLICY:
             raise _ParseError(f"invalid policy {_quote_string(legacy_policy)}")
-        bits = capability.LEGACY_POLICIES[legacy_policy]
+        capability_bits = capability.BITS_BY_LEGACY_POLICY[legacy_policy]
     for name in _parse_strings(body, "capabilities"):
-        if name == "deny" or bits & capability.DENY:
+        if name == "deny" or capability_bits & capability.DENY:
             return capability.DENY
         if name not in capability.BITS_BY_NAME:
             raise _ParseError(f"invalid capability {_quote_string(name)}")
-        bits |= capability.BITS_BY_NAME[name]
-    return bits
+        capability_bits |= capability.BITS_BY_NAME[name]
+    return capability_bits
 
 
 def _parse_string(value: hcl.Value | None, name: str) -> str:

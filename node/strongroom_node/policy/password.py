@@ -6,7 +6,7 @@ from string import ascii_lowercase, ascii_uppercase, digits
 from typing import Final
 
 from strongroom_node import hcl
-from strongroom_node.policy.parse import decode_text
+from strongroom_node.policy.parse import decode_policy_text
 from strongroom_node.sdk.errors import format_multierror
 
 LENGTH_MIN: Final = 4
@@ -52,7 +52,7 @@ DEFAULT_POLICY: Final = PasswordPolicy(
 def parse_password_policy(text: str) -> PasswordPolicy:
     """Parse a password policy in HCL or JSON, optionally base64-encoded. Raises PasswordPolicyInvalid."""
     try:
-        tree = hcl.parse(decode_text(text))
+        tree = hcl.parse(decode_policy_text(text))
         policy = PasswordPolicy(_parse_integer(tree, "length"), tuple(_parse_rules(tree)))
     except hcl.HCLError as error:
         raise PasswordPolicyInvalid(f"invalid password policy: {error}{error.hint}") from None

@@ -157,9 +157,9 @@ class SegmentRules:
                 best = entry
         return best
 
-    def has_same_rules_for_children(self, folder: str) -> bool:
-        """Return whether every name directly in a folder matches the same rules."""
-        segments = folder.split("/")[:-1]
+    def has_same_rules_for_children(self, prefix: str) -> bool:
+        """Return whether all direct children of a path prefix, given with its trailing slash, match the same rules."""
+        segments = prefix.split("/")[:-1]
         return all(block.has_same_rules_for_children(segments) for block in self._blocks)
 
     def grants_below(self, prefix: str) -> bool:

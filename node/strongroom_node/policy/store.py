@@ -17,7 +17,7 @@ from strongroom_node.policy.acl_cache import (
     StoredPolicy,
 )
 from strongroom_node.policy.builtin import BUILTIN_POLICY_TEXTS, DEFAULT_TEXT, IMMUTABLE_POLICIES, INTERNAL_POLICIES
-from strongroom_node.policy.parse import PolicyInvalid, decode_text, parse_policy
+from strongroom_node.policy.parse import PolicyInvalid, decode_policy_text, parse_policy
 from strongroom_node.policy.password import (
     DEFAULT_POLICY,
     PasswordGenerator,
@@ -45,7 +45,7 @@ The length is limited because the policy may be parsed each time a password is g
 _CONDITIONS_FORMAT: Final = 4
 """The storage format that introduced `control_group` and `mfa_methods`. Older nodes ignore them and grant access."""
 
-_BUILTIN: Final = {name: StoredPolicy(name, text) for name, text in BUILTIN_POLICY_TEXTS.items()}
+_BUILTIN_POLICIES: Final = {name: StoredPolicy(name, text) for name, text in BUILTIN_POLICY_TEXTS.items()}
 
 
 class PolicyStore:
@@ -68,12 +68,12 @@ class PolicyStore:
         """
         self._has_root = has_root
         self._now = now
-        self._view = scope.view("sys/policy/acl/")
-        self._passwords = scope.view("sys/policy/password/")
+        self._acl_policies = scope.view("sys/policy/acl/")
+        self._password_policies = scope.view("sys/policy/password/")
         self._generator = PasswordGenerator(random_bytes)
         self.offload = offload
         get_generation = partial(scope.generation, "policy")
-        load_policies = partial(_load_policies, self._view, has_root=has_root)  # avoids a reference cycle
+        load_policies = partial(_load_policies, self._acl_policies, has_root=has_root)  # avoids a reference cycle
         cache = ACLCache(load_policies, get_generation, now, budgets or PolicyCacheBudgets(), offload, tenant)
         self.get_acl = cache.get_acl
         self.precompile = cache.precompile
@@ -82,12 +82,12 @@ class PolicyStore:
 
     async def ensure_defaults(self) -> None:
         """Store the built-in `default` policy if none is stored, so that an upgrade does not change its rules."""
-        if self._view.get("default") is None:
+        if self._acl_policies.get("default") is None:
             await self._put_policy("default", DEFAULT_TEXT)
 
     def list_names(self) -> list[str]:
         """Return the sorted policy names followed by `root`, omitting internal policies."""
-        names = sorted({*self._view.walk(), "default"} - INTERNAL_POLICIES)
+        names = sorted({*self._acl_policies.walk(), "default"} - INTERNAL_POLICIES)
         return [*names, ROOT_POLICY] if self._has_root else names
 
     def exists(self, name: str) -> bool:
@@ -96,18 +96,18 @@ class PolicyStore:
 
     def read(self, name: str) -> StoredPolicy | None:
         """Return a policy by its case-insensitive name. The text of `root` is empty."""
-        return _read_policy(self._view, name, has_root=self._has_root)
+        return _read_policy(self._acl_policies, name, has_root=self._has_root)
 
     def get_index(self, name: str) -> int:
         """Return the Raft index of a policy's last change, or 0 if it is not stored."""
-        return self._view.index_of(name.lower())
+        return self._acl_policies.index_of(name.lower())
 
     async def write(self, name: str, text: str) -> Policy:
         """Create or replace a policy, given in HCL, JSON or base64. Raises BadRequest."""
         if not text:
             raise BadRequest("'policy' parameter not supplied or empty")
         name = name.lower()
-        text = decode_text(text)
+        text = decode_policy_text(text)
         try:
             is_small = len(text) <= INLINE_CHARACTERS_MAX
             policy = parse_policy(name, text) if is_small else await self.offload(parse_policy, name, text)
@@ -117,7 +117,9 @@ class PolicyStore:
             raise BadRequest("policy name missing")
         if name in IMMUTABLE_POLICIES:
             raise BadRequest(f'cannot update "{name}" policy')
-        if not self._view.is_format_readable(_CONDITIONS_FORMAT) and any(rule.has_conditions for rule in policy.rules):
+        if not self._acl_policies.is_format_readable(_CONDITIONS_FORMAT) and any(
+            rule.has_conditions for rule in policy.rules
+        ):
             raise BadRequest(
                 f"control_group and mfa_methods need storage format {_CONDITIONS_FORMAT}, which not all nodes of this "
                 "cluster support yet: upgrade them first"
@@ -126,13 +128,13 @@ class PolicyStore:
         return policy
 
     async def _put_policy(self, name: str, text: str) -> None:
-        with self._view.transaction() as tx:
+        with self._acl_policies.transaction() as tx:
             self.put_in_transaction(tx, name, text)
         await tx.commit()
 
     def put_in_transaction(self, tx: Transaction, name: str, text: str) -> None:
         """Store a valid policy in the caller's transaction."""
-        tx.for_view(self._view).put(name, pack({"name": name, "text": text, "modified": int(self._now())}))
+        tx.for_view(self._acl_policies).put(name, pack({"name": name, "text": text, "modified": int(self._now())}))
 
     async def delete(self, name: str) -> None:
         """Delete a policy if it exists. Raises BadRequest for built-in policies."""
@@ -141,33 +143,33 @@ class PolicyStore:
             raise BadRequest(f'cannot delete "{name}" policy')
         if name == "default":
             raise BadRequest("cannot delete default policy")
-        with self._view.transaction() as tx:
+        with self._acl_policies.transaction() as tx:
             tx.delete(name)
         await tx.commit()
 
     def load_policies(self, names: tuple[str, ...]) -> list[StoredPolicy]:
         """Return the named policies that exist, without parsing them."""
-        return _load_policies(self._view, names, has_root=self._has_root)
+        return _load_policies(self._acl_policies, names, has_root=self._has_root)
 
     # --- password policies ----------------------------------------------------------------------------
 
     def list_password_policies(self) -> list[str]:
         """Return the sorted names of the password policies."""
-        return self._passwords.walk()
+        return self._password_policies.walk()
 
     def read_password_policy(self, name: str) -> str | None:
         """Return the text of a password policy, or None if it does not exist."""
-        decoded = self._passwords.get_cached(name, _decode_password_policy)
+        decoded = self._password_policies.get_cached(name, _decode_password_policy)
         return None if decoded is None else decoded[0]
 
     def read_entropy_source(self, name: str) -> str:
         """Return the `entropy_source` that was written with a password policy. It has no effect."""
-        record = self._passwords.get(name)
+        record = self._password_policies.get(name)
         return "" if record is None else str(unpack(record).get("entropy_source", ""))
 
     async def write_password_policy(self, name: str, text: str, entropy_source: str = "") -> None:
         """Create or replace a password policy. Raises BadRequest."""
-        with self._passwords.transaction() as tx:
+        with self._password_policies.transaction() as tx:
             self.put_password_policy_in_transaction(tx, name, text, entropy_source)
         await tx.commit()
 
@@ -180,16 +182,16 @@ class PolicyStore:
         if len(text) > PASSWORD_TEXT_CHARACTERS_MAX:
             reason = f"a password policy must have at most {PASSWORD_TEXT_CHARACTERS_MAX} characters"
             raise BadRequest(format_multierror(reason))
-        text = decode_text(text)
+        text = decode_policy_text(text)
         try:
             parse_password_policy(text)
         except PasswordPolicyInvalid as error:
             raise BadRequest(format_multierror(str(error))) from None
-        tx.for_view(self._passwords).put(name, pack({"text": text, "entropy_source": entropy_source}))
+        tx.for_view(self._password_policies).put(name, pack({"text": text, "entropy_source": entropy_source}))
 
     async def delete_password_policy(self, name: str) -> None:
         """Delete a password policy if it exists."""
-        with self._passwords.transaction() as tx:
+        with self._password_policies.transaction() as tx:
             tx.delete(name)
         await tx.commit()
 
@@ -197,7 +199,7 @@ class PolicyStore:
         """Generate a password from the named policy, or from the default policy if `name` is empty. Raises NotFound."""
         if not name:
             return self._generator.generate(DEFAULT_POLICY)
-        decoded = self._passwords.get_cached(name, _decode_password_policy)
+        decoded = self._password_policies.get_cached(name, _decode_password_policy)
         if decoded is None:
             raise NotFound(format_multierror("policy does not exist"))
         return self._generator.generate(decoded[1])
@@ -206,8 +208,8 @@ class PolicyStore:
 def _read_policy(view: StorageView, name: str, *, has_root: bool) -> StoredPolicy | None:
     name = name.lower()
     if name in IMMUTABLE_POLICIES:
-        return _BUILTIN[name] if has_root or name != ROOT_POLICY else None
-    return view.get_cached(name, _decode_policy) or _BUILTIN.get(name)
+        return _BUILTIN_POLICIES[name] if has_root or name != ROOT_POLICY else None
+    return view.get_cached(name, _decode_policy) or _BUILTIN_POLICIES.get(name)
 
 
 def _load_policies(view: StorageView, names: tuple[str, ...], *, has_root: bool) -> list[StoredPolicy]:

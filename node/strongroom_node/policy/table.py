@@ -24,10 +24,10 @@ class RuleTable:
     """
 
     __slots__ = (
-        "_entries",
         "_exact_paths",
         "_parent_indexes",
         "_patterns",
+        "_prefix_rules",
         "_prefixes",
         "_segments",
         "canonical_tables",
@@ -73,7 +73,7 @@ class RuleTable:
                 self.exact[path] = permission
         self._exact_paths = sorted(self.exact)
         self._prefixes = sorted(prefixes)
-        self._entries = [_build_prefix_entry(path, prefixes[path]) for path in self._prefixes]
+        self._prefix_rules = [_build_prefix_rule(path, prefixes[path]) for path in self._prefixes]
         self._parent_indexes = _find_parent_prefixes(self._prefixes)
         self._segments = SegmentRules(segments) if segments else None
         self.size_bytes = _TABLE_BYTES + _RULE_BYTES * len(self.rules)
@@ -119,7 +119,7 @@ class RuleTable:
         segment_match = None if self._segments is None else self._segments.match(path)
         if index < 0:
             return segment_match
-        prefix_match = self._entries[index]
+        prefix_match = self._prefix_rules[index]
         return prefix_match if segment_match is None or prefix_match[0] > segment_match[0] else segment_match
 
     def _find_longest_prefix(self, path: str) -> int:
@@ -138,7 +138,7 @@ class RuleTable:
             return True
         start = bisect_left(self._prefixes, prefix)
         prefix_count = len(_select_by_prefix(self._prefixes, prefix))
-        if any(permission.grants for _, permission in self._entries[start : start + prefix_count]):
+        if any(permission.grants for _, permission in self._prefix_rules[start : start + prefix_count]):
             return True
         return self._segments is not None and self._segments.grants_below(prefix)
 
@@ -153,7 +153,7 @@ class RuleTable:
     def may_grant_below(self, prefix: str) -> bool:
         """Return False only if no rule grants anything at or below a folder, given with its trailing slash."""
         index = self._find_longest_prefix(prefix)
-        if index >= 0 and self._entries[index][1].grants:
+        if index >= 0 and self._prefix_rules[index][1].grants:
             return True
         folder_rule = self.exact.get(prefix[:-1])  # a rule without the slash can allow listing the folder
         return bool(folder_rule and folder_rule.grants) or self.grants_below(prefix)
@@ -163,7 +163,7 @@ class RuleTable:
 
         As in Vault, a prefix rule loses its `*`, and a segment rule keeps it.
         """
-        globs = {path: entry[1] for path, entry in zip(self._prefixes, self._entries, strict=True)}
+        globs = {path: permission for path, (_, permission) in zip(self._prefixes, self._prefix_rules, strict=True)}
         globs |= {path: permission for path, permission in self._patterns.items() if _is_segment_pattern(path)}
         return (
             {path: self.exact[path].describe() for path in self._exact_paths},
@@ -176,7 +176,8 @@ def _is_segment_pattern(path: str) -> bool:
     return path == "+" or "/+" in path or path.startswith("+/")
 
 
-def _build_prefix_entry(path: str, permission: Permission) -> RuleMatch:
+def _build_prefix_rule(path: str, permission: Permission) -> RuleMatch:
+    """Return the `Priority` and the permission of the rule whose pattern is `path` followed by `*`."""
     encoded = path.encode()
     return (len(encoded), False, 0, len(encoded), encoded), permission
 

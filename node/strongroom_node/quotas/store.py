@@ -99,6 +99,7 @@ class QuotaStore:
         self._now = now
         self._generation = -1
         self._store_replacement_count = -1
+        """How often the entire store had been replaced, for example by a snapshot, at the last load."""
         self._change_count: int | None = None
         self._rules: dict[str, DecodedRecord[RateLimit]] = {}
         """The rules by name.
@@ -223,8 +224,9 @@ class QuotaStore:
             headers["X-Ratelimit-Limit"] = f"{rule.rate:g}"
             headers["X-Ratelimit-Remaining"] = "0"
             headers["X-Ratelimit-Reset"] = headers["Retry-After"]
+        is_audited = self._config.enable_rate_limit_audit_logging
         raise TooManyRequests(
             f'request path "{request.path}": rate limit quota exceeded',
             headers,
-            is_recorded=self._config.enable_rate_limit_audit_logging,
+            is_recorded=is_audited,
         )

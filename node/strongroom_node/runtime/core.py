@@ -24,14 +24,14 @@ from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.ha.active_duties import ActiveDuties
 from strongroom_node.ha.drill import DrillManager
-from strongroom_node.ha.forwarder import KIND, ForwarderHooks, RequestForwarder
+from strongroom_node.ha.forwarder import KIND_FIELD, ForwarderHooks, RequestForwarder
 from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend_synced_secrets
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.runtime import status
 from strongroom_node.runtime.cluster_backend import ClusterBackend, Loop, StandaloneBackend
 from strongroom_node.runtime.event_recording import start_recording
 from strongroom_node.runtime.host import HostServices
-from strongroom_node.runtime.request_path import build_request_path
+from strongroom_node.runtime.request_path import build_request_dispatcher
 from strongroom_node.runtime.usage_service import UsageService
 from strongroom_node.sdk.errors import Sealed
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
@@ -46,7 +46,7 @@ from strongroom_storage.seal.protocol import Seal
 MAINTENANCE_INTERVAL_SECONDS: Final = 60.0
 """How often the barrier checks whether its key is due for rotation."""
 
-AUDIT_MESSAGE_HEADER: Final = {KIND: "audit"}
+AUDIT_MESSAGE_HEADER: Final = {KIND_FIELD: "audit"}
 
 _log = structlog.get_logger("core")
 
@@ -55,6 +55,7 @@ class Core:
     """One node, without its listeners. Call `start` before use and `stop` afterwards.
 
     `components` are those of the root namespace. *Duties* are the background work that only the active node runs.
+    A *site* is one cluster in disaster recovery (DR) replication. `drills` runs failover drills.
     """
 
     cluster: ClusterBackend
@@ -136,7 +137,8 @@ class Core:
 
         Return None unless this is the active node of the primary site.
         """
-        if not self.is_active or self.store.barrier.fence.prefixes is not None:
+        is_write_fenced = self.store.barrier.fence.prefixes is not None  # replication restricts this site's writes
+        if not self.is_active or is_write_fenced:
             return None
         return (
             0 if self.cluster.forwarder is None else self.cluster.forwarder.active_term
@@ -161,7 +163,7 @@ class Core:
             self.cluster = create_backend(self, hooks)
             return self.cluster.forwarder
 
-        return build_request_path(
+        return build_request_dispatcher(
             self.namespaces,
             self.replication.gate,
             self.store.log,
@@ -178,7 +180,7 @@ class Core:
             on_sealing=self._on_sealing,
             revoke_root_token=self.components.tokens.revoke_by_value,
             before_init=self._before_init,
-            on_root_key_change=self._build_rotation_records,
+            on_root_key_change=self._build_rekey_records,
             get_node_info=lambda: status.get_node_info(self.components, is_removed=self.cluster.is_removed),
             old_seal=old_seal,
             peers=lambda: self.cluster.list_peers(),  # noqa: PLW0108 -- `cluster` is assigned later
@@ -291,8 +293,9 @@ class Core:
     async def _start_primary_duties(self) -> None:
         """Create any missing initial records, then start the work that changes shared records or external systems."""
         components = self.components
-        await self.audit_manager.declared.apply_or_log()  # first, because requests are already being served
-        self.duties.start("audit stanzas", self.audit_manager.declared.follow_reloads)
+        declared_devices = self.audit_manager.declared  # the audit devices in the configuration file
+        await declared_devices.apply_or_log()  # first, because requests are already being served
+        self.duties.start("audit stanzas", declared_devices.follow_reloads)
         await components.imported_lockouts.load(components.node.lockouts, self.now())
         await components.tokens.ensure_keys()
         await write_initial_records(components.mounts, components.settings, self.config.cluster_name, self.now())
@@ -310,8 +313,8 @@ class Core:
         if self.drills is not None:
             self.duties.start("drill expiry", self.drills.run_expiry_loop)
 
-    def ensure_duty(self, name: str, loop: Loop) -> None:
-        """Start a duty of the active node, unless it is running."""
+    def ensure_active_task(self, name: str, loop: Loop) -> None:
+        """Start a background task of the active node, unless it is running."""
         if name not in self.duties:
             self.duties.start(name, loop)
 
@@ -323,7 +326,7 @@ class Core:
         """Stop the duties and close the engines' external connections, which the next active node will open."""
         self.components.watchers.terminate_all(NO_LONGER_ACTIVE)
         await self.duties.stop()
-        self.replication.on_duties_stopped()
+        self.replication.on_active_tasks_stopped()
         self.namespaces.close_engines()
         self.components.connections.clear()
         await self.components.node.plugin_host.stop_stale_processes()
@@ -342,7 +345,7 @@ class Core:
             await self.store.barrier.keyring.maintain()
             await asyncio.sleep(MAINTENANCE_INTERVAL_SECONDS)
 
-    async def _build_rotation_records(self, root_key: bytes) -> Mapping[str, bytes | None]:
+    async def _build_rekey_records(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Return the records to commit with a new root key.
 
         The records replace the internal keys that a former cluster member may know.
@@ -350,13 +353,13 @@ class Core:
         if self.replication.store.state.is_secondary:  # only the primary rotates the token and wrapping keys
             return await self.cluster.distribute_root_key(root_key)
         return {
-            **self.components.tokens.build_rotation_records(),
-            **self.components.wrapping.build_rotation_records(),
+            **self.components.tokens.build_rekey_records(),
+            **self.components.wrapping.build_rekey_records(),
             **await self.cluster.distribute_root_key(root_key),
         }
 
     async def _send_audit_links(self, links: list[ReportedLink]) -> None:
-        """Send links of this node's audit hash chains to the active node, which stores them as checkpoints."""
+        """Send links of this node's audit hash chains to the active node, which stores them as anchors."""
         forwarder = self.cluster.forwarder
         if forwarder is None or self.is_active:
             await self.audit_manager.anchors.store_links(self.cluster.node_id, links)
@@ -425,7 +428,7 @@ class Core:
         if not self.is_active:
             raise NotActive("this path must be handled by the active node")
 
-    def health(self) -> dict[str, Any]:
+    def build_health_status(self) -> dict[str, Any]:
         """Return the body of `sys/health`."""
         return status.build_health_status(
             self.components,
@@ -436,7 +439,7 @@ class Core:
             are_reads_failing=self.cluster.are_reads_failing,
         )
 
-    def leader(self) -> dict[str, Any]:
+    def build_leader_status(self) -> dict[str, Any]:
         """Return the body of `sys/leader`. Raises Sealed."""
         if self.seal_manager.is_sealed:
             raise Sealed

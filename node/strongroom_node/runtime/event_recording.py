@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_node.events.log import EventLog
-from strongroom_node.ha.forwarder import KIND, RequestForwarder
+from strongroom_node.ha.forwarder import KIND_FIELD, RequestForwarder
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_storage.errors import NotActive
 
@@ -21,7 +21,7 @@ async def start_recording(log: EventLog, forwarder: RequestForwarder | None) -> 
     except NotActive:
         if forwarder is None:
             raise
-        await forwarder.send({KIND: START_MESSAGE_KIND}, b"")
-        await forwarder.obtain_read_index()
+        await forwarder.send({KIND_FIELD: START_MESSAGE_KIND}, b"")
+        await forwarder.obtain_read_index()  # waits until this node has applied the active node's write
         if not log.is_recording:
             raise Unavailable("the active node could not start recording events; retry") from None

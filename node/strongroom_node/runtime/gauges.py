@@ -33,7 +33,7 @@ _DUE_TIME_HEX_DIGITS: Final = 16
 _log = structlog.get_logger("telemetry")
 
 
-def collect_cheap_readings(core: "Core") -> Iterable[MetricReading]:
+def collect_readings_without_scan(core: "Core") -> Iterable[MetricReading]:
     """Yield the readings that need no scan. Only a few are available while the node is sealed."""
     is_sealed = core.components.barrier.is_sealed
     yield MetricReading("core.unsealed", 0.0 if is_sealed else 1.0)
@@ -131,14 +131,14 @@ class UsageCollector:
             yield reading
         if self._core.is_active:
             components = self._core.components
-            await components.router.open_routes()
+            await components.router.load_all_engines()
             for connection in components.connections.list_configured_systems(components.router):
-                waiting_lease_count = await count_keys(
+                postponed_revocation_count = await count_keys(
                     leases,
                     f"{POSTPONED_INDEX}/" + build_external_system_key(connection.mount.accessor, connection.name),
                 )
                 yield MetricReading(
-                    "connections.held_leases", waiting_lease_count, _build_connection_labels(connection)
+                    "connections.held_leases", postponed_revocation_count, _build_connection_labels(connection)
                 )
 
     def _drop_unmounted_series(self) -> None:

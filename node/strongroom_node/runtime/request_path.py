@@ -18,7 +18,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sites.gate import SiteGate
 
 
-def build_request_path(
+def build_request_dispatcher(
     namespaces: NamespaceTree,
     site_gate: SiteGate,
     log: OrderedLog,
@@ -33,7 +33,7 @@ def build_request_path(
     `list_other_process_requests` returns the in-flight requests of the node's other processes.
     """
     barrier, namespace_router = namespaces.node.barrier, namespaces.router
-    inline = InlineAuthenticator(namespaces)
+    inline = InlineAuthenticator(namespaces)  # handles requests that name a login path in `PATH_HEADER`
 
     def run(request: Request) -> Awaitable[Response | None]:  # not a coroutine, which saves a stack frame
         if barrier.is_sealed:

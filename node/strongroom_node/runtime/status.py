@@ -6,12 +6,15 @@ from strongroom_node.audit.manager import AuditManager
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies import NodeInfo, SealManager
 from strongroom_node.core.components import Components
-from strongroom_node.ha.snapshots.stream import SnapshotSource
+from strongroom_node.ha.snapshots.stream import SnapshotSourceMetadata
 from strongroom_node.sites.admission import CoreSiteGate
 
 
 def get_node_info(components: Components, *, is_removed: bool = False) -> NodeInfo:
-    """Return the version, storage type and cluster identity. The identity is empty while the node is sealed."""
+    """Return the version, storage type and cluster identity. The identity is empty while the node is sealed.
+
+    `is_on_hold` means that the cluster was migrated from Vault and an operator has not activated it yet.
+    """
     cluster = {} if components.barrier.is_sealed else components.settings.read("cluster")
     return NodeInfo(
         version=PRODUCT_VERSION,
@@ -24,12 +27,12 @@ def get_node_info(components: Components, *, is_removed: bool = False) -> NodeIn
     )
 
 
-def build_snapshot_origin(components: Components, seal_manager: SealManager) -> SnapshotSource:
-    """Return the origin metadata for a snapshot taken on this node."""
+def build_snapshot_source(components: Components, seal_manager: SealManager) -> SnapshotSourceMetadata:
+    """Return the metadata that describes this cluster in a snapshot archive."""
     info = get_node_info(components)
     seal = seal_manager.get_seal_status()
-    shares = {"type": seal["type"], "shares": seal["n"], "threshold": seal["t"]}
-    return SnapshotSource(PRODUCT_VERSION, info.cluster_id, info.cluster_name, shares)
+    seal_config = {"type": seal["type"], "shares": seal["n"], "threshold": seal["t"]}
+    return SnapshotSourceMetadata(PRODUCT_VERSION, info.cluster_id, info.cluster_name, seal_config)
 
 
 def build_health_status(
@@ -41,7 +44,7 @@ def build_health_status(
     is_active: bool,
     are_reads_failing: bool,
 ) -> dict[str, Any]:
-    """Return the body of `sys/health`."""
+    """Return the body of `sys/health`. `site_gate` supplies the fields that depend on the replication role."""
     info = get_node_info(components)
     is_sealed = components.barrier.is_sealed
     replication_mode = "unknown" if is_sealed else "disabled"

@@ -1,4 +1,4 @@
-"""Move a node's usage counters to the active node, which stores them in their namespaces.
+"""Flush a node's usage counters to the active node, which stores them in their namespaces.
 
 Nothing here runs unless a request was counted, so an idle cluster writes nothing and an idle namespace is not loaded.
 """
@@ -15,7 +15,7 @@ import structlog
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.usage import NamespaceUsage
-from strongroom_node.ha.forwarder import KIND
+from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.usage.counting import COUNTERS_MAX, CountingCoverage
 from strongroom_node.usage.totals import (
@@ -115,7 +115,7 @@ class UsageService:
     async def handle_flush_request(self) -> ForwardedResponse:
         """Flush for the active node, which is about to query the counters."""
         is_flushed = self._process_counters.is_enabled and await self.flush_with_timeout()
-        return ForwardedResponse({KIND: FLUSH_KIND} if is_flushed else {}, b"")
+        return ForwardedResponse({KIND_FIELD: FLUSH_KIND} if is_flushed else {}, b"")
 
     def _add_pending(self, namespace_id: str, counters: Iterable[Counter]) -> None:
         table = self._pending_tables.get(namespace_id)
@@ -149,7 +149,7 @@ class UsageService:
             await self._store_chunk(namespace_id, chunk)
             return
         payload = msgspec.msgpack.encode((namespace_id, encode_chunk(chunk)))
-        response = await forwarder.send({KIND: COUNTERS_KIND}, payload)
+        response = await forwarder.send({KIND_FIELD: COUNTERS_KIND}, payload)
         if response.status == 400:  # the active node is of an older version, or does not track usage
             raise BadRequest("the active node does not accept usage counters")
         if response.status != 204:
@@ -230,7 +230,7 @@ class UsageService:
 
 async def _request_flush(peer: Peer) -> bool:
     try:
-        response = await peer.send({KIND: FLUSH_KIND}, b"", FLUSH_TIMEOUT_SECONDS + 1)
+        response = await peer.send({KIND_FIELD: FLUSH_KIND}, b"", FLUSH_TIMEOUT_SECONDS + 1)
     except (ForwardRejected, ForwardOutcomeUnknown):
         return False
-    return response.header.get(KIND) == FLUSH_KIND
+    return response.header.get(KIND_FIELD) == FLUSH_KIND

@@ -52,17 +52,17 @@ __all__ = [
     "Backoff",
     "BadRequest",
     "Bool",
-    "Creation",
+    "Creation",  # runs the external calls that create a secret, and cleans up after a rejected call
     "CredentialsInvalid",
     "Duration",
     "Engine",
     "EngineType",
     "EventSender",
     "Field",
-    "Ignored",
+    "Ignored",  # a Vault field that is accepted but has no effect
     "Int",
-    "Intent",
-    "Internal",
+    "Intent",  # the write-ahead record of a secret that is about to be created
+    "Internal",  # an internal server error
     "KeyValue",
     "Login",
     "Map",
@@ -97,14 +97,14 @@ __all__ = [
     "WebFailed",
     "WebRequestFailed",
     "WebResponse",
-    "Where",
+    "Where",  # selects which node of a cluster handles a path
     "apply_request_fields",
     "create_tls_context",
-    "listing",
+    "listing",  # builds a LIST response
     "parse_base_url",
     "parse_token_params",
     "random_base62",
-    "with_whole_seconds",
+    "with_whole_seconds",  # converts the durations in response data to integers
 ]
 
 WebFailed = WebRequestFailed

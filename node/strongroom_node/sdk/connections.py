@@ -14,8 +14,8 @@ operation is a metrics label, such as "login", `OPERATION_CREATE` or `OPERATION_
 The outcome of the `track_call` block sets the system's health. OSError (including ConnectionError and TimeoutError) and
 SystemUnreachable mean that the system is unreachable. The engine's message needs only the reason: `track_call` adds the
 system's name. SystemRejected means that the system rejects the engine's configuration, for example its
-password. Any other outcome counts as a response. Translate driver errors into these exceptions inside `track_call`,
-with a message that contains no secret.
+password. Any other outcome means that the system responded. Translate driver errors into these exceptions inside
+`track_call`, with a message that contains no secret.
 
 Revocations and tasks need no `require_reachable`: they have their own retry schedule.
 

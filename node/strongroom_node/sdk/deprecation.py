@@ -84,7 +84,7 @@ _KEYWORDS_RENAMED_IN_CLIENT: Final = {
 
 
 def keep_released_names(module_name: str, /, **successors: str) -> None:
-    """Keep the old names of a module. Each keyword is an old name, and its value is the current name in that module."""
+    """Add deprecated aliases to a module. Each keyword is an old name, and its value is the current name."""
     module = sys.modules[module_name]
 
     def resolve(name: str) -> tuple[object, str]:

@@ -34,7 +34,7 @@ class Engine:
 
     @property
     def tells_case(self) -> bool:
-        """Return False. This is the released name of `has_case_sensitive_names`, which older plugins override."""
+        """Return False. This is the former name of `has_case_sensitive_names`; older plugins override it."""
         return False
 
     def __init__(self, context: MountContext) -> None:

@@ -14,10 +14,13 @@ from strongroom_node.sdk.treatment import NamespaceFrom, OnSecondary
 
 Handler = Callable[[Any, Request], Awaitable[Response | None]]
 Exists = Callable[[Any, Request], bool]
+"""The type of `Path.exists`: an existence check, which distinguishes create from update."""
 Writes = Callable[[Any, Mapping[str, str]], bool]
+"""The type of `Path.predict_write`: predicts whether a request writes to storage."""
 Record = Callable[[Any, Mapping[str, str]], str | tuple[str, ...] | int | None]
+"""The type of `Path.locate_record`: returns the storage keys or the index that a read depends on."""
 Listing = Callable[[Any, Mapping[str, str]], str | None]
-"""These four are the types of `exists`, `predict_write`, `locate_record` and `locate_listing` in `Path`."""
+"""The type of `Path.locate_listing`: returns the storage prefix that a LIST enumerates."""
 
 _VERBS = {
     Operation.READ: ("GET",),
@@ -86,8 +89,9 @@ class Path:
     back what was read changes nothing. Its response consists of the non-secret fields and `response_fields`.
 
     `locate_record` maps the engine and the URL captures to the key, in the engine's view, of the record that a read
-    depends on, or to None if there can be none. `sys/watch` compares its index, so anything that changes the response
-    must write that record. If `locate_record` returns several keys, the highest index is compared, so a handler that
+    depends on, or to None if there can be none. `sys/watch` compares the record's modification index, so anything
+    that changes the response must write that record.
+    If `locate_record` returns several keys, the highest index is compared, so a handler that
     deletes one of the records must also write another. For a record outside the engine's view, `locate_record` returns
     the index instead of a key. `locate_listing` likewise returns the storage prefix that a LIST enumerates.
 

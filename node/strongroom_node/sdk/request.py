@@ -182,7 +182,7 @@ class Request(Call):
     approval: Any = None
     """State of the approval step, for a request that needs approval or that runs an approved one."""
     is_inline_login: bool = False
-    """Whether this is the login that another request carries in its headers."""
+    """Whether this is an inline authentication: a login that was sent in the headers of another request."""
     inline_entry: "TokenEntry | None" = None
     """The token that an inline login created. It then authenticates the request that carried the login."""
 

@@ -145,7 +145,7 @@ class SystemView(Protocol):
     def require_no_hold(self) -> None:
         """Raise ClusterOnHold if the cluster was migrated from Vault and is not activated yet.
 
-        See `Path.works_on_hold`.
+        This state is called the hold. See `Path.works_on_hold`.
         """
 
     async def retry_revocations(self, system: str = "") -> None:

@@ -116,15 +116,16 @@ class ProvidedFields(Protocol):
 def parse_token_params(request: ProvidedFields, before: TokenParams | None = None) -> TokenParams:
     """Apply the request's token fields to the previous parameters. Raises BadRequest."""
     before = before or TokenParams()
-    replaced, changes = set(before.replaced), dict[str, Any]()
+    deprecated_names_used = set(before.replaced)
+    changes: dict[str, Any] = {}
     for new_name in TOKEN_FIELDS:
         name = new_name.removeprefix("token_")
         if request.has(new_name):
             changes[name] = request.fields[new_name]
-            replaced.discard(name)
+            deprecated_names_used.discard(name)
         elif name in DEPRECATED_TOKEN_FIELDS and request.has(name):
             changes[name] = request.fields[name]
-            replaced.add(name)
+            deprecated_names_used.add(name)
     if "bound_cidrs" in changes:
         changes["bound_cidrs"] = parse_cidrs(changes["bound_cidrs"])
     if "policies" in changes:
@@ -135,7 +136,7 @@ def parse_token_params(request: ProvidedFields, before: TokenParams | None = Non
         changes["alias_custom_metadata"] = changes.pop("alias_metadata") or None
     if "type" in changes:
         changes["type"] = _parse_token_type(changes["type"])
-    return _validate_params(msgspec.structs.replace(before, replaced=tuple(sorted(replaced)), **changes))
+    return _validate_params(msgspec.structs.replace(before, replaced=tuple(sorted(deprecated_names_used)), **changes))
 
 
 def _validate_params(params: TokenParams) -> TokenParams:

@@ -92,7 +92,7 @@ class CloudKMSKeyService:
         return await self._decrypt(wrapped.ciphertext, ADDITIONAL_DATA)
 
     async def decrypt_for_takeover(self, wrapped: WrappedKey) -> bytes:
-        """Decrypt a key that Vault wrapped, which has no additional authenticated data."""
+        """Decrypt a key during a takeover (a migration from Vault). Vault uses no additional authenticated data."""
         return await self._decrypt(wrapped.ciphertext, b"")
 
     async def run(self) -> None:

@@ -11,6 +11,7 @@ WORKERS_MAX: Final = 7
 
 _OWN_CGROUP_FILE: Final = Path("/proc/self/cgroup")
 _CGROUP_ROOT: Final = Path("/sys/fs/cgroup")
+_UNLIMITED_CORES: Final = 1 << 16
 
 
 def count_usable_cores() -> int:
@@ -57,5 +58,5 @@ def _read_quota_cores(files: tuple[Path, ...]) -> int:
     try:
         quota, period = (int(part) for file in files for part in file.read_text().split())
     except (OSError, ValueError):  # no quota: "max", or no such file
-        return 1 << 16
-    return max(1, math.ceil(quota / period)) if quota > 0 and period > 0 else 1 << 16
+        return _UNLIMITED_CORES
+    return max(1, math.ceil(quota / period)) if quota > 0 and period > 0 else _UNLIMITED_CORES

@@ -19,7 +19,7 @@ from strongroom_node.http.settings import (
     Timeouts,
     TLSSettings,
 )
-from strongroom_node.namespaces.names import normalize_header
+from strongroom_node.namespaces.names import normalize_namespace_path
 from strongroom_node.telemetry.metrics import MetricReading
 
 _log = structlog.get_logger("server")
@@ -90,7 +90,7 @@ def build_listener_settings(config: ListenerConfig, default_request_timeout_seco
         json_limits=_build_json_limits(config),
         request_bytes_max=config.max_request_size if config.max_request_size > 0 else _NO_LIMIT,
         request_timeout_seconds=config.max_request_duration or default_request_timeout_seconds,
-        chroot_namespace=normalize_header(config.chroot_namespace),
+        chroot_namespace=normalize_namespace_path(config.chroot_namespace),
         requires_request_header=config.require_request_header,
         custom_headers={status: dict(headers) for status, headers in config.custom_response_headers.items()},
         cors=_build_cors_settings(config),

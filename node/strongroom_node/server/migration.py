@@ -86,13 +86,15 @@ def migrate(
 async def _copy_storage(
     source: tuple[str, ServerConfig], destination: tuple[str, ServerConfig], on_progress: ReportProgress
 ) -> str:
+    source_type, source_config = source
+    destination_type, destination_config = destination
     on_progress(0, 0)
-    async with TRANSFERS[source[0]].open_state(source[1]) as exported:
+    async with TRANSFERS[source_type].open_state(source_config) as exported:
         state = exported._replace(view=_CountingView(exported.view, on_progress))
         if not sum(1 for _ in state.records()):  # count records: even an empty database has a nonzero log index
             raise ConfigInvalid("the source is empty")
-        await TRANSFERS[destination[0]].import_state(destination[1], state)
-        return f'Migrated storage "{source[0]}" to storage "{destination[0]}", up to log index {state.log_index}.'
+        await TRANSFERS[destination_type].import_state(destination_config, state)
+        return f'Migrated storage "{source_type}" to storage "{destination_type}", up to log index {state.log_index}.'
 
 
 def _decode_stanza(paths: Sequence[str], name: str) -> tuple[StorageConfig, str]:

@@ -27,7 +27,7 @@ from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
 from strongroom_node.process import hardening
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.runtime.cluster_backend import Loop
-from strongroom_node.runtime.gauges import UsageCollector, collect_cheap_readings
+from strongroom_node.runtime.gauges import UsageCollector, collect_readings_without_scan
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.server.certificates import ListenerCertificateRenewer, create_bootstrap_certificate
 from strongroom_node.server.cpu_count import compute_default_worker_count
@@ -143,9 +143,9 @@ class ServerNode:
         )
 
     def _register_metrics(self) -> None:
-        self.metrics.watched.append(("log.lines.lost", CallbackCounter(lambda: self._log.lines_lost)))
+        self.metrics.component_series.append(("log.lines.lost", CallbackCounter(lambda: self._log.lines_lost)))
         self.metrics.collectors += [
-            lambda: collect_cheap_readings(self.core),
+            lambda: collect_readings_without_scan(self.core),
             self._runtime_metrics.readings,
             lambda: collect_certificate_metrics(self.listeners),
         ]
@@ -162,7 +162,9 @@ class ServerNode:
             list_worker_requests=lambda: {} if self.workers is None else self.workers.in_flight(),
             get_log_levels=self._log.levels,
             set_log_level=self._set_log_level,
-            follow_log=lambda level, style: LogStream(self._log, level, FORMATS[style], self._reload_worker_settings),
+            follow_log=lambda level, log_format: LogStream(
+                self._log, level, FORMATS[log_format], self._reload_worker_settings
+            ),
             reload=self._reload_subsystem,
         )
 
@@ -275,15 +277,15 @@ class ServerNode:
         return f"{scheme}://{f'[{host}]' if ':' in host else host}:{listener.port}"
 
     def _build_listener_settings(self, config: ListenerConfig) -> ListenerSettings:
-        server = self.config
-        raft = server.storage.raft if server.storage is not None else None
+        server_config = self.config
+        raft = server_config.storage.raft if server_config.storage is not None else None
         return replace(
-            build_listener_settings(config, server.default_max_request_duration),
+            build_listener_settings(config, server_config.default_max_request_duration),
             connections_max=self._connections_max,
-            hostname=get_hostname() if server.enable_response_header_hostname else "",
-            raft_node_id=raft.node_id if raft is not None and server.enable_response_header_raft_node_id else "",
-            ui=server.ui,
-            disable_ui_session_storage=server.disable_ui_session_storage,
+            hostname=get_hostname() if server_config.enable_response_header_hostname else "",
+            raft_node_id=raft.node_id if raft is not None and server_config.enable_response_header_raft_node_id else "",
+            ui=server_config.ui,
+            disable_ui_session_storage=server_config.disable_ui_session_storage,
         )
 
     def _lock_memory(self) -> None:

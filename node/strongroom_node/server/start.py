@@ -82,7 +82,7 @@ async def _serve_node(
         _log.warning(str(notice))
     root_token = (options.dev_root_token_id or generate_root_token()) if options.dev else ""
     node = ServerNode(options, plan, log, root_token, await _check_initialize_stanzas(plan))
-    publishers = LoopSupervisor()
+    registration_tasks = LoopSupervisor()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signal_number, node.shutdown_requested.set)
     loop.add_signal_handler(signal.SIGHUP, log.reopen)  # the default action would kill the process
@@ -91,16 +91,16 @@ async def _serve_node(
         unseal_key = await start_unless_stopped(node)
         if unseal_key is not None:
             for kind, publisher in registrations.items():
-                publishers.start(f"registration {kind}", publisher.run)
+                registration_tasks.start(f"registration {kind}", publisher.run)
             loop.add_signal_handler(signal.SIGHUP, _reload_node, node)
             tuning.tune_interpreter()
-            notify(READY)
+            notify(READY)  # systemd's sd_notify
             _print_banner(node, unseal_key, root_token, certificates)
             await node.shutdown_requested.wait()
         notify(STOPPING)
         _print_line(banner.SHUTDOWN)
     finally:
-        await publishers.stop()  # first, so that clients are no longer routed here
+        await registration_tasks.stop()  # first, so that clients are no longer routed here
         await node.stop()
     if node.failure is not None:
         return _report_failure(f"storage failed: {node.failure}")

@@ -1,6 +1,8 @@
 """Create and remove replication links: a primary issues an activation token, and a secondary redeems it.
 
 A link holds the keys and addresses with which two sites (replicating clusters) communicate.
+A *timeline* is a period with one primary. A primary is in the phase `RUNNING`. A secondary is `COPYING` while it
+loads a snapshot of the primary, and `STREAMING` while it follows the primary's log.
 """
 
 import hashlib
@@ -17,7 +19,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import LINKS_MAX, SiteContext
 from strongroom_node.sites.fencing import fence
-from strongroom_node.sites.full_copy import require_copy_support
+from strongroom_node.sites.full_copy import require_snapshot_support
 from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected
 from strongroom_node.sites.messages import (
     Acknowledgment,
@@ -39,14 +41,16 @@ _DEFAULT_POLICIES: Final = frozenset({"default", "response-wrapping", "root"})
 
 
 @dataclass(frozen=True, slots=True)
-class PeerAccess:
+class PeerConnectionSettings:
     """How to reach the other site: an address that overrides its nodes' `api_addr`, and the CAs to trust, in PEM."""
 
     address: str = ""
     ca_certificates: str = ""
 
 
-async def issue_token(context: SiteContext, secondary_id: str, ttl_seconds: float, access: PeerAccess) -> str:
+async def issue_token(
+    context: SiteContext, secondary_id: str, ttl_seconds: float, access: PeerConnectionSettings
+) -> str:
     """Create a link that waits for a secondary, and return its activation token. Raises BadRequest."""
     state = context.store.read_latest()
     now = context.now()
@@ -89,7 +93,7 @@ async def revoke_secondary(context: SiteContext, secondary_id: str) -> None:
 
 
 async def enable_secondary(
-    context: SiteContext, client: LinkClient, encoded_token: str, access: PeerAccess, *, is_forced: bool
+    context: SiteContext, client: LinkClient, encoded_token: str, access: PeerConnectionSettings, *, is_forced: bool
 ) -> None:
     """Make this cluster a secondary. On BadRequest, nothing has changed.
 
@@ -98,7 +102,7 @@ async def enable_secondary(
     token = decode_token(encoded_token)
     message = "replication is already enabled on this cluster"
     require_phase(context.store.read_latest(), {Phase.DISABLED}, message)
-    require_copy_support(context)
+    require_snapshot_support(context)
     require_replication_format(context)
     if not is_forced and (existing_data := _describe_existing_data(context)):
         raise BadRequest(
@@ -109,18 +113,19 @@ async def enable_secondary(
     state = context.store.read_latest()
     require_phase(state, {Phase.DISABLED}, message)
     state = replace(state, phase=Phase.COPYING, cluster_id=token.cluster_id, upstream=link.id).with_link(link)
+    # Also delete the stored replication progress, and any earlier report of lost writes.
     await context.store.write(state, {PROGRESS_KEY: None, **loss_report.build_records(None)})
     _log.warning("secondary enabled", primary=link.id)
 
 
 async def update_primary(
-    context: SiteContext, client: LinkClient, encoded_token: str, access: PeerAccess, *, is_forced: bool
+    context: SiteContext, client: LinkClient, encoded_token: str, access: PeerConnectionSettings, *, is_forced: bool
 ) -> None:
     """Follow the primary that issued an activation token. On BadRequest, nothing has changed."""
     token = decode_token(encoded_token)
     state = context.store.read_latest()
     _require_secondary(state)
-    require_copy_support(context)
+    require_snapshot_support(context)
     if token.cluster_id != state.cluster_id:
         raise BadRequest(
             f"the token is from a foreign cluster: its cluster_id is {token.cluster_id[:64]!r}, and this site's is"
@@ -139,6 +144,7 @@ async def update_primary(
     state = context.store.read_latest()
     _require_secondary(state)
     if state.phase is Phase.DEMOTED:
+        # This former primary may have writes that are missing from the new primary's history.
         state = fence(state, context.site_id, site_status)
     can_keep_streaming = (
         state.phase is Phase.STREAMING and context.store.read_latest_progress().position.site == site_status.site
@@ -161,7 +167,7 @@ def _require_secondary(state: SiteState) -> None:
         raise BadRequest(f"only a secondary can follow another primary; this cluster's mode is {state.mode}")
 
 
-def _create_link(context: SiteContext, link_id: str, id_at_peer: str, access: PeerAccess) -> Link:
+def _create_link(context: SiteContext, link_id: str, id_at_peer: str, access: PeerConnectionSettings) -> Link:
     private_keys = random_bytes(LINK_KEYS_BYTES)
     return Link(
         id=link_id,
@@ -174,7 +180,7 @@ def _create_link(context: SiteContext, link_id: str, id_at_peer: str, access: Pe
 
 
 async def _activate_link(
-    context: SiteContext, client: LinkClient, token: ActivationToken, access: PeerAccess
+    context: SiteContext, client: LinkClient, token: ActivationToken, access: PeerConnectionSettings
 ) -> tuple[Link, SiteStatus, bytes]:
     """Use an activation token. Return the link, and the primary's status and encoded keyring. Raises BadRequest."""
     link = _create_link(context, token.primary_name, token.secondary_id, access)

@@ -1,4 +1,8 @@
-"""Decide what a secondary does with a request: serve it, redirect it to the primary, or reject it."""
+"""Decide what a secondary does with a request: serve it, redirect it to the primary, or reject it.
+
+A site is one cluster that takes part in replication. A timeline is a period with one primary site, so each promotion
+starts a new timeline. A link holds the keys and addresses with which this site reaches another.
+"""
 
 import asyncio
 import hashlib
@@ -41,7 +45,7 @@ TOKEN_UNVERIFIABLE: Final = (
 class CoreSiteGate(SiteGate):
     """Decides, in the core process, whether this site's replication role allows it to serve a request.
 
-    `ceremony_access` determines whether a rekey needs a token.
+    `announcer` exchanges status with the other sites. `ceremony_access` determines whether a rekey needs a token.
     """
 
     def __init__(self, context: SiteContext, announcer: Announcer, ceremony_access: CeremonyAccess) -> None:
@@ -86,10 +90,10 @@ class CoreSiteGate(SiteGate):
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
         if not self.is_restricted:
             return None
-        rule = self._find_on_secondary_flags(request)
-        if OnSecondary.LOCAL in rule:
-            return await self._admit_local(request, rule)
-        if not self._is_read_replica() or OnSecondary.NO_REDIRECT in rule:
+        secondary_flags = self._find_on_secondary_flags(request)
+        if OnSecondary.LOCAL in secondary_flags:
+            return await self._admit_local(request, secondary_flags)
+        if not self._is_read_replica() or OnSecondary.NO_REDIRECT in secondary_flags:
             raise BadRequest(PATH_DISABLED)
         if PATH_HEADER in request.headers or not self._is_read(request):
             raise self._build_redirect()
@@ -110,9 +114,11 @@ class CoreSiteGate(SiteGate):
     def find_operation_token_entry(self, request: Request) -> TokenEntry | None:
         """Return the entry of the request's DR operation token, if it is valid for the path."""
         state = self.store.state
-        if not state.is_secondary or OnSecondary.LOCAL not in (rule := self._find_on_secondary_flags(request)):
+        if not state.is_secondary or OnSecondary.LOCAL not in (
+            secondary_flags := self._find_on_secondary_flags(request)
+        ):
             return None
-        if self._is_within_max_staleness and OnSecondary.OPERATION_TOKEN not in rule:
+        if self._is_within_max_staleness and OnSecondary.OPERATION_TOKEN not in secondary_flags:
             return None
         is_valid = hmac.compare_digest(_hash_token(request.token), state.operation_token_hash)
         if not is_valid or self._context.now() >= state.operation_token_expire_time:
@@ -137,17 +143,17 @@ class CoreSiteGate(SiteGate):
             raise BadRequest(f"{OPERATION_TOKEN_FIELD} is not the current DR operation token")
         await self.store.write(replace(state, operation_token_hash=b"", operation_token_expire_time=0.0))
 
-    async def _admit_local(self, request: Request, rule: OnSecondary) -> TokenEntry | None:
+    async def _admit_local(self, request: Request, secondary_flags: OnSecondary) -> TokenEntry | None:
         if PATH_HEADER in request.headers:  # a login needs the primary, but this path cannot be redirected
             raise BadRequest("a secondary does not support inline authentication on its own paths; use a token")
-        if OnSecondary.OPERATION_TOKEN in rule:
-            await self._use_operation_token(request, rule)
-        if OnSecondary.STALE_TOKENS not in rule:
-            await self._reject_stale_token(request, rule)
+        if OnSecondary.OPERATION_TOKEN in secondary_flags:
+            await self._use_operation_token(request, secondary_flags)
+        if OnSecondary.STALE_TOKENS not in secondary_flags:
+            await self._reject_stale_token(request, secondary_flags)
         return self.find_operation_token_entry(request)
 
     def _update_restriction(self, _previous: SiteState) -> None:
-        is_superseded = self._announcer.knows_later_timeline
+        is_superseded = self._announcer.has_found_newer_primary
         self.is_restricted = self.is_starting or is_superseded or self.store.state.is_secondary
 
     def _find_on_secondary_flags(self, request: Request) -> OnSecondary:
@@ -159,17 +165,19 @@ class CoreSiteGate(SiteGate):
         if declaration is None:
             # The path may exist in a later version that the primary runs, and may be one that must not be redirected.
             return OnSecondary.NO_REDIRECT if request.path.startswith("sys/") and not is_read else OnSecondary.DEFAULT
-        rule = declaration.on_secondary
+        secondary_flags = declaration.on_secondary
         if not is_read and declaration.on_secondary_write is not None:
-            rule = declaration.on_secondary_write
-        return rule & OnSecondary.NO_REDIRECT if request.namespace else rule  # only root has site-local paths
+            secondary_flags = declaration.on_secondary_write
+        return (
+            secondary_flags & OnSecondary.NO_REDIRECT if request.namespace else secondary_flags
+        )  # only root has site-local paths
 
     def _is_read_replica(self) -> bool:
         state = self.store.state
         has_primary_data = bool(state.timelines) and state.timelines[-1].site != self._context.site_id
         return state.serves_reads and self._is_following and has_primary_data
 
-    async def _reject_stale_token(self, request: Request, rule: OnSecondary) -> None:
+    async def _reject_stale_token(self, request: Request, secondary_flags: OnSecondary) -> None:
         """Raise NoActiveNode if the primary may have revoked the token more than `max_staleness` ago.
 
         A path that needs no token is served as if the request had none.
@@ -184,7 +192,9 @@ class CoreSiteGate(SiteGate):
             return
         route, path = self._context.namespaces.router.find_route(request)
         matched = None if route is None else route.match(path[len(route.mount.path) :], request.operation)
-        needs_token = OnSecondary.REKEY_ACCESS in rule and self._ceremony_access.needs_token(CeremonyFamily.REKEY)
+        needs_token = OnSecondary.REKEY_ACCESS in secondary_flags and self._ceremony_access.needs_token(
+            CeremonyFamily.REKEY
+        )
         if matched is None or not matched[0].unauthenticated or needs_token:
             raise NoActiveNode(TOKEN_UNVERIFIABLE)
         request.token = ""
@@ -208,23 +218,23 @@ class CoreSiteGate(SiteGate):
 
         A token that the primary has just issued therefore works here at once.
         """
-        tree = self._context.namespaces
+        namespaces = self._context.namespaces
         arrived_at = time.monotonic()
         while (
             token and self._context.caught_up_at < arrived_at and time.monotonic() < arrived_at + INDEX_TIMEOUT_SECONDS
         ):
-            token_namespace = tree.store.find_by_suffix(token)
-            runtime = tree.root if token_namespace is None else tree.open(token_namespace.namespace.id)
+            token_namespace = namespaces.store.find_by_suffix(token)
+            runtime = namespaces.root if token_namespace is None else namespaces.open(token_namespace.namespace.id)
             if runtime.components.tokens.lookup(token) is not None:
                 return
             await asyncio.sleep(POLL_INTERVAL_SECONDS)
 
-    async def _use_operation_token(self, request: Request, rule: OnSecondary) -> None:
+    async def _use_operation_token(self, request: Request, secondary_flags: OnSecondary) -> None:
         """Authenticate the request by `dr_operation_token` or its header, as Vault's clients send them."""
         await read_body(request)
         token = request.data.get(OPERATION_TOKEN_FIELD) or request.headers.get(_OPERATION_TOKEN_HEADER)
         if isinstance(token, str) and token:
-            if OnSecondary.READ_BY_PUT in rule:
+            if OnSecondary.READ_BY_PUT in secondary_flags:
                 request.operation = Operation.READ
             request.token = token
             request.data = {name: value for name, value in request.data.items() if name != OPERATION_TOKEN_FIELD}

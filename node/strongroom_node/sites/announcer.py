@@ -17,7 +17,7 @@ from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.fencing import apply_peer_status, is_superseded
 from strongroom_node.sites.link_client import LinkClient, LinkFailed
-from strongroom_node.sites.loss_replay import replay_losses
+from strongroom_node.sites.loss_replay import replay_lost_revocations
 from strongroom_node.sites.messages import Acknowledgment, Announce, LossReportRequest, SiteStatus
 from strongroom_node.sites.state import Link, Phase
 from strongroom_storage.errors import StorageError
@@ -45,7 +45,7 @@ class Announcer:
         self._startup_statuses: list[tuple[Link, SiteStatus]] = []
 
     @property
-    def knows_later_timeline(self) -> bool:
+    def has_found_newer_primary(self) -> bool:
         """Return whether the startup query found a newer primary, and this site has not been fenced yet."""
         state = self._store.state
         peer_keys = {link.peer_keys for link in state.links.values()}
@@ -74,6 +74,7 @@ class Announcer:
             if self._store.state.phase in {Phase.RUNNING, Phase.DEMOTED}:
                 await asyncio.gather(*map(self._announce, self._store.state.active_links))
             if self._store.state.needs_resend and self._store.state.phase is Phase.RUNNING:
+                # Secret sync destinations may still hold the values of lost writes.
                 await resend_synced_secrets(self._context.namespaces)
                 await self._store.write(replace(self._store.read_latest(), needs_resend=False))
             await asyncio.sleep(ANNOUNCE_INTERVAL_SECONDS)
@@ -108,7 +109,7 @@ class Announcer:
 
     async def _merge_loss_report(self, link: Link) -> None:
         response, _ = await self._client.call(link, LossReportRequest(), Acknowledgment)
-        report = await replay_losses(self._context, loss_report.decode(response.data))
+        report = await replay_lost_revocations(self._context, loss_report.decode(response.data))
         own_report = loss_report.read(self._context.barrier)
         report = replace(report, last_time=own_report.last_time, snapshot="", snapshot_node="")
         state = replace(self._store.read_latest(), merged_loss_report_id=report.id, needs_resend=True)

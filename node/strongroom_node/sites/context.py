@@ -82,7 +82,7 @@ class SiteContext:
         """This secondary has every write that the primary acknowledged before this monotonic time."""
         self.last_error = ""
         """Why this secondary is not making progress."""
-        self.started_time = 0.0
+        self.unseal_time = 0.0
         """When this node was unsealed, in Unix seconds."""
         self.load_keys = lru_cache(2 * LINKS_MAX)(LinkKeys)
         # Cached because an idle secondary sends the same position in every pull, and verifying it may read the disk.
@@ -102,7 +102,7 @@ class SiteContext:
 
     @property
     def lag_seconds(self) -> float:
-        """Return the age of the latest state of the primary that this node is known to have; infinite if unknown."""
+        """Return the replication lag: the time since this node was last known to be caught up; infinite if unknown."""
         return time.monotonic() - self.caught_up_at
 
     @property
@@ -122,7 +122,7 @@ class SiteContext:
         return tuple(sorted({address.rstrip("/") for address in (self.config.api_addr, *peers) if address}))
 
     def build_site_status(self) -> SiteStatus:
-        """Describe this site to another."""
+        """Build the status that this site sends to other sites. Each timeline in it is a period with one primary."""
         state = self.store.state
         return SiteStatus(
             self.site_id,
@@ -150,7 +150,7 @@ class SiteContext:
         return True
 
     async def _matches_since_write(self, position: Position) -> bool:
-        """Return whether a position's last write is this log's last write up to its index. Raises LogTruncated."""
+        """Return whether the log matches a position from `write_index` through `index`. Raises LogTruncated."""
         index = position.write_index - 1
         while index < position.index:
             # The byte limit fits all empty entries up to the position, and no entry beyond it.
@@ -183,7 +183,7 @@ class SiteContext:
 
     def _is_restoring(self) -> bool:
         snapshot_services = self.cluster.snapshot_services
-        return snapshot_services is not None and snapshot_services.restorer.is_replacing
+        return snapshot_services is not None and snapshot_services.restorer.is_replacing_state
 
 
 def hash_keyring(keyring: Keyring) -> bytes:

@@ -1,7 +1,7 @@
 """Step down as primary when another site reports a later timeline. A timeline is a period with one primary site.
 
 After a planned switchover, the old primary follows the new one. After any other promotion it is fenced: it rejects
-writes, and reports those that were lost.
+writes, and reports the earlier writes that never reached the new primary.
 """
 
 import structlog
@@ -35,7 +35,7 @@ def fence(state: SiteState, site: str, peer: SiteStatus) -> SiteState:
 
 
 async def apply_peer_status(context: SiteContext, sender: Link, peer: SiteStatus) -> None:
-    """Store an authenticated peer's addresses and format, and step down if the peer reports a later timeline."""
+    """Store an authenticated peer's addresses and format version, and step down if it reports a later timeline."""
     store = context.store
     link = store.state.links.get(sender.id)
     is_unchanged = link is not None and (link.peer_addresses, link.peer_format) == (peer.addresses, peer.format)

@@ -15,7 +15,7 @@ import structlog
 from msgspec import msgpack
 from msgspec.structs import replace
 
-from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_STATE_KEY, is_shared_key
+from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_STATE_KEY, is_replicated_key
 from strongroom_cluster.snapshots.staging import StageDraft, require_space
 from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser
 from strongroom_node.ha.io_thread import IOThread
@@ -40,7 +40,7 @@ _log = structlog.get_logger("replication")
 PART_TIMEOUT_SECONDS: Final = 30.0
 
 
-def require_copy_support(context: SiteContext) -> SnapshotServices:
+def require_snapshot_support(context: SiteContext) -> SnapshotServices:
     """Return the components that save and replace the state. Raises BadRequest if the storage has none."""
     snapshot_services = context.cluster.snapshot_services
     if snapshot_services is None:
@@ -53,17 +53,19 @@ async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_
 
     The installation restarts the active node's background tasks, and so cancels the task that called this function.
     """
-    snapshot_services = require_copy_support(context)
+    snapshot_services = require_snapshot_support(context)
     store = context.store
 
-    async def stage_full_copy(draft: StageDraft, index: int, thread: IOThread) -> None:
-        last_part = await _download(client, link, partial(thread.run, _stage_part, draft, index, SnapshotParser()))
+    async def stage_full_copy(staged_state: StageDraft, index: int, thread: IOThread) -> None:
+        last_part = await _download(
+            client, link, partial(thread.run, _stage_part, staged_state, index, SnapshotParser())
+        )
         on_received()
         state = store.read_latest()
         if state.phase is not Phase.COPYING or state.links[state.upstream].peer_keys != link.peer_keys:
             raise Unavailable("the role or the primary changed during the full copy")
         earlier_writes = store.write(state)
-        store.set_frozen(is_frozen=True)
+        store.set_frozen(is_frozen=True)  # block all writes, because the full copy would discard them
         await earlier_writes
         state = replace(
             state, phase=Phase.STREAMING, timelines=last_part.timelines, full_copy_count=state.full_copy_count + 1
@@ -71,12 +73,12 @@ async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_
         progress = ReplicationProgress(last_part.position or ReplicationProgress().position, last_part.time)
         values = {SITE_STATE_KEY: msgpack.encode(state), PROGRESS_KEY: msgpack.encode(progress)}
         await thread.run(
-            draft.put, _reencrypt_local_records(store.barrier, Keyring.decode(last_part.keyring), index, values)
+            staged_state.put, _reencrypt_local_records(store.barrier, Keyring.decode(last_part.keyring), index, values)
         )
-        await thread.run(draft.finish)
+        await thread.run(staged_state.finish)
 
     if store.read_latest().needs_snapshot:
-        await _save_state(context, snapshot_services)
+        await _save_snapshot_before_copy(context, snapshot_services)
     _log.info("full copy started", primary=link.id)
     await snapshot_services.restorer.install(stage_full_copy, partial(store.set_frozen, is_frozen=False))
 
@@ -94,14 +96,14 @@ async def _download(client: LinkClient, link: Link, stage: Callable[[CopyPart], 
             return part
 
 
-def _stage_part(draft: StageDraft, index: int, parser: SnapshotParser, part: CopyPart) -> None:
-    """Stage the records of a part under an index of this site's log. Raises SnapshotInvalid or StagingRejected."""
+def _stage_part(staged_state: StageDraft, index: int, parser: SnapshotParser, part: CopyPart) -> None:
+    """Stage a part's records, stamped with this site's log index `index`. Raises SnapshotInvalid or StagingRejected."""
     encoded_index = INDEX.pack(index)
     records = [
-        (key, encoded_index + record[FLAGS_OFFSET:]) for key, record in parser.feed(part.data) if is_shared_key(key)
+        (key, encoded_index + record[FLAGS_OFFSET:]) for key, record in parser.feed(part.data) if is_replicated_key(key)
     ]
     if records:
-        draft.append(records)
+        staged_state.append(records)
     if part.position is not None and not parser.is_complete:
         raise SnapshotInvalid("the full copy is truncated")
 
@@ -134,7 +136,7 @@ def _reencrypt_local_records(
     return list(records.items())
 
 
-async def _save_state(context: SiteContext, snapshot_services: SnapshotServices) -> None:
+async def _save_snapshot_before_copy(context: SiteContext, snapshot_services: SnapshotServices) -> None:
     """Save the state as a snapshot in the node's directory, and record the file's path in the loss report.
 
     The loss report lists the writes that this former primary acknowledged and the promoted site lacks.

@@ -38,7 +38,11 @@ class SiteGate:
     async def wait_for_other_cluster_index(
         self, required: OtherClusterIndex, catch_up: Callable[[], Awaitable[int]]
     ) -> None:
-        """Wait until this node has a write that another site acknowledged. Raises PreconditionFailed."""
+        """Wait until this node has a write that another site acknowledged. Raises PreconditionFailed.
+
+        `required` is the exception that carries the write's cluster ID and index; it is re-raised for an unknown site.
+        A timeline is a period during which one site was the primary.
+        """
         deadline = time.monotonic() + INDEX_TIMEOUT_SECONDS
         while True:
             await catch_up()

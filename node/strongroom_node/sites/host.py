@@ -1,4 +1,7 @@
-"""What replication needs from the node that it runs on. The layer above implements these protocols."""
+"""What replication needs from the node that it runs on. The layer above implements these protocols.
+
+A site is one cluster that takes part in replication, as the primary or as a secondary.
+"""
 
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
@@ -7,7 +10,7 @@ from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.forwarder import RequestForwarder
 from strongroom_node.ha.snapshots.services import SnapshotServices
 
-Loop = Callable[[], Coroutine[Any, Any, None]]
+BackgroundLoop = Callable[[], Coroutine[Any, Any, None]]
 
 
 class SiteCluster(Protocol):
@@ -43,5 +46,5 @@ class NodeLifecycle(Protocol):
     def on_role_changed(self) -> None:
         """Restart the duties, because this site became a secondary or stopped being one."""
 
-    def ensure_duty(self, name: str, loop: Loop) -> None:
+    def ensure_active_task(self, name: str, loop: BackgroundLoop) -> None:
         """Start a duty of the active node, unless it is running."""

@@ -85,7 +85,7 @@ class LinkClient:
             except LinkFailed as error:
                 failure = failure if isinstance(failure, LinkRejected) else error
                 continue
-            link_status.time = self._context.now()
+            link_status.time = self._context.now()  # the time of the last contact
             if isinstance(response.body, response_type) and response.site_status is not None:
                 link_status.error = ""
                 return response.body, response.site_status

@@ -144,12 +144,12 @@ class LinkServer:
     async def _dispatch(self, link: Link, request: LinkRequest) -> ResponseBody:
         context = self._context
         body = request.body
-        context.get_link_status(link.id).time = context.now()
+        context.get_link_status(link.id).time = context.now()  # the time of the last contact
         await apply_peer_status(context, link, request.site_status)
         if isinstance(body, Pull):
             return await self._sender.ship_commands(link, body)
-        if isinstance(body, CopyRequest):
-            return await self._sender.read_copy_part(link, body)
+        if isinstance(body, CopyRequest):  # the next part of a snapshot transfer
+            return await self._sender.read_snapshot_part(link, body)
         if isinstance(body, LossReportRequest):
             return Acknowledgment(loss_report.read_encoded(context.barrier))
         if isinstance(body, Announce) and body.merged_loss_report_id:

@@ -22,7 +22,7 @@ from strongroom_node.sites.object_names import APIPathResolver
 _log = structlog.get_logger("replication")
 
 
-async def replay_losses(context: SiteContext, report: LossReport) -> LossReport:
+async def replay_lost_revocations(context: SiteContext, report: LossReport) -> LossReport:
     """Revoke what the report lists. Return the report without revocations, and with API paths resolved on this site."""
     tree = context.namespaces
     unrevoked: list[UnrevokedLease] = []
@@ -88,6 +88,8 @@ async def _revoke_leases(components: Components, revocations: LostRevocations) -
         if (lease := components.leases.get_stored(lease_id)) is not None and not lease.is_token
     ]
     await components.leases.schedule_revocation(*revoked)
+    # A reservation is an engine record that ties an external object's name to a lease. The engine deletes only
+    # reserved objects, so the reservations are restored together with their leases.
     reserved_keys: defaultdict[str, list[str]] = defaultdict(list)
     async for key, lease_id in iter_yielding(revocations.reservations):
         reserved_keys[lease_id].append(key)
@@ -118,7 +120,7 @@ async def _revoke_leases(components: Components, revocations: LostRevocations) -
 
 
 def _iter_leases(revocations: LostRevocations) -> Iterator[tuple[Lease, str]]:
-    """Yield the lost leases, each with the name of its account."""
+    """Yield the lost leases, each with the name of its account in the external system, or ""."""
     return zip(map(decode_lease, revocations.leases), chain(revocations.accounts, repeat("")), strict=False)
 
 

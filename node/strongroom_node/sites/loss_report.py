@@ -55,12 +55,13 @@ class UnrevokedLease(msgspec.Struct, frozen=True, array_like=True):
 
 
 class LossReport(msgspec.Struct, frozen=True, kw_only=True):
-    """What was lost after the entry `last_index` of the old primary. With `is_exact`, the lists are complete."""
+    """The old primary's lost writes, after log index `last_index`. `is_exact` is true if the lists are complete."""
 
     id: str = ""
     is_exact: bool = True
     last_index: int = 0
     last_time: float = 0.0
+    """The Unix time up to which the promoted secondary had received the old primary's writes."""
     changes: list[LostChange] = []
     revocations: dict[str, LostRevocations] = {}
     snapshot: str = ""

@@ -10,7 +10,7 @@ from itertools import islice
 from typing import Final, TypeVar
 
 from strongroom_cluster.errors import LogTruncated
-from strongroom_cluster.shipping.local_keys import is_shared_key, merge_shared_operations
+from strongroom_cluster.shipping.local_keys import is_replicated_key, merge_replicated_operations
 from strongroom_cluster.shipping.timelines import Position
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY, parse_due_key
 from strongroom_node.lease_index.lease import Lease, decode_lease
@@ -57,7 +57,8 @@ async def build_loss_report(context: SiteContext, last_surviving: Position | Non
     async for key in iter_yielding(keys):
         is_deleted = context.barrier.backend.get(key) is None
         change = path_resolver.describe(key.decode(), is_deleted=is_deleted)
-        if change is not None and not (is_deleted and change.path in changes):  # an upgrade moves a KV secret's key
+        # A KV upgrade moves a secret to a new storage key. Deleting the old key must not hide the write to that path.
+        if change is not None and not (is_deleted and change.path in changes):
             changes[change.path] = change
         revocations.add(key, is_deleted=is_deleted)
     lost_revocations = await revocations.finish()
@@ -80,7 +81,7 @@ async def _read_changed_keys(context: SiteContext, last_surviving: Position) -> 
         raise LogTruncated("the log has a different entry at the last surviving index")
     keys: dict[bytes, None] = {}
     while entries := await history.read_after(index, _READ_BYTES_MAX):
-        keys.update((key, None) for key, _ in merge_shared_operations(entry.command or b"" for entry in entries))
+        keys.update((key, None) for key, _ in merge_replicated_operations(entry.command or b"" for entry in entries))
         index = entries[-1].log_index
         await asyncio.sleep(0)
     return keys
@@ -91,7 +92,9 @@ async def _scan_written_keys(context: SiteContext, after: int) -> dict[bytes, No
     keys: dict[bytes, None] = {}
     start = b"\x01"
     while records := context.barrier.backend.scan_records(start)(_SLICE_KEYS):
-        keys.update((key, None) for key, record in records if is_shared_key(key) and read_record_index(record) > after)
+        keys.update(
+            (key, None) for key, record in records if is_replicated_key(key) and read_record_index(record) > after
+        )
         start = records[-1][0] + b"\x00"
         await asyncio.sleep(0)
     return keys
@@ -121,8 +124,8 @@ class _RevocationCollector:
             if stored is not None and not decode_entry(stored).revoked:
                 self._tokens_revoked_without_children.add(parent)
         elif key.startswith("lease/due/"):
-            due_at, name = parse_due_key(key.removeprefix("lease/due/"))
-            token = name.rpartition("/")[2].partition(".")[0]
+            due_at, lease_id = parse_due_key(key.removeprefix("lease/due/"))
+            token = lease_id.rpartition("/")[2].partition(".")[0]
             self._token_expiry_times[token] = max(due_at, self._token_expiry_times.get(token, 0.0))
         elif key.startswith("lease/id/"):
             stored = self._barrier.read(full_key)

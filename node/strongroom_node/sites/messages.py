@@ -41,9 +41,12 @@ class SiteStatus(SiteMessage, frozen=True):
     site: str
     """The site's own cluster ID."""
     phase: str
+    """The site's replication state, such as `running` or `stream-wals`."""
     timelines: tuple[Timeline, ...]
+    """The history of primaries. A timeline is a period with one primary site."""
     addresses: tuple[str, ...]
     format: int
+    """The storage format version of the site's cluster."""
     offered_loss_report_id: str = msgspec.field(default="", name="report")
     """The ID of the loss report that the site offers, if any."""
 

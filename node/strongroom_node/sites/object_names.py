@@ -11,7 +11,7 @@ from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sites.loss_report import LostChange
-from strongroom_storage.entry import TENANT_PREFIX
+from strongroom_storage.entry import NAMESPACE_PREFIX
 from strongroom_storage.scope import CHANGE_MARKER_PREFIX
 
 _PATHS: Final = {
@@ -55,9 +55,9 @@ Any other key without an API path is reported as a raw storage key, so that a ne
 
 def split_namespace(key: str) -> tuple[str, str]:
     """Return the ID of a key's namespace, and the key within it."""
-    if not key.startswith(TENANT_PREFIX):
+    if not key.startswith(NAMESPACE_PREFIX):
         return ROOT_ID, key
-    namespace_id, _, relative_key = key.removeprefix(TENANT_PREFIX).partition("/")
+    namespace_id, _, relative_key = key.removeprefix(NAMESPACE_PREFIX).partition("/")
     return namespace_id, relative_key
 
 
@@ -128,7 +128,7 @@ class APIPathResolver:
 
     def _get_mount(self, namespace_id: str, uuid: str) -> Mount:
         if namespace_id not in self._mounts:
-            self._get_namespace_path(namespace_id)
+            self._get_namespace_path(namespace_id)  # raises KeyError if the namespace does not exist
             mounts = self._tree.open(namespace_id).components.mounts.all()
             self._mounts[namespace_id] = {mount.uuid: mount for mount in mounts.values()}
         return self._mounts[namespace_id][uuid]

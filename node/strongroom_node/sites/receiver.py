@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from strongroom_client.common.backoff import Backoff
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.shipping.local_keys import merge_shared_operations
+from strongroom_cluster.shipping.local_keys import merge_replicated_operations
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext, hash_keyring
@@ -44,7 +44,7 @@ class LogReceiver:
     """Pulls the log, makes a full copy or builds a loss report, depending on the secondary's phase.
 
     A full copy transfers a snapshot of the primary's data. A loss report lists the writes that this site acknowledged
-    as a primary and that the new primary lacks.
+    as a primary and that the new primary lacks. A timeline is a period with one primary site.
     """
 
     def __init__(self, context: SiteContext, client: LinkClient) -> None:
@@ -81,7 +81,8 @@ class LogReceiver:
     ) -> PullResponse:
         """Pull and apply one batch of commands. Raises LinkFailed.
 
-        If the batch was not applied, `is_complete` is False in the returned response.
+        In the returned response, `is_complete` means that the batch reached the end of the primary's log. It is False
+        if the batch was not applied.
         """
         context = self._context
         progress = self._store.read_latest_progress()
@@ -147,7 +148,7 @@ class LogReceiver:
                 pull_response.position, pull_response.time if pull_response.is_complete else progress.time
             )
             applied = self._store.apply_replicated_operations(
-                merge_shared_operations(pull_response.commands), new_progress
+                merge_replicated_operations(pull_response.commands), new_progress
             )
             if (
                 site_status.timelines != state.timelines

@@ -113,7 +113,7 @@ async def promote(context: SiteContext, client: LinkClient, receiver: "LogReceiv
         max_staleness_seconds=state.max_staleness_seconds,
         full_copy_count=state.full_copy_count,
         merged_loss_report_id=state.merged_loss_report_id,
-        needs_resend=not has_all_writes,
+        needs_resend=not has_all_writes,  # secret sync destinations may hold values of lost writes
     )
     report = LossReport(is_exact=has_all_writes, last_index=fork_position.index, last_time=last_time)
     await store.write(promoted, {PROGRESS_KEY: None, **loss_report.build_records(report)})

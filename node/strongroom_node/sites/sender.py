@@ -13,7 +13,7 @@ import structlog
 from strongroom_cluster.command import encode_write
 from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.history import CommittedEntry
-from strongroom_cluster.shipping.local_keys import is_shared_key, merge_shared_operations
+from strongroom_cluster.shipping.local_keys import is_replicated_key, merge_replicated_operations
 from strongroom_cluster.snapshots.stream import ReadView, stream_snapshot
 from strongroom_node.sdk.errors import BadRequest, Sealed
 from strongroom_node.sites.context import SiteContext, hash_keyring
@@ -93,7 +93,7 @@ class LogSender:
             b"" if hash_keyring(keyring) == pull.keyring_hash else keyring.encode(),
         )
 
-    async def read_copy_part(self, link: Link, request: CopyRequest) -> CopyPart:
+    async def read_snapshot_part(self, link: Link, request: CopyRequest) -> CopyPart:
         """Return the next part of a snapshot of the shared records. Raises BadRequest if the copy must restart."""
         if not request.offset:
             await self._confirm_may_serve(link)
@@ -132,7 +132,7 @@ class LogSender:
 
     def _require_may_serve(self, link: Link) -> Phase:
         """Return the phase. Raises unless this site is a running or demoted primary and the link is not revoked."""
-        if self._context.store.are_links_unloaded:
+        if self._context.store.are_links_cleared_by_seal:
             raise Sealed
         state = self._context.store.state
         current = state.links.get(link.id)
@@ -149,7 +149,7 @@ class LogSender:
         keyring = context.get_keyring().encode()
         last_part = CopyPart(b"", position, context.now(), keyring, context.store.state.timelines)
         view, index, term = context.node_store.open_read_view()
-        records = (record for record in view.items() if is_shared_key(record[0]))
+        records = (record for record in view.items() if is_replicated_key(record[0]))
         return _Copy(copy_id, view, stream_snapshot(records, index, term), last_part)
 
     def _close_copy(self, link_id: str) -> None:
@@ -164,7 +164,7 @@ def _strip_local_records(entries: list[CommittedEntry]) -> Iterator[bytes]:
     """Yield the commands without site-local records. Those are under `core/`, so most commands need no decoding."""
     for entry in entries:
         if entry.command and b"core/" in entry.command:
-            yield encode_write(merge_shared_operations([entry.command]))
+            yield encode_write(merge_replicated_operations([entry.command]))
         elif entry.command:
             yield entry.command
 

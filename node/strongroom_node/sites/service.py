@@ -13,14 +13,14 @@ from msgspec import msgpack
 
 from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.core.ceremonies.generate_root import GenerateRoot
-from strongroom_node.ha.forwarder import KIND
+from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.sdk.errors import RequestError, Sealed, Unavailable
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.sites import status
 from strongroom_node.sites.admission import CoreSiteGate
 from strongroom_node.sites.announcer import Announcer
 from strongroom_node.sites.context import LinkStatus, SiteContext
-from strongroom_node.sites.host import Loop, NodeLifecycle
+from strongroom_node.sites.host import BackgroundLoop, NodeLifecycle
 from strongroom_node.sites.link_client import LinkClient, LinkFailed, LinkRejected
 from strongroom_node.sites.link_server import LinkServer
 from strongroom_node.sites.messages import MEDIA_TYPE, Acknowledgment, UsageReport
@@ -88,7 +88,7 @@ class ReplicationService:
         A primary delays requests until `query_other_sites` returns.
         """
         self.context.caught_up_at = -math.inf
-        self.context.started_time = self.context.now()
+        self.context.unseal_time = self.context.now()
         self.store.reload()
         self.gate.set_starting(is_starting=self.store.state.phase is Phase.RUNNING)
 
@@ -108,13 +108,13 @@ class ReplicationService:
         self.store.refresh()
         await self._announcer.fence_if_superseded()
 
-    def get_loops_while_active(self) -> Mapping[str, Loop]:
+    def get_loops_while_active(self) -> Mapping[str, BackgroundLoop]:
         """Return the active node's background tasks for the site's role."""
         state = self.store.state
-        loops: dict[str, Loop] = {"site announcer": self._announcer.run} if state.is_enabled else {}
+        loops: dict[str, BackgroundLoop] = {"site announcer": self._announcer.run} if state.is_enabled else {}
         return loops | ({"site receiver": self.receiver.run} if state.is_secondary else {})
 
-    def on_duties_stopped(self) -> None:
+    def on_active_tasks_stopped(self) -> None:
         """Abort the snapshot transfers to other sites, because the active node's background tasks have stopped."""
         self._sender.close()
 
@@ -143,6 +143,7 @@ class ReplicationService:
         context = self.context
         self._drop_link_sessions()  # no session outlives the link or the role under which it started
         context.history.retain(state.keep_log_bytes if state.is_enabled else 0)
+        # The offset is added to watch indexes, so that those of different sites differ.
         self._watchers.site_offset = compute_site_offset(context.site_id) if state.is_enabled else 0
         if state.is_secondary:
             self._is_secondary.set()
@@ -158,7 +159,7 @@ class ReplicationService:
             if state.is_secondary or previous.is_secondary:
                 self._lifecycle.on_role_changed()
             elif state.is_enabled and self._lifecycle.is_active:
-                self._lifecycle.ensure_duty("site announcer", self._announcer.run)
+                self._lifecycle.ensure_active_task("site announcer", self._announcer.run)
 
     # --- other sites
 
@@ -170,7 +171,7 @@ class ReplicationService:
         if forwarder is not None and not self._lifecycle.is_active:
             await forwarder.obtain_read_index()
             self._server.find_link(message)  # reject unknown links here, to keep that load off the active node
-            return await forwarder.send({KIND: LINK_KIND}, message)
+            return await forwarder.send({KIND_FIELD: LINK_KIND}, message)
         return await self.handle_forwarded_link_message(message)
 
     async def handle_forwarded_link_message(self, message: bytes) -> EncodedResponse:
@@ -219,7 +220,7 @@ class ReplicationService:
             return
         with suppress(RequestError, StorageError, TimeoutError):
             async with asyncio.timeout(STATUS_TIMEOUT_SECONDS):
-                response = await forwarder.send({KIND: STATUS_KIND}, b"")
+                response = await forwarder.send({KIND_FIELD: STATUS_KIND}, b"")
                 await forwarder.obtain_read_index()  # catch up, so that the active node's lag holds for this node too
             if response.status == 200:
                 active = msgpack.decode(response.body, type=ActiveStatus)

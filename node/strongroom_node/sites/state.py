@@ -155,7 +155,7 @@ class SiteStore:
         """The applied state, as of the last `refresh` while unsealed."""
         self.on_changed: list[Callable[[SiteState], None]] = []
         """Called with the previous state."""
-        self.are_links_unloaded = False
+        self.are_links_cleared_by_seal = False
         """Whether `state.links` was cleared because the node was sealed."""
         self._generation = -1
         self._demotions_in_flight = 0
@@ -184,13 +184,13 @@ class SiteStore:
         """Read the state again after an unseal, or after the store was replaced."""
         self._generation = -1
         self._is_frozen = False
-        self.are_links_unloaded = False
+        self.are_links_cleared_by_seal = False
         self.refresh()
 
     def unload(self) -> None:
         """Drop the link keys, because the node is being sealed. The role stays in force until `reload`."""
         self.state = replace(self.state, links={})
-        self.are_links_unloaded = True
+        self.are_links_cleared_by_seal = True
 
     def read_latest(self) -> SiteState:
         """Return the state including writes in flight. Do not await between this call and `write`."""
@@ -216,7 +216,7 @@ class SiteStore:
 
         A site that becomes a secondary rejects writes to replicated records at once, before this write commits.
         """
-        self.barrier.admit()
+        self.barrier.require_writable()  # raises unless the barrier accepts writes now
         if self._is_restoring():
             raise Unavailable("a snapshot is being restored; nothing was changed, retry afterwards")
         encoded = None if state == _DISABLED else msgpack.encode(state)
@@ -231,7 +231,7 @@ class SiteStore:
         self, operations: Sequence[Operation], progress: ReplicationProgress
     ) -> WriteFuture:
         """Queue the primary's operations in one transaction with the progress, so that each is applied once."""
-        self.barrier.admit()
+        self.barrier.require_writable()
         return self.barrier.submit({PROGRESS_KEY: msgpack.encode(progress)}, replicated=operations)
 
     def set_frozen(self, *, is_frozen: bool) -> None:

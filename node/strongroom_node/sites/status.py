@@ -92,5 +92,5 @@ def collect_metrics(context: SiteContext) -> Iterator[MetricReading]:
     yield MetricReading("replication.fsm.last_remote_wal", progress.position.index)
     # After a restart during an outage, the lag is unknown because no pull has completed. An alert must still fire, so
     # estimate the lag from the timestamp of the stored progress, or else from this node's start time.
-    reference_time = progress.time or context.started_time
+    reference_time = progress.time or context.unseal_time
     yield MetricReading("replication.lag_seconds", lag if math.isfinite(lag) else context.now() - reference_time)

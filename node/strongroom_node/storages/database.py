@@ -67,6 +67,7 @@ def open_database_storage(context: StorageContext) -> OpenedStorage:
     except ClusterError as error:
         raise ConfigInvalid(f"{stanza}: {error}") from error
     if is_temporary:
+        # All nodes of one OS user shared the former default directory. If this is that directory, record its owner.
         claim_legacy_directory(directory, context.config)
     is_active = partial(getattr, store.log, "is_active")
     return OpenedStorage(store, partial(DatabaseBackend, store, lock=_create_consul_lock(context.config, is_active)))

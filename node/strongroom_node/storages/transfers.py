@@ -113,7 +113,14 @@ async def _import_into_raft(config: ServerConfig, state: ExportedState) -> None:
 def _build_database_settings(config: ServerConfig) -> DatabaseSettings:
     storage_settings = {} if config.storage is None else config.storage.settings
     retries_max = storage_settings.get("max_connect_retries", 1)
-    return DatabaseSettings("operator-migrate", "127.0.0.1", 0, "127.0.0.1:1", build_dialect(config), retries_max)
+    return DatabaseSettings(
+        node_id="operator-migrate",
+        host="127.0.0.1",
+        port=0,
+        address="127.0.0.1:1",
+        dialect=build_dialect(config),
+        connect_retries_max=retries_max,
+    )
 
 
 async def _import_into_database(config: ServerConfig, state: ExportedState) -> None:

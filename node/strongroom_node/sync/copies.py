@@ -40,35 +40,39 @@ def select_template(destination: Destination) -> str:
     return destination.template or _DEFAULT_TEMPLATES[destination.granularity]
 
 
-def plan_copies(
+def plan_remote_secrets(
     destination: Destination, association: Association, namespace: Namespace, body: bytes
 ) -> dict[str, SecretCopy]:
-    """Return the remote secrets for a KV version's JSON, by name. Raises BadRequest if the cloud cannot store them."""
-    cloud = DESTINATION_TYPES[destination.type]
+    """Return the remote secrets for a KV version's JSON, by name.
+
+    Raises BadRequest if the destination cannot store them.
+    """
+    destination_type = DESTINATION_TYPES[destination.type]
     copies: dict[str, SecretCopy] = {}
     fields = _build_fields(destination, association, namespace)
     try:
         template = UsernameTemplate(association.template, {*fields, "SecretKey"})
         for copy in _split_secret(body, association.granularity):
-            name = normalize_name(cloud, template.fill({**fields, "SecretKey": copy.key}, 0.0))
+            name = normalize_name(destination_type, template.fill({**fields, "SecretKey": copy.key}, now=0.0))
             if name in copies:
                 raise BadRequest(f'the keys "{copies[name].key}" and "{copy.key}" would both be synced as "{name}"')
-            _check_size(cloud, copy)
+            _check_size(destination_type, copy)
             copies[name] = copy
     except TemplateInvalid as error:
         raise _translate_error(error) from error
     return copies
 
 
-def normalize_name(cloud: DestinationType, name: str) -> str:
-    """Replace the characters that a cloud does not allow. Raises BadRequest for an empty or too long name."""
-    if not 0 < len(name) <= cloud.name_characters_max:
+def normalize_name(destination_type: DestinationType, name: str) -> str:
+    """Replace the characters that a destination does not allow. Raises BadRequest for an empty or too long name."""
+    if not 0 < len(name) <= destination_type.name_characters_max:
         raise BadRequest(
-            f"the remote name has {len(name)} characters, and {cloud.title} allows 1 to {cloud.name_characters_max}; "
+            f"the remote name has {len(name)} characters, "
+            f"and {destination_type.title} allows 1 to {destination_type.name_characters_max}; "
             "change secret_name_template, for example with truncate_sha256"
         )
-    name = re.sub(cloud.invalid_characters, cloud.separator, name)
-    return name if cloud.is_case_sensitive else name.lower()
+    name = re.sub(destination_type.invalid_characters, destination_type.separator, name)
+    return name if destination_type.is_case_sensitive else name.lower()
 
 
 def check_template(destination: Destination) -> None:
@@ -124,12 +128,13 @@ def _split_secret(body: bytes, granularity: str) -> list[SecretCopy]:
     return [SecretCopy(key, msgspec.json.decode(text) if text[0] == '"' else text) for key, text in texts.items()]
 
 
-def _check_size(cloud: DestinationType, copy: SecretCopy) -> None:
+def _check_size(destination_type: DestinationType, copy: SecretCopy) -> None:
     size = len(copy.value.encode())
     subject = f'the value of "{copy.key}"' if copy.key else "the secret"
-    if size > cloud.value_bytes_max:
+    if size > destination_type.value_bytes_max:
         raise BadRequest(
-            f"{subject} is too large: it has {size} bytes, and {cloud.title} allows {cloud.value_bytes_max}"
+            f"{subject} is too large: it has {size} bytes, "
+            f"and {destination_type.title} allows {destination_type.value_bytes_max}"
         )
-    if not size and not cloud.allows_empty_values:
-        raise BadRequest(f"{subject} is empty, which {cloud.title} does not allow")
+    if not size and not destination_type.allows_empty_values:
+        raise BadRequest(f"{subject} is empty, which {destination_type.title} does not allow")

@@ -30,6 +30,7 @@ _LABEL_CHARACTERS_MAX: Final = 63
 _UNKNOWN_OWNER_HINT: Final = "delete it in GCP, or grant secretmanager.secrets.get if this destination created it"
 _CONFLICT_CODES: Final = frozenset({"FAILED_PRECONDITION", "ABORTED"})
 _EMPTY_PROVIDER_STATE: Final = dict.fromkeys(("etag", "version", "version_etag", "oldest"), "")
+"""The secret's etag, the last written version and its etag, and the oldest version that may still be readable."""
 
 
 class _Resource(msgspec.Struct):
@@ -147,7 +148,7 @@ class SecretManager:
             return (
                 error.status == 403
                 and bool(provider_state.get("etag"))
-                and await self._verify_owner_by_etag(name, provider_state)
+                and await self._verify_ownership_by_etag(name, provider_state)
             )
         secret = convert_response(response, _Resource)
         if secret.labels.get(OWNER_TAG) != self._labels[OWNER_TAG]:
@@ -157,7 +158,7 @@ class SecretManager:
         )
         return True
 
-    async def _verify_owner_by_etag(self, name: str, provider_state: ProviderState) -> bool:
+    async def _verify_ownership_by_etag(self, name: str, provider_state: ProviderState) -> bool:
         try:
             etag = await self._set_labels(name, provider_state.get("etag"))
         except CloudError as error:

@@ -233,4 +233,5 @@ class SyncStore:
             # Always change the due time. Otherwise a task that is running now would find its record unchanged when
             # it completes and overwrite it, so that this wake-up would be lost.
             due_at = min(due_at, math.nextafter(stored.at, 0))
+        # `system` is the external system that the task changes, for which concurrent tasks are limited.
         self._tasks.put(tx, task_key, Task(at=due_at, system=key))

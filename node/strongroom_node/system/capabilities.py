@@ -59,7 +59,7 @@ def _parse_paths(request: Request) -> list[str]:
 async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list[str]) -> Response:
     descendants = engine.components.descendants
     data: dict[str, Any] = {}
-    async for path in pace(paths):
+    async for path in pace(paths):  # yields to the event loop periodically
         namespace_id, relative_path = descendants.locate(path.removeprefix("/"))
         with descendants.keep_open(namespace_id) as components:
             resolver = components.acl_resolver

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 async def list_connections(engine: "SystemEngine", _request: Request) -> Response:
     """Return each external system's state, with its queued requests and pending lease revocations as counts."""
-    await engine.components.router.open_routes()
+    await engine.components.router.load_all_engines()
     configured = engine.components.connections.list_configured_systems(engine.components.router)
     return Response(data={"connections": [await _describe_connection(engine, system) for system in configured]})
 

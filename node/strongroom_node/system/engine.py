@@ -22,8 +22,8 @@ class SharedSystemState:
     """The state that the `sys/` engines of all namespaces share, so that its limits apply per process."""
 
     def __init__(self, barrier: Barrier) -> None:
-        self.scans = ScanScheduler()
-        self.documents = DocumentCache()
+        self.scan_scheduler = ScanScheduler()
+        self.openapi_cache = DocumentCache()
         self._node_records = NodeRecordStore(barrier, time.monotonic)
 
     def has_uniform_version(self) -> bool:
@@ -45,7 +45,8 @@ class SystemEngine(Engine):
         self.components, self.mount_manager, self.logins = runtime.components, runtime.mount_manager, runtime.logins
         self.descendants = runtime.descendants
         self._core = core
-        self.scans, self.documents = shared.scans, shared.documents
+        self.scans = shared.scan_scheduler
+        self.openapi_cache = shared.openapi_cache
         self.has_uniform_version = shared.has_uniform_version
         self.sync_clients = ClientCache()
 

@@ -112,7 +112,8 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
             raise BadRequest(f"a namespace can have at most {CONFIGS_MAX} configs")
         CONFIGS.put(tx, name, stored, config)
     await tx.commit()
-    engine.components.connections.get_system(engine.mount, PREFIX + name).retry()
+    health_tracker = engine.components.connections.get_system(engine.mount, PREFIX + name)
+    health_tracker.retry()  # skip the backoff, because the new configuration may have fixed an outage
 
 
 async def _require_credentials_for_new_address(before: ProviderConfig, after: ProviderConfig, request: Request) -> None:
@@ -143,7 +144,7 @@ async def delete_config(engine: "SystemEngine", request: Request) -> None:
     name = _get_config_name(request)
     with _get_view(engine).transaction() as tx:
         tx.delete_tree(f"{KEYS.prefix}{name}/", KEYS_MAX)
-        CONFIGS.put(tx, name, None, None)
+        CONFIGS.put(tx, name, None, None)  # a new value of None deletes the record
     await tx.commit()
     engine.components.external_keys.close_backend(name)
 
@@ -185,7 +186,7 @@ async def write_key(engine: "SystemEngine", request: Request) -> None:
 async def delete_key(engine: "SystemEngine", request: Request) -> None:
     """Delete a key and its grants. Nothing is deleted in the HSM."""
     with _get_view(engine).transaction() as tx:
-        KEYS.put(tx, _get_key_path(request), None, None)
+        KEYS.put(tx, _get_key_path(request), None, None)  # a new value of None deletes the record
     await tx.commit()
 
 

@@ -112,7 +112,7 @@ async def read_openapi(engine: "SystemEngine", request: Request) -> Response:
         request.get("mount", "").strip("/"),
     )
     paths = tuple(path for path in visible_paths if not selected_mount or path == f"{selected_mount}/")
-    document = await engine.documents.load(engine.components, paths, generic_mount_paths=is_generic)
+    document = await engine.openapi_cache.load(engine.components, paths, generic_mount_paths=is_generic)
     return Response(raw=EncodedResponse(200, document))
 
 
@@ -123,14 +123,14 @@ PATHS = allow_in_namespaces(
         fields={"path": Text("A path inside the mount.")},
         read=read_ui_mount,
         any_token=True,
-        usage_omits_path_params=True,
+        usage_omits_path_params=True,  # usage counters must not reveal a path of another mount
         namespace_from=NamespaceFrom.MOUNT_PATH,
         help="Find the mount of a path.",
     ),
     Path(
         "internal/ui/resultant-acl",
         read=read_resultant_acl,
-        describes_caller=True,
+        describes_caller=True,  # so the policies of the token's namespace also allow it in descendant namespaces
         help="Show the effective ACL of the calling token.",
     ),
     Path("internal/counters/tokens", read=count_tokens, help="Count the service tokens."),

@@ -1,4 +1,8 @@
-"""`sys/leases/`: look up, list, renew and revoke leases. Includes the legacy paths directly below `sys/`."""
+"""`sys/leases/`: look up, list, renew and revoke leases. Includes the legacy paths directly below `sys/`.
+
+After a migration from Vault (a takeover), the cluster is on hold: it does not change external systems until an operator
+activates it. Until then, a revocation that would change one raises ClusterOnHold, and is queued instead.
+"""
 
 from collections import Counter
 from collections.abc import AsyncIterator
@@ -20,7 +24,7 @@ from strongroom_node.tokens.ttl import compute_remaining_ttl
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
-IRREVOCABLE_LISTED_MAX: Final = 10_000
+IRREVOCABLE_LIST_LIMIT_DEFAULT: Final = 10_000
 """Default limit for a listing of irrevocable leases."""
 
 TRUNCATED_WARNING: Final = (
@@ -162,7 +166,7 @@ def _parse_limit(request: Request) -> int | None:
     """Parse the `limit` parameter. Return None for no limit."""
     text = request.get("limit", "")
     if not text:
-        return IRREVOCABLE_LISTED_MAX
+        return IRREVOCABLE_LIST_LIMIT_DEFAULT
     if text == "none":
         return None
     if not text.isdecimal() or len(text) > 9 or int(text) == 0:

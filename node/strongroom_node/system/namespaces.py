@@ -1,4 +1,4 @@
-"""`sys/namespaces`: create, list, lock and delete the namespaces below the request's."""
+"""`sys/namespaces`: create, list, lock and delete the descendants of the request's namespace."""
 
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any, Final
@@ -171,11 +171,11 @@ def _require_granting_depth(engine: "SystemEngine", request: Request, *, needs_s
     return depth
 
 
-_TARGET: Final[dict[str, Field]] = {"path": MountPath("Path of a descendant namespace.")}
-_UNLOCK_KEY: Final[dict[str, Field]] = {
+_DESCENDANT_PATH_FIELDS: Final[dict[str, Field]] = {"path": MountPath("Path of a descendant namespace.")}
+_UNLOCK_KEY_FIELDS: Final[dict[str, Field]] = {
     "unlock_key": Text("The unlock key returned when the namespace was locked.", secret=True)
 }
-_NAMESPACE: Final[dict[str, Field]] = {
+_NAMESPACE_RESPONSE_FIELDS: Final[dict[str, Field]] = {
     "id": Text("ID of the namespace, used as the suffix of its tokens and lease IDs."),
     "uuid": Text("Unique ID of the namespace."),
     "path": Text("Path from the root namespace."),
@@ -195,18 +195,18 @@ PATHS: Final = allow_in_namespaces(
         scan=scan_descendants,
         help="List the child namespaces, or scan all descendants.",
     ),
-    Path("namespaces/api-lock/lock", update=lock_namespace, response_fields=_UNLOCK_KEY, help=_LOCK_HELP),
+    Path("namespaces/api-lock/lock", update=lock_namespace, response_fields=_UNLOCK_KEY_FIELDS, help=_LOCK_HELP),
     Path(
         "namespaces/api-lock/lock/{path+}",
-        fields=_TARGET,
+        fields=_DESCENDANT_PATH_FIELDS,
         update=lock_namespace,
-        response_fields=_UNLOCK_KEY,
+        response_fields=_UNLOCK_KEY_FIELDS,
         help=_LOCK_HELP,
     ),
-    Path("namespaces/api-lock/unlock", fields=_UNLOCK_KEY, update=unlock_namespace, help=_UNLOCK_HELP),
+    Path("namespaces/api-lock/unlock", fields=_UNLOCK_KEY_FIELDS, update=unlock_namespace, help=_UNLOCK_HELP),
     Path(
         "namespaces/api-lock/unlock/{path+}",
-        fields={**_TARGET, **_UNLOCK_KEY},
+        fields={**_DESCENDANT_PATH_FIELDS, **_UNLOCK_KEY_FIELDS},
         update=unlock_namespace,
         help=_UNLOCK_HELP,
     ),
@@ -221,7 +221,7 @@ PATHS: Final = allow_in_namespaces(
         update=write_namespace,
         patch=patch_namespace,
         delete=delete_namespace,
-        response_fields=_NAMESPACE,
+        response_fields=_NAMESPACE_RESPONSE_FIELDS,
         help="Create, read, change or delete a child namespace.",
     ),
     Path(

@@ -56,8 +56,8 @@ PATHS: tuple[Path, ...] = (
     *policies.PATHS,
     *capabilities.PATHS,
     *explain.PATHS,
-    *who.PATHS,
-    *replay.PATHS,
+    *who.PATHS,  # who is allowed to make a request
+    *replay.PATHS,  # evaluate recorded requests against policies
     *policy_tests.PATHS,
     *usage_reports.PATHS,
     *usage_series.PATHS,
@@ -79,7 +79,7 @@ PATHS: tuple[Path, ...] = (
     *webhooks.PATHS,
     *internal.PATHS,
     *keys.PATHS,
-    *ceremonies.PATHS,
+    *ceremonies.PATHS,  # rekey and generate-root
     *seal_change.PATHS,
     *quotas.PATHS,
     *config.PATHS,
@@ -93,13 +93,13 @@ PATHS: tuple[Path, ...] = (
     *audit_find.PATHS,
     *server.PATHS,
     *settings.PATHS,
-    *takeover.PATHS,
+    *takeover.PATHS,  # migration from Vault
     *monitor.PATHS,
     *profiles.PATHS,
     *raw.PATHS,
     *raft.PATHS,
     *replication.PATHS,
-    *drill.PATHS,
+    *drill.PATHS,  # failover tests
     *cluster_ca.PATHS,
     *snapshots.PATHS,
     *auto_snapshots.PATHS,

@@ -124,6 +124,7 @@ async def generate_password(engine: "SystemEngine", request: Request) -> Respons
 
 
 def _get_policy_index(engine: "SystemEngine", captures: Mapping[str, str]) -> int:
+    """Return the Raft index of the last change to the policy named in the URL, which `sys/watch` compares."""
     return engine.components.policies.get_index(captures["name"])
 
 
@@ -141,7 +142,7 @@ PATHS = allow_in_namespaces(
         delete=delete_policy,
         list=list_policies_by_prefix,
         locate_record=_get_policy_index,
-        setting=True,
+        setting=True,  # operator configuration, which `sys/settings` reports
         help="Read, write or delete a policy.",
     ),
     Path("policy", read=list_policies_legacy, list=list_policies_legacy, help="List the policies (legacy path)."),

@@ -43,6 +43,7 @@ async def activate_cluster(engine: "SystemEngine", _request: Request) -> None:
     await engine.components.hold.activate(engine.components.now())
     _log.info("cluster activated after a takeover")
     engine.components.expiration.wake()
+    # The ledger records when each namespace next has work. Work that the hold postponed becomes due now.
     await engine.core.namespaces.ledger.advance_due_times(HOLD_RECHECK_SECONDS)
 
 

@@ -57,7 +57,7 @@ class Section:
         """Mark pending records as obsolete. A string is a key, or a prefix if it ends with a slash."""
         for record in self._select_pending(targets):
             with suppress(FormatInvalid):  # an unreadable record is omitted instead
-                record.peek()
+                record.peek()  # check that the record can be decrypted
                 self.store.set_outcome(record.number, Outcome.OBSOLETE)
 
     def omit(self, path: str, reason: str, *targets: str | Record) -> int:
@@ -178,7 +178,7 @@ class Item:
         self.tx.__exit__(None if error is None else type(error), error, traceback)
         if error is None:
             self._set_outcome(Outcome.CONVERTED)
-            self._complete()
+            self._apply_deferred_writes_and_report()
         elif isinstance(error, Obsolete):
             self._set_outcome(Outcome.OBSOLETE)
         elif not is_item_error(error):
@@ -202,7 +202,7 @@ class Item:
         for number in self._claimed_record_numbers:
             self._section.store.set_outcome(number, outcome)
 
-    def _complete(self) -> None:
+    def _apply_deferred_writes_and_report(self) -> None:
         section = self._section
         for write in self._deferred_writes:
             with section.view.transaction() as tx:

@@ -45,7 +45,7 @@ class SourceKeyring:
             raise FormatInvalid(_UNREADABLE_MESSAGE) from None
 
 
-def open_keyring(root_key: bytes, frame: bytes) -> SourceKeyring:
+def decrypt_keyring(root_key: bytes, frame: bytes) -> SourceKeyring:
     """Decrypt and decode `core/keyring`. Raises FormatInvalid."""
     document = JSONFields.decode(SourceKeyring({1: root_key}).decrypt(KEYRING_KEY.encode(), frame))
     terms = {key.integer("Term"): key.data("Value") for key in document.objects("Keys")}

@@ -19,12 +19,12 @@ from strongroom_node.ha.snapshots.verdict import VerificationFailed
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.go_json import decode_json
-from strongroom_node.takeover.keyring import KEYRING_KEY, open_keyring
+from strongroom_node.takeover.keyring import KEYRING_KEY, decrypt_keyring
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.seal_blob import BLOB_BYTES_MAX, SealBlob, decode_seal_blob
 from strongroom_node.verification.offline import ShareReader, collect_shares
-from strongroom_storage.seal.errors import SharePlanInvalid
-from strongroom_storage.seal.shares import KEY_BYTES, SharePlan
+from strongroom_storage.seal.errors import ShareConfigInvalid
+from strongroom_storage.seal.shares import KEY_BYTES, ShareConfig
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,13 +41,13 @@ class SourceSeal:
 
 @dataclass(frozen=True, slots=True)
 class SourceKeys:
-    """The source's seal, and its number of key shares and threshold (`plan`).
+    """The source's seal, and its number of key shares and threshold (`share_config`).
 
     `combined_key` is the unseal or recovery key that the shares reconstruct.
     """
 
     seal: SourceSeal
-    plan: SharePlan
+    share_config: ShareConfig
     combined_key: bytes = field(repr=False)
 
 
@@ -69,7 +69,7 @@ def unseal_source(store: SourceStore, seal: SourceSeal | None, read_share: Share
         cause = "a rekey or seal migration is unfinished, or the source's root key is corrupt"
         raise TakeoverFailed(f"the keys are wrong, {cause}: {error}") from error
     try:
-        store.keyring = open_keyring(root_key, keyring.stored)
+        store.keyring = decrypt_keyring(root_key, keyring.raw_value)
     except FormatInvalid as error:
         cause = "the keys are wrong" if wrapped_root_key is None else "a rekey or seal migration is unfinished"
         raise TakeoverFailed(f"the keyring cannot be decrypted: {cause}, or the source is corrupt") from error
@@ -79,9 +79,9 @@ def unseal_source(store: SourceStore, seal: SourceSeal | None, read_share: Share
 def _read_unencrypted(store: SourceStore, key: str) -> bytes | None:
     """Return a record of the seal. Nothing has authenticated it yet, so its size is limited before it is decoded."""
     record = store.get(key)
-    if record is not None and len(record.stored) > BLOB_BYTES_MAX:
+    if record is not None and len(record.raw_value) > BLOB_BYTES_MAX:
         raise TakeoverFailed(f"the source is corrupt: {key} has more than {BLOB_BYTES_MAX >> 10} KiB")
-    return None if record is None else record.stored
+    return None if record is None else record.raw_value
 
 
 def _require_seal_type(stored_type: str, seal: SourceSeal | None) -> None:
@@ -96,12 +96,12 @@ def _require_seal_type(stored_type: str, seal: SourceSeal | None) -> None:
 
 
 def _read_shamir_keys(config: bytes, read_share: ShareReader) -> SourceKeys:
-    plan = _read_share_plan(config)
+    share_config = _parse_share_config(config)
     try:
-        key = collect_shares(read_share, plan.threshold)
+        key = collect_shares(read_share, share_config.threshold)
     except VerificationFailed as error:
         raise TakeoverFailed(str(error).replace("snapshot", "source")) from error
-    return SourceKeys(SourceSeal("shamir", lambda blob: blob.decrypt(key)), plan, key)
+    return SourceKeys(SourceSeal("shamir", lambda blob: blob.decrypt(key)), share_config, key)
 
 
 def _read_recovery_keys(store: SourceStore, seal: SourceSeal) -> SourceKeys:
@@ -114,17 +114,17 @@ def _read_recovery_keys(store: SourceStore, seal: SourceSeal) -> SourceKeys:
     key = seal.unwrap(wrapped)
     if config is None or len(key) != KEY_BYTES:
         raise FormatInvalid("the recovery key has no configuration, or an unsupported size")
-    return SourceKeys(seal, _read_share_plan(config), key)
+    return SourceKeys(seal, _parse_share_config(config), key)
 
 
-def _read_share_plan(config: bytes) -> SharePlan:
+def _parse_share_config(config: bytes) -> ShareConfig:
     fields = JSONFields.decode(config)
-    plan = SharePlan(fields.integer("secret_shares"), fields.integer("secret_threshold"))
+    share_config = ShareConfig(fields.integer("secret_shares"), fields.integer("secret_threshold"))
     try:
-        plan.check()
-    except SharePlanInvalid:
+        share_config.check()
+    except ShareConfigInvalid:
         raise FormatInvalid("the number of shares or the threshold is invalid") from None
-    return plan
+    return share_config
 
 
 def _decode_root_key(plaintext: bytes) -> bytes:
@@ -138,9 +138,9 @@ def _decode_root_key(plaintext: bytes) -> bytes:
 async def initialize_target(key_store: RootKeyStore, keys: SourceKeys) -> bytes:
     """Create a keyring under a new root key, unseal, and return that key. Raises TakeoverFailed or SealError."""
     seal = key_store.seal
-    if keys.plan == NO_KEY_SHARES and not seal.stores_keys:
+    if keys.share_config == NO_KEY_SHARES and not seal.stores_keys:
         raise TakeoverFailed("the source has no recovery keys that could become unseal keys: configure a seal")
     root_key = key_store.generate_key()
-    await key_store.initialize(root_key, keys.combined_key, keys.plan)
+    await key_store.initialize(root_key, keys.combined_key, keys.share_config)
     key_store.barrier.unseal(root_key)
     return root_key

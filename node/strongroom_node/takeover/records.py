@@ -40,19 +40,21 @@ class Outcome(IntEnum):
 
 
 _REPORT_FIELDS: Final = {Outcome.CONVERTED: "carried", Outcome.OBSOLETE: "obsolete", Outcome.OMITTED: "omitted"}
+"""The JSON field of each outcome in the report. `carried` counts the converted records."""
 
 
 class Record:
     """One source record. `key` is its whole storage key, and `name` the part after the prefix that selected it."""
 
-    __slots__ = ("_store", "key", "name", "number", "stored")
+    __slots__ = ("_store", "key", "name", "number", "raw_value")
 
-    def __init__(self, store: "SourceStore", key: str, name: str, number: int, stored: bytes) -> None:
+    def __init__(self, store: "SourceStore", key: str, name: str, number: int, raw_value: bytes) -> None:
         self._store = store
         self.key = key
         self.name = name
         self.number = number
-        self.stored = stored
+        self.raw_value = raw_value
+        """The value as the source stores it, not decrypted."""
 
     @property
     def outcome(self) -> Outcome:
@@ -83,7 +85,7 @@ class SourceStore:
         self.outcomes = bytearray()
         self.on_progress: Callable[[int], None] = lambda _processed_count: None
 
-    def add(self, key: bytes, stored: bytes) -> None:
+    def add(self, key: bytes, raw_value: bytes) -> None:
         """Copy a record. Raises TakeoverFailed for an invalid or repeated key."""
         if not 0 < len(key) <= SOURCE_KEY_BYTES_MAX:
             raise TakeoverFailed(f"the source is corrupt: a key is empty or has over {SOURCE_KEY_BYTES_MAX} bytes")
@@ -93,7 +95,7 @@ class SourceStore:
         elif self._store.get(short_key) is not None:
             raise TakeoverFailed("the source is corrupt: two records have the same key")
         tail = key[_KEY_HEAD_BYTES:]
-        self._store.apply([(short_key, _HEADER.pack(len(self.outcomes), len(tail)) + tail + stored)])
+        self._store.apply([(short_key, _HEADER.pack(len(self.outcomes), len(tail)) + tail + raw_value)])
         self.outcomes.append(Outcome.PENDING)
 
     def get(self, key: str, name: str = "") -> Record | None:
@@ -124,7 +126,7 @@ class SourceStore:
     def decrypt(self, record: Record) -> bytes:
         """Decrypt a record. On failure, reports it as omitted under its key and raises FormatInvalid."""
         try:
-            return self.keyring.decrypt(record.key.encode(errors="surrogateescape"), record.stored)
+            return self.keyring.decrypt(record.key.encode(errors="surrogateescape"), record.raw_value)
         except FormatInvalid as error:
             self.set_outcome(record.number, Outcome.OMITTED)
             self._report.add_omission(record.key, str(error))

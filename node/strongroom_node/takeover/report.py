@@ -1,4 +1,7 @@
-"""The report of a takeover. It has names and counts, never a stored value."""
+"""The report of a takeover, which is an offline migration from Vault or OpenBao.
+
+The report contains names and counts, never a stored value.
+"""
 
 from collections import Counter
 from dataclasses import dataclass, field
@@ -10,7 +13,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 
 @dataclass(frozen=True, slots=True)
 class SourceInfo:
-    """The cluster that is taken over. `version` is empty before Vault 1.9, and `raft_index` 0 without a snapshot."""
+    """The source cluster. `version` is empty before Vault 1.9, and `raft_index` is 0 without a snapshot."""
 
     product: str
     version: str
@@ -23,6 +26,7 @@ class Report:
     """The findings of a conversion. Paths are API paths, prefixed with their namespace's path."""
 
     items: Counter[str] = field(default_factory=Counter)
+    """The number of converted items of each kind, such as mounts."""
     omitted: dict[str, str] = field(default_factory=dict)
     changed: dict[tuple[str, str], None] = field(default_factory=dict)
     """An ordered set of (path, reason) for the items that were converted but behave differently than on the source."""
@@ -52,7 +56,7 @@ class Report:
         self.omitted = dict(islice(self.omitted.items(), omitted_count))
         self.changed = dict(islice(self.changed.items(), changed_count))
 
-    def describe(self, source: SourceInfo, records: dict[str, int]) -> dict[str, Any]:
+    def describe(self, source: SourceInfo, record_counts: dict[str, int]) -> dict[str, Any]:
         """Build the JSON object that the command prints."""
         return {
             "source": {
@@ -62,7 +66,7 @@ class Report:
                 "raft_index": source.raft_index,
                 "newest_record": _format_time(self.latest_write_time),
             },
-            "records": records,
+            "records": record_counts,
             "items": {kind: count for kind, count in sorted(self.items.items()) if count},
             "omitted": [{"path": path, "reason": reason} for path, reason in sorted(self.omitted.items())],
             "changed": [{"path": path, "reason": reason} for path, reason in sorted(self.changed)],

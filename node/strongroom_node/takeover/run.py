@@ -1,4 +1,4 @@
-"""The steps of a takeover: copy the source, convert it, verify the result, and fill the target storage."""
+"""The steps of a takeover (a migration from Vault): copy the source, convert, verify, and write the target storage."""
 
 import asyncio
 import shutil
@@ -41,7 +41,7 @@ from strongroom_node.verification.checks import check_store
 from strongroom_node.verification.offline import ShareReader
 from strongroom_node.verification.scratch import ScratchStore
 from strongroom_storage.errors import StorageError
-from strongroom_storage.seal.shares import SharePlan
+from strongroom_storage.seal.shares import ShareConfig
 
 _PROGRESS_INTERVAL_RECORDS: Final = 2048
 _LOG_INDEX_MIN: Final = 1000
@@ -95,7 +95,7 @@ class TakeoverResult:
     storage_space: DiskSpace
     source_seal: str
     target_seal: str
-    shares: SharePlan
+    shares: ShareConfig
 
 
 def take_over(options: TakeoverOptions) -> TakeoverResult:
@@ -161,7 +161,10 @@ def _run_steps(
         state.record_count = total = state.backend.count_records()
         state.barrier.unseal(root_key)
         check_store(
-            state, Verdict(), lambda phase, fraction: options.on_progress(phase, int(fraction * total), total), True
+            state,
+            Verdict(),
+            lambda phase, fraction: options.on_progress(phase, int(fraction * total), total),
+            boot=True,
         )
         storage_bytes = 2 * state.backend.size_bytes() + SEGMENT_BYTES  # the store, its checkpoint and the journal
         result = TakeoverResult(
@@ -173,11 +176,13 @@ def _run_steps(
             storage_space=DiskSpace(directory, storage_bytes, storage_free_bytes),
             source_seal=keys.seal.type,
             target_seal=seal.kind,
-            shares=keys.plan,
+            shares=keys.share_config,
         )
         if options.write_target and not unaccepted_omissions:
             options.on_progress("Writing", 0, total)
-            exported = ExportedState(_StateView(state, options.on_progress), max(target.index, _LOG_INDEX_MIN), 1)
+            exported = ExportedState(
+                _StateView(state, options.on_progress), log_index=max(target.index, _LOG_INDEX_MIN), term=1
+            )
             runner.run(transfer.import_state(config, exported))
     return result
 

@@ -56,6 +56,7 @@ class ScratchDirectory:
             self._accesses = 0
             backends = [store.backend for store in self._stores if store.is_open]
             for _ in range(_RELEASE_STEPS_MAX):
+                # `trim` returns the delay until its next call, which is this interval only if it released pages.
                 if any(backend.trim() != RELEASE_INTERVAL_SECONDS for backend in backends):
                     break
 

@@ -38,4 +38,10 @@ def decode_seal_blob(data: bytes) -> SealBlob:
         raise FormatInvalid("the seal blob is too large")
     blob = ProtobufFields(data)
     key_info = blob.message(5)
-    return SealBlob(blob.data(1), blob.data(2), key_info.integer(1), key_info.text(3), key_info.data(5))
+    return SealBlob(
+        ciphertext=blob.data(1),
+        iv=blob.data(2),
+        mechanism=key_info.integer(1),
+        key_id=key_info.text(3),
+        wrapped_key=key_info.data(5),
+    )

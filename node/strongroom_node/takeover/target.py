@@ -43,6 +43,7 @@ class _ImmediateLog:
         self.index += 1
         packed_index = INDEX.pack(self.index)
         changes: list[Change] = [(key, None if body is None else packed_index + body) for key, body in operations]
+        # Advance the generation (cache version) of each class of records that is written, such as mounts or policies.
         changes += [
             (GENERATION_PREFIX + name, packed_index) for name in list_generation_classes(key for key, _ in operations)
         ]
@@ -68,7 +69,14 @@ class TargetStore:
         self.barrier = barrier = Barrier(store, self._log, now)
         barrier.record_cache = RecordCache(_CACHE_BYTES_MAX)
         host = HostServices()
-        audit = AuditManager(barrier, None, dict, _reject_external_change, now, host.audit_restrictions).broker
+        audit = AuditManager(
+            barrier,
+            directory=None,
+            headers=dict,
+            send_links=_reject_external_change,
+            now=now,
+            restrictions=host.audit_restrictions,
+        ).broker
         self._services = NodeServices(
             barrier, config, ClusterSettings(barrier), audit, host.metrics, host.buckets, _reject_external_change, now
         )

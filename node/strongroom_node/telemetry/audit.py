@@ -15,7 +15,7 @@ _MILLISECONDS_PER_SECOND: Final = 1000.0
 def register_audit_metrics(audit_manager: "AuditManager", metrics: Metrics) -> None:
     """Register a node's audit metrics."""
     broker = audit_manager.broker
-    metrics.watched += [
+    metrics.component_series += [
         ("audit.log_request_failure", CallbackCounter(lambda: broker.request_failures)),
         ("audit.log_response_failure", CallbackCounter(lambda: broker.response_failures)),
         ("audit.spool.write", DelegatingSummary(audit_manager.writer.write_seconds, _MILLISECONDS_PER_SECOND)),

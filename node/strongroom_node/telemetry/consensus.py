@@ -34,7 +34,7 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
         "ha.rpc.client.forward.unknown": lambda: cluster.forwarder.unknown_outcomes,
         "raft.apply": lambda: stats.proposed,
         "raft.apply.refused": lambda: stats.rejected,
-        "raft.apply.undecided": lambda: stats.undecided,
+        "raft.apply.undecided": lambda: stats.unknown_outcomes,
         "raft.connections.refused": lambda: store.peer_connections.rejection_log.count,
         "raft.read.refused": lambda: stats.reads_rejected,
         "raft.state.candidate": lambda: stats.elections_started,
@@ -44,9 +44,11 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
         "raft.transition.leader_lease_timeout": lambda: stats.quorums_lost,
         "raft.verify_leader": lambda: stats.read_rounds,
     }
-    metrics.watched += [(name, DelegatingSummary(ring, _MILLISECONDS_PER_SECOND)) for name, ring in durations.items()]
-    metrics.watched.append(("raft.apply.writes", DelegatingSummary(store.group_commit.batch_sizes)))
-    metrics.watched += [(name, CallbackCounter(read)) for name, read in counts.items()]
+    metrics.component_series += [
+        (name, DelegatingSummary(ring, _MILLISECONDS_PER_SECOND)) for name, ring in durations.items()
+    ]
+    metrics.component_series.append(("raft.apply.writes", DelegatingSummary(store.group_commit.batch_sizes)))
+    metrics.component_series += [(name, CallbackCounter(read)) for name, read in counts.items()]
     metrics.collectors.append(lambda: _collect_readings(cluster, store, is_active()))
 
 

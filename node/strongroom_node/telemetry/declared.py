@@ -127,7 +127,7 @@ DECLARED: Final = (
     MetricDeclaration(
         "core.mount_table.num_entries", "gauge", "Entries in the mount tables", ("cluster", "local", "type")
     ),
-    MetricDeclaration("core.on_hold", "gauge", "1 while the cluster waits for its activation after a takeover"),
+    MetricDeclaration("core.on_hold", "gauge", "1 after a migration from Vault, until the cluster is activated"),
     MetricDeclaration("core.open_namespaces", "gauge", "Namespaces other than root that the core process has open"),
     MetricDeclaration("core.replication.dr.primary", "gauge", "1 on a DR primary"),
     MetricDeclaration("core.replication.dr.secondary", "gauge", "1 on a DR secondary"),

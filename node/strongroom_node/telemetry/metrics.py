@@ -1,7 +1,7 @@
 """The metrics registry of a node, and its output for scrapers.
 
 A component either gets a series by its declared name, as in `metrics.counter("seal.encrypt").add()`, or registers a
-function that reads its own counters (`watched`, `reading_callbacks`). `declared.py` lists all names.
+function that reads its own counters (`component_series`, `collectors`). `declared.py` lists all names.
 """
 
 import json
@@ -72,7 +72,7 @@ class MetricReading:
 
 
 class Metrics:
-    """All metrics of one node. The `reading_callbacks` run on every scrape, so they must be fast."""
+    """All metrics of one node. The `collectors` run on every scrape, so they must be fast."""
 
     def __init__(
         self,
@@ -90,7 +90,7 @@ class Metrics:
         self.collectors: list[Callable[[], Iterable[MetricReading]]] = []
         self.usage: list[MetricReading] = []
         """Cached results of the latest count of tokens, leases and entities, which is slow."""
-        self.watched: list[tuple[str, CallbackCounter | DelegatingSummary]] = []
+        self.component_series: list[tuple[str, CallbackCounter | DelegatingSummary]] = []
         """Series that other components maintain, with their declared names."""
         self._requests = Summary()
         self._logins = Summary()
@@ -111,7 +111,7 @@ class Metrics:
         return self._summaries[name].get(_normalize_labels(name, labels)) or Summary()
 
     def gauge(self, name: str, value: float, **labels: str) -> None:
-        """Set a gauge. Prefer `reading_callbacks` for a value that can be read at any time."""
+        """Set a gauge. Prefer `collectors` for a value that can be read at any time."""
         self._gauges[name][_normalize_labels(name, labels)] = value
 
     def record_completed_request(self, request: Request, response: Response | None, duration_seconds: float) -> None:
@@ -193,8 +193,8 @@ class Metrics:
         for counters in self._counters.values():
             for counter in counters.by_key.values():
                 counter.tick()
-        for _, watched_series in self.watched:
-            watched_series.tick()
+        for _, registered_series in self.component_series:
+            registered_series.tick()
 
     def drop_unmounted_routes(self, mount_paths: Iterable[str]) -> None:
         """Drop the series of mounts that are not in `mount_paths`."""
@@ -261,11 +261,11 @@ class Metrics:
             yield self._build_family(
                 name, [_build_counter_point(series, labels) for labels, series in counters.by_key.items()]
             )
-        for name, watched_series in self.watched:
+        for name, registered_series in self.component_series:
             point = (
-                _build_summary_point(watched_series)
-                if isinstance(watched_series, DelegatingSummary)
-                else _build_counter_point(watched_series)
+                _build_summary_point(registered_series)
+                if isinstance(registered_series, DelegatingSummary)
+                else _build_counter_point(registered_series)
             )
             yield self._build_family(name, [point])
         gauges = {name: [MetricPoint(*item) for item in values.items()] for name, values in self._gauges.items()}

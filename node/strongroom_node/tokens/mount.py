@@ -1,4 +1,4 @@
-"""The `auth/token/` mount as its path handlers see it: the token store and the core services that they need."""
+"""The engine of the `auth/token/` mount, which gives its path handlers the token store and the core services."""
 
 from typing import Protocol
 
@@ -43,12 +43,12 @@ class TokenSupport(Protocol):
 
 
 class TokenEngine(Engine):
-    """The engine behind `auth/token/`. `store` holds the tokens, and `support` provides access to the core."""
+    """The engine behind `auth/token/`. `store` holds the tokens, and `core` is the interface to the core."""
 
     def __init__(self, context: MountContext, store: TokenStore, support: TokenSupport) -> None:
         super().__init__(context)
         self.store = store
-        self.support = support
+        self.core = support
 
     def get_role(self, name: str) -> TokenRole | None:
         """Return the token role with this name, or None."""

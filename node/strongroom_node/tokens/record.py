@@ -18,7 +18,7 @@ ORPHAN_CHILDREN = "spare"
 
 
 class AccessorEntry(msgspec.Struct, frozen=True):
-    """An entry of the accessor index: the accessor itself, for listing, and the salted ID of its token."""
+    """An entry of the accessor index: the accessor itself, for listing, and the salted ID of its token (`key`)."""
 
     accessor: str
     key: str
@@ -57,6 +57,6 @@ def is_alive_or_in_last_use(entry: TokenEntry, now: float) -> bool:
     return not entry.revoked and (not entry.expire_time or now < entry.expire_time)
 
 
-def build_expiration_index_name(entry: TokenEntry) -> str:
-    """Return a token's ID in the expiration index: its lease ID or, without a lease, its path and salted ID."""
+def build_expiration_index_id(entry: TokenEntry) -> str:
+    """Return a token's ID in the expiration index: its lease ID or, without a lease, its path and salted ID (`key`)."""
     return entry.lease_id or f"{entry.path}/{entry.key}"

@@ -22,7 +22,7 @@ from strongroom_node.tokens import ids
 from strongroom_node.tokens.record import (
     ORPHAN_CHILDREN,
     REVOKE_CHILDREN,
-    build_expiration_index_name,
+    build_expiration_index_id,
     decode_accessor,
     decode_entry,
     encode_entry,
@@ -37,7 +37,7 @@ The *cost* that the methods below return, and the *budget* that they receive, ar
 """
 
 
-FindTree = Callable[[str], "TokenTree | None"]
+TokenTreeLookup = Callable[[str], "TokenTree | None"]
 """Returns the token tree of a namespace by its ID, or None if the namespace is deleted or being deleted."""
 
 
@@ -53,9 +53,11 @@ class _Revocation(NamedTuple):
 class TokenTree:
     """The tree of parent and child tokens, and its revocation."""
 
-    def __init__(self, scope: Scope, index: LeaseIndex, now: Callable[[], float], find_tree: FindTree) -> None:
+    def __init__(
+        self, scope: Scope, index: LeaseIndex, now: Callable[[], float], find_token_tree: TokenTreeLookup
+    ) -> None:
         self._view = scope.view("token/")
-        self._find_tree = find_tree
+        self._find_token_tree = find_token_tree
         self._index = index
         self._cubbyholes = scope.view("cubbyhole/")
         self._now = now
@@ -63,7 +65,7 @@ class TokenTree:
     async def revoke(self, keys: Iterable[str]) -> None:
         """Delete tokens and all their descendants. Return once all deletions are committed."""
         stack = [_Revocation(self, key) for key in reversed(dict.fromkeys(keys))]
-        commits = CommitPipeline(self._index.pacer)
+        commits = CommitPipeline(self._index.rate_limiter)
         while stack:
             await commits.wait_for_slot()
             with self._view.transaction() as tx:
@@ -84,7 +86,7 @@ class TokenTree:
             cost = self._mark_revoked(tx, key, REVOKE_CHILDREN, is_tree_root=parent_tree is None)
             for child in children:
                 child_key, _, namespace_id = child.partition(".")
-                tree = self._find_tree(namespace_id) if namespace_id else self
+                tree = self._find_token_tree(namespace_id) if namespace_id else self
                 if tree is None:
                     tx.delete(f"parent/{key}/{child}")
                     cost += 1
@@ -120,7 +122,7 @@ class TokenTree:
         self._index.notify_due()
 
     async def _revoke_orphan_shadow(self, key: str, name: str) -> None:
-        if (tree := self._find_tree(name.partition(".")[2])) is not None:
+        if (tree := self._find_token_tree(name.partition(".")[2])) is not None:
             await tree.revoke_orphan(key)
         with self._view.transaction() as tx:
             tx.delete(f"parent/{key}/{name}")
@@ -148,7 +150,7 @@ class TokenTree:
             return 1
         revoked_entry = replace(entry, revoked=mode)
         if is_tree_root:
-            self._index.set_due(tx, build_expiration_index_name(entry), entry.due, DUE_IMMEDIATELY, key)
+            self._index.set_due(tx, build_expiration_index_id(entry), entry.due, DUE_IMMEDIATELY, key)
             revoked_entry = replace(revoked_entry, due=DUE_IMMEDIATELY)
         tx.put("id/" + key, encode_entry(revoked_entry))
         return 3
@@ -179,7 +181,7 @@ class TokenTree:
             tx.delete("accessor/" + ids.hash_accessor(salt, entry.accessor))
         if entry.parent:
             tx.delete(f"parent/{entry.parent}/{key}")
-        self._index.set_due(tx, build_expiration_index_name(entry), entry.due, 0.0)
+        self._index.set_due(tx, build_expiration_index_id(entry), entry.due, 0.0)
         if entry.lease_id:
             self._index.delete_token_lease(tx, entry.lease_id)
         return cost + 5, True
@@ -193,7 +195,7 @@ class TokenTree:
         after = ""
         while names := self._cubbyholes.list_page(after=after, limit=TRANSACTION_COST_MAX):
             for name in names:
-                if self._view.index_of("id/" + name.rstrip("/")) == 0:
+                if self._view.index_of("id/" + name.rstrip("/")) == 0:  # the token does not exist
                     removed_count += await self._remove_cubbyhole(name.rstrip("/"))
             await asyncio.sleep(0)
             after = names[-1]

@@ -3,6 +3,8 @@
 Under `token/`, `id/<salted id>` holds the entry, `accessor/<salted accessor>` points to it, and
 `parent/<parent>/<child>` indexes the tree. `salt` is generated once, and `batch-key` at each rekey. The token itself is
 never stored. After a takeover, `vault-batch-keys` decrypts the old cluster's batch tokens.
+
+A token's `key` is its salted ID. Its `due` is the time at which the expiration manager revokes it.
 """
 
 import hmac
@@ -20,7 +22,7 @@ from strongroom_node.tokens import batch, ids, vault_tokens
 from strongroom_node.tokens.record import (
     LAST_USE,
     AccessorEntry,
-    build_expiration_index_name,
+    build_expiration_index_id,
     decode_accessor,
     decode_entry,
     encode_accessor,
@@ -28,7 +30,7 @@ from strongroom_node.tokens.record import (
     is_alive,
     is_alive_or_in_last_use,
 )
-from strongroom_node.tokens.revocation import FindTree, TokenTree
+from strongroom_node.tokens.revocation import TokenTree, TokenTreeLookup
 from strongroom_node.tokens.ttl import GrantedTTL
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
@@ -54,7 +56,7 @@ class TokenStore:
         index: LeaseIndex,
         now: Callable[[], float],
         namespace: Namespace = ROOT_NAMESPACE,
-        find_tree: FindTree = lambda _namespace_id: None,
+        find_token_tree: TokenTreeLookup = lambda _namespace_id: None,
     ) -> None:
         self.now = now
         self.namespace = namespace
@@ -65,7 +67,7 @@ class TokenStore:
         self._index = index
         self._view = scope.view("token/")
         self._entries = self._view.sub_view("id/")
-        self._tree = TokenTree(scope, index, now, find_tree)
+        self._tree = TokenTree(scope, index, now, find_token_tree)
         self._views_from_root: Sequence[StorageView] = (self._view,)
         """The `token/` views from the root namespace's down to this one."""
         self._salt = b""
@@ -94,7 +96,7 @@ class TokenStore:
                 tx.put("batch-key", batch.generate_key())
         await tx.commit()
 
-    def build_rotation_records(self) -> dict[str, bytes | None]:
+    def build_rekey_records(self) -> dict[str, bytes | None]:
         """Return a new batch key, to be written together with a new root key. It invalidates all batch tokens."""
         return {
             self._view.prefix + "batch-key": batch.generate_key(),
@@ -103,7 +105,7 @@ class TokenStore:
 
     async def delete_expired_vault_batch_keys(self) -> None:
         """Delete the keys of the cluster that was taken over, if all of its batch tokens have expired."""
-        keys = self._view.get_cached(vault_tokens.VAULT_BATCH_KEYS_PATH, vault_tokens.decode_keys)
+        keys = self._view.get_cached(vault_tokens.VAULT_BATCH_KEYS_PATH, vault_tokens.decode_batch_keys)
         if keys is not None and keys.expire_time <= self.now():
             with self._view.transaction() as tx:
                 tx.delete(vault_tokens.VAULT_BATCH_KEYS_PATH)
@@ -205,7 +207,7 @@ class TokenStore:
 
     def _lookup_vault_batch(self, token: str) -> TokenEntry | None:
         claims = self._decrypt_vault_batch(token)
-        if claims is None or not claims.is_acceptable:
+        if claims is None or not claims.is_acceptable:  # it has unsupported restrictions or unassignable policies
             return None
         entry = replace(claims.entry, key=self.compute_key(token))
         if not claims.parent_token:
@@ -218,7 +220,7 @@ class TokenStore:
 
     def _decrypt_vault_batch(self, token: str) -> vault_tokens.VaultBatchToken | None:
         """Return the contents of a batch token that the old cluster issued in this namespace, unless it has expired."""
-        keys = self._views_from_root[0].get_cached(vault_tokens.VAULT_BATCH_KEYS_PATH, vault_tokens.decode_keys)
+        keys = self._views_from_root[0].get_cached(vault_tokens.VAULT_BATCH_KEYS_PATH, vault_tokens.decode_batch_keys)
         if keys is None or keys.expire_time <= self.now():
             return None
         claims = vault_tokens.decrypt_batch_token(keys.keys_by_term, token)
@@ -239,7 +241,10 @@ class TokenStore:
         return self.lookup_key(key)
 
     def _prepare_owning_token(self, tx: Transaction, key: str) -> TokenEntry | None:
-        """Return the token that is about to own a child token or a lease, as a transaction at `token/` sees it."""
+        """Read the token that is about to own a child token or a lease. `tx` must be a transaction on `token/`.
+
+        The subclass for child namespaces also writes a local record for a token of an ancestor namespace.
+        """
         return tx.get_cached("id/" + key, decode_entry)
 
     def _reload_salt(self) -> bool:
@@ -317,7 +322,7 @@ class TokenStore:
         tx.put("accessor/" + ids.hash_accessor(self._salt, accessor), encode_accessor(AccessorEntry(accessor, key)))
         if entry.lease_id:
             self._index.put_token_lease(tx, entry)
-        self._index.set_due(tx, build_expiration_index_name(entry), 0.0, entry.due, key)
+        self._index.set_due(tx, build_expiration_index_id(entry), 0.0, entry.due, key)
 
     async def create_root(
         self, *, token_id: str = "", path: str = "auth/token/root", display_name: str = "root", has_lease: bool = False
@@ -396,7 +401,7 @@ class TokenStore:
         due = self.now() + LAST_USE_SECONDS_MAX
         if entry.due and entry.due < due:
             return entry
-        self._index.set_due(tx, build_expiration_index_name(entry), entry.due, due, entry.key)
+        self._index.set_due(tx, build_expiration_index_id(entry), entry.due, due, entry.key)
         return replace(entry, due=due)
 
     async def revoke_after_last_use(self, entry: TokenEntry) -> None:
@@ -443,7 +448,7 @@ class TokenStore:
             renewed_entry = replace(
                 stored_entry, ttl=granted_ttl.ttl, expire_time=granted_ttl.expire_time, last_renewal=self.now(), due=due
             )
-            self._index.set_due(tx, build_expiration_index_name(stored_entry), stored_entry.due, due, stored_entry.key)
+            self._index.set_due(tx, build_expiration_index_id(stored_entry), stored_entry.due, due, stored_entry.key)
             tx.put("id/" + stored_entry.key, encode_entry(renewed_entry))
         await tx.commit()
         return renewed_entry, granted_ttl

@@ -1,8 +1,8 @@
 """Parse the Vault and OpenBao tokens that clients still hold after a takeover (an offline migration). No I/O.
 
 A service token in its signed form is `hvs.` and the base64url of a protobuf message, in which field 1 of field 3 is the
-stored token. A batch token consists of `hvb.` or `b.`, the base64url of a ciphertext from the old cluster's barrier,
-and its namespace's suffix.
+stored token (Vault's inner token ID). A batch token consists of `hvb.` or `b.`, the base64url of a ciphertext from the
+old cluster's barrier, and its namespace's suffix.
 """
 
 import re
@@ -61,7 +61,7 @@ class VaultBatchKeys(msgspec.Struct, frozen=True):
         return f"<VaultBatchKeys until {self.expire_time}>"
 
 
-decode_keys: Final = msgspec.msgpack.Decoder(VaultBatchKeys).decode
+decode_batch_keys: Final = msgspec.msgpack.Decoder(VaultBatchKeys).decode
 
 
 class AccessGrant(NamedTuple):

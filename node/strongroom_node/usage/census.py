@@ -18,23 +18,23 @@ GROUPS_MAX: Final = 1000
 KINDS: Final = ("tokens", "leases", "secrets", "entities")
 
 
-class Group(NamedTuple):
+class CensusGroup(NamedTuple):
     """The `tokens` of an auth mount, the `leases` of a path, the `secrets` of a KV mount, or all `entities`."""
 
     kind: str
     path: str
 
 
-def classify_lease(lease: OwnedLease) -> Group:
+def classify_lease(lease: OwnedLease) -> CensusGroup:
     """Return a lease's group. Tokens are grouped by auth mount, because a login path may contain a username."""
-    return Group("tokens", lease.owner.auth_mount) if lease.is_token else Group("leases", lease.path)
+    return CensusGroup("tokens", lease.owner.auth_mount) if lease.is_token else CensusGroup("leases", lease.path)
 
 
 class Census(msgspec.Struct, frozen=True):
     """The size of each group at a time in Unix seconds."""
 
     time: int
-    sizes: list[tuple[Group, int]]
+    sizes: list[tuple[CensusGroup, int]]
 
 
 class CensusStore:
@@ -55,7 +55,7 @@ class CensusStore:
         record = self._view.get(_build_key(census_time))
         return None if record is None else msgspec.msgpack.decode(record, type=Census)
 
-    async def store(self, time: int, sizes: Counter[Group]) -> None:
+    async def store(self, time: int, sizes: Counter[CensusGroup]) -> None:
         """Store a census, and delete the expired ones."""
         with self._view.transaction() as tx:
             for taken_at in self.list_times():

@@ -14,9 +14,9 @@ from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.usage.totals import (
+    ANCESTOR_NAMESPACE_CALLER,
     ANONYMOUS,
     CHUNK_COUNTERS_MAX,
-    GUEST_CALLER,
     LOGIN,
     WATCH,
     Caller,
@@ -204,7 +204,7 @@ class RequestCounter:
                 self._by_token.clear()
             cached = self._by_token[-id(entry)] = process.get_counts(home_id, _build_caller(entry, ())), home_id, entry
         process.increment(cached[0], ("", operation, is_allowed, PathKind.PREFIX))
-        return process.get_counts(self._namespace_id, GUEST_CALLER)
+        return process.get_counts(self._namespace_id, ANCESTOR_NAMESPACE_CALLER)
 
     def _get_token_counts(self, entry: TokenEntry) -> _Counts:
         cached = self._by_token.get(id(entry))

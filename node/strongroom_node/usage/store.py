@@ -22,7 +22,7 @@ from strongroom_storage.view import StorageView
 T = TypeVar("T")
 
 PERIOD_COUNTERS_MAX: Final = 200_000
-"""The most counters in a merged hour or day, or in a query result.
+"""Maximum number of counters in a merged hour or day, or in a query result.
 
 This allows 5,000 callers with 40 paths each, and takes about 50 MB of memory.
 """

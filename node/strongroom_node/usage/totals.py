@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.expiration.owners import GUEST_ORIGIN, Owner
+from strongroom_node.expiration.owners import ANCESTOR_TOKEN_ORIGIN, Owner
 
 LOGIN: Final = "login"
 """The pseudo-operation that counts the tokens that logins issued."""
@@ -46,7 +46,7 @@ class Caller(msgspec.Struct, frozen=True, array_like=True, cache_hash=True, gc=F
 
 ANONYMOUS: Final = Caller()
 
-GUEST_CALLER: Final = Caller(*GUEST_ORIGIN)
+ANCESTOR_NAMESPACE_CALLER: Final = Caller(*ANCESTOR_TOKEN_ORIGIN)
 """The placeholder caller for all tokens of ancestor namespaces."""
 
 

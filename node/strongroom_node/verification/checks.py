@@ -17,7 +17,7 @@ from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH, SEAL_CONFIG_PATH
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.engines import registry as engine_registry
-from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED, VERSIONS, build_data_key
+from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED_PREFIX, VERSIONS, build_data_key
 from strongroom_node.engines.kv.record import decode_secret
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
 from strongroom_node.namespaces.store import PREFIX, NamespaceStore, decode_record
@@ -29,7 +29,7 @@ from strongroom_node.verification.boot import boot_mounts
 from strongroom_node.verification.scratch import ScratchStore, open_scratch_store
 from strongroom_storage import codec
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.entry import RESERVED_PREFIX, TENANT_PREFIX, is_bootstrap_key
+from strongroom_storage.entry import NAMESPACE_PREFIX, RESERVED_PREFIX, is_bootstrap_key
 from strongroom_storage.errors import BarrierUninitialized, CodecInvalid, FrameInvalid, RootKeyInvalid, StoreCorrupt
 
 _PROGRESS_INTERVAL_RECORDS: Final = 4096
@@ -50,7 +50,7 @@ class VerificationOptions:
 
     `scratch` is a temporary directory that does not exist yet. At least `free_bytes_min` must stay free on its disk.
     `unwrap` returns the root key or raises VerificationFailed. `on_progress` receives the name of the current phase
-    and the fraction of it that is complete.
+    and the fraction of it that is complete. If `boot` is set, the last check starts the snapshot's mounts.
     """
 
     scratch: Path
@@ -64,10 +64,10 @@ class VerificationOptions:
 def verify_snapshot(archive: BinaryIO, options: VerificationOptions) -> Verdict:
     """Read an archive once and run the checks, up to the first that fails. Blocks, and needs no event loop."""
     verdict = Verdict()
-    size = max(options.archive_bytes, 1)
+    total_bytes = max(options.archive_bytes, 1)
     try:
         with open_scratch_store(options.scratch, options.free_bytes_min) as store:
-            contents = store.load(archive, lambda read_bytes: options.on_progress("Reading", read_bytes / size))
+            contents = store.load(archive, lambda read_bytes: options.on_progress("Reading", read_bytes / total_bytes))
             verdict.index = contents.index
             unseal_snapshot(store.barrier, contents, options.unwrap)
             check_store(store, verdict, options.on_progress, options.boot)
@@ -87,7 +87,7 @@ def check_store(store: ScratchStore, verdict: Verdict, on_progress: Callable[[st
 
 
 def unseal_snapshot(barrier: Barrier, contents: ArchiveContents, unwrap: Callable[[StoredRootKey], bytes]) -> None:
-    """Unseal the scratch store, and authenticate the checksums with its root key."""
+    """Unseal the scratch store, and verify the MAC (`sealed_sums`) of the checksums (`sums`) with its root key."""
     stored_root_key = _read_stored_root_key(barrier)
     try:
         root_key = unwrap(stored_root_key)
@@ -143,7 +143,9 @@ def list_namespace_ids(store: ScratchStore) -> list[str]:
 
 def build_storage_prefix(namespace_id: str, mount: Mount) -> str:
     """Return the prefix of a mount's records in the whole store."""
-    return mount.storage_prefix if namespace_id == ROOT_ID else f"{TENANT_PREFIX}{namespace_id}/{mount.storage_prefix}"
+    return (
+        mount.storage_prefix if namespace_id == ROOT_ID else f"{NAMESPACE_PREFIX}{namespace_id}/{mount.storage_prefix}"
+    )
 
 
 def load_mounts(store: ScratchStore, namespace_id: str) -> list[Mount]:
@@ -170,7 +172,7 @@ def _check_secrets(
         if mount.type == "kv" and not (mount.is_auth or mount.is_external)
     )
     for prefix in prefixes:
-        verdict.secrets += sum(1 for _ in store.scan((prefix + UNVERSIONED).encode()))
+        verdict.secrets += sum(1 for _ in store.scan((prefix + UNVERSIONED_PREFIX).encode()))
         expected_sum = 0
         for keys in _iter_data_keys(store, prefix):
             verdict.secrets += 1

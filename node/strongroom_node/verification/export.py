@@ -32,8 +32,8 @@ def export_secrets(
             matches += [mount for mount in mounts if mount.path == query.mount_path]
             send(ExportMessage(created=str(contents.meta.get("created", "")), has_mount=bool(matches)))
             if matches:
-                for part in _iter_records(store, build_storage_prefix(namespace_id, matches[0]), query.name):
-                    send(part)
+                for message in _iter_records(store, build_storage_prefix(namespace_id, matches[0]), query.name):
+                    send(message)
     except VerificationFailed as failure:
         return Verdict().with_failure(failure)
     return Verdict()
@@ -55,12 +55,12 @@ def _iter_records(store: ScratchStore, prefix: str, name: str) -> Iterator[Expor
     start = (prefix + METADATA + name).encode()
     is_folder = not name or name.endswith("/")
     try:
-        for key, record in store.scan(start):
+        for key, ciphertext in store.scan(start):
             if not is_folder and key != start:
                 return
-            packed = store.barrier.open(key, record)
-            yield ExportMessage(key=key.decode().removeprefix(prefix), value=packed)
-            for data_key in list_data_keys(decode_secret(packed)):
+            plaintext = store.barrier.open(key, ciphertext)
+            yield ExportMessage(key=key.decode().removeprefix(prefix), value=plaintext)
+            for data_key in list_data_keys(decode_secret(plaintext)):
                 body = store.barrier.read((prefix + data_key).encode())
                 if body is None:
                     raise VerificationFailed(FailureReason.MISSING_DATA, "a KV version has no data")

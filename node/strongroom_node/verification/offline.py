@@ -47,7 +47,7 @@ def verify_file(
     With `boot`, also start the engine of every mount on a temporary store, and read a sample of its data.
     """
     process_memory.disable_core_dumps()
-    with redirect_stdout(sys.stderr):  # seals and engines log to standard output, which is reserved for the verdict
+    with redirect_stdout(sys.stderr):  # seals and engines log to standard output, which is reserved for the result
         seals = _create_configured_seals(config_paths, environ) if config_paths else None
         try:
             directory = tempfile.TemporaryDirectory(prefix="strongroom-verify-", dir=environ.get("TMPDIR") or None)
@@ -86,7 +86,7 @@ def _unwrap_root_key(
     if key_store.active_seal.kind != seal_type:
         message = f'the snapshot is sealed with "{seal_type}", but the configured seal is "{key_store.seal.kind}"'
         raise VerificationFailed(FailureReason.WRONG_KEY, message)
-    unseal_key = collect_shares(read_share, key_store.read_share_plan().threshold) if is_shamir else None
+    unseal_key = collect_shares(read_share, key_store.read_share_config().threshold) if is_shamir else None
 
     async def unwrap() -> bytes:
         await key_store.resolve_active_seal()

@@ -18,6 +18,7 @@ PATH_LENGTH_MAX: Final = 1024
 Indexes = Mapping[str, int | None]
 Result = dict[str, Any]
 
+# The reasons why a watch ends early, which the response reports in `ended`.
 SEALED: Final = "this node is sealed or stopping; retry on another node"
 STATE_UNREADABLE: Final = "this node cannot read its state; retry on another node"
 RESTORED: Final = "a snapshot was restored; log in again if the token is rejected, then retry"

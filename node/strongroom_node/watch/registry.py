@@ -1,4 +1,4 @@
-"""The pending watches of this node, and the single loop that checks them all."""
+"""The pending watches (long-polling requests) of this node, and the single loop that checks them all."""
 
 import asyncio
 import time
@@ -50,7 +50,10 @@ _ALL_TENANTS: Final = "/"
 """The key under which all tenants are counted together. No namespace has this name."""
 
 KEEPALIVE_SECONDS: Final = 15.0
-"""Interval between keep-alive spaces, which JSON allows before a value. Load balancers time out after about 30 s."""
+"""Interval between the space characters that keep a response alive. Load balancers time out after about 30 s.
+
+JSON allows whitespace before a value, so clients ignore the spaces.
+"""
 
 _STATE_POLL_INTERVAL_SECONDS: Final = 1.0
 """How often the node's cluster state is checked while there are no writes."""
@@ -132,7 +135,7 @@ class WatchRegistry:
         self._path_characters_by_tenant: Counter[str] = Counter()
         self.indexes = IndexCache()
         self.site_offset = 0
-        """Added to the record indexes that clients see, so that they differ between replicated clusters; else 0."""
+        """Added to the change indexes that clients see, so that they differ between sites. 0 without replication."""
         self.last_write_index = 0
         """The index of the latest write."""
         self._has_new_writes = asyncio.Event()

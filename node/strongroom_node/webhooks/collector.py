@@ -15,7 +15,7 @@ from strongroom_node.webhooks.store import (
     NO_POSITION,
     WEBHOOK_STATES,
     WebhookStore,
-    create_notice,
+    create_synthetic_event,
     enqueue,
 )
 
@@ -53,17 +53,17 @@ class EventCollector:
         self._on_queued = on_queued
         self._position = self._stored_position = NO_POSITION
         self._skipped_count = 0
-        self._store_deadline: float | None = None
+        self._position_write_deadline: float | None = None
 
     async def run(self) -> None:
         """Collect events until the webhook is deleted."""
-        log = self._node.event_log
+        event_log = self._node.event_log
         if (state := WEBHOOK_STATES.get(self._store.view, self._id)) is None:
             return
         self._position = self._stored_position = state.position
         while (webhook := self._store.get_webhook(self._name)) and webhook.settings.id == self._id:
             try:
-                events = log.read_after(self._position, BATCH_EVENTS)
+                events = event_log.read_after(self._position, BATCH_EVENTS)
             except EventsLost:
                 await self._skip_lost_events()
                 continue
@@ -75,12 +75,12 @@ class EventCollector:
             self._skipped_count += len(events)
             if selected or self._skipped_count >= SKIPPED_EVENTS_MAX:
                 await self._store_progress(selected)
-            elif self._store_deadline is None:
-                self._store_deadline = asyncio.get_running_loop().time() + POSITION_STORE_DELAY_SECONDS
+            elif self._position_write_deadline is None:
+                self._position_write_deadline = asyncio.get_running_loop().time() + POSITION_STORE_DELAY_SECONDS
 
     async def _wait_for_events(self) -> None:
         try:
-            async with asyncio.timeout_at(self._store_deadline):
+            async with asyncio.timeout_at(self._position_write_deadline):
                 await self._node.event_log.wait_for_change(self._position)
                 await asyncio.sleep(BATCH_DELAY_SECONDS)
         except TimeoutError:
@@ -88,17 +88,17 @@ class EventCollector:
 
     async def _skip_lost_events(self) -> None:
         """Continue at the latest event, and report to the receiver and the operator that some may be missing."""
-        log = self._node.event_log
-        await log.start_recording()
-        self._position = log.get_position() or NO_POSITION
+        event_log = self._node.event_log
+        await event_log.start_recording()
+        self._position = event_log.get_position() or NO_POSITION
         message = "events may be missing: the event log was cleared, or advanced too fast"
-        await self._store_progress([create_notice(EVENTS_LOST, message, self._node.now())], gaps=1)
+        await self._store_progress([create_synthetic_event(EVENTS_LOST, message, self._node.now())], gaps=1)
         _log.error("webhook may have missed events", webhook=self._name)
         self._node.metrics.counter("webhooks.lost", webhook=self._name, reason="gap").add()
 
     async def _store_progress(self, events: Sequence[LoggedEvent], gaps: int = 0) -> None:
         self._skipped_count = 0
-        self._store_deadline = None
+        self._position_write_deadline = None
         with self._store.view.transaction() as tx:
             before = WEBHOOK_STATES.get(tx, self._id)
             if before is None:

@@ -17,7 +17,7 @@ from strongroom_node.webhooks.store import WEBHOOK_STATES, LoadedWebhook, Webhoo
 BACKOFF: Final = Backoff(1.0, 300.0)
 """The retry backoff. It needs no jitter, because only one node sends, with one request at a time for each webhook."""
 HOLD_POLL_SECONDS: Final = 1.0
-"""Poll interval while the cluster is on hold: after a takeover, nothing is sent until an operator activates it."""
+"""Poll interval while a cluster migrated from Vault is on hold. Nothing is sent until an operator activates it."""
 
 REJECTIONS_MAX: Final = 3
 """An event whose content the receiver has rejected this often is dropped, so that it does not block the later ones."""
@@ -45,7 +45,7 @@ async def post_event(
     settings, now = webhook.settings, node.now()
     cluster = node.settings.read("cluster")
     body = encode_body(logged_event, settings.format, cluster.get("name", ""), cluster.get("id", ""))
-    headers = build_headers(logged_event.event.id, int(now), body, settings.list_keys(now))
+    headers = build_headers(logged_event.event.id, int(now), body, settings.list_signing_keys(now))
     try:
         response = await client.send_request("POST", settings.url, headers=headers, body=body, tls=webhook.tls)
     except WebRequestFailed as error:

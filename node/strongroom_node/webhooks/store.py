@@ -48,7 +48,7 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     previous_key: bytes = b""
     previous_key_expires_at: float = msgspec.field(name="previous_key_expires", default=0.0)
 
-    def list_keys(self, now: float) -> tuple[bytes, ...]:
+    def list_signing_keys(self, now: float) -> tuple[bytes, ...]:
         """Return the signing keys: the current one, and the previous one until it expires."""
         return (self.key, self.previous_key) if now < self.previous_key_expires_at else (self.key,)
 
@@ -116,7 +116,7 @@ def build_selector(webhook: Webhook) -> EventSelector:
     return EventSelector(webhook.event_types, ("", *(path.strip("/") for path in webhook.namespaces)), webhook.filter)
 
 
-def create_notice(event_type: str, message: str, now: float) -> LoggedEvent:
+def create_synthetic_event(event_type: str, message: str, now: float) -> LoggedEvent:
     """Create an event about the webhook itself. It is not written to the event log."""
     return LoggedEvent(Event(random_uuid(), now, event_type, metadata={"message": message}), 0)
 
@@ -152,19 +152,19 @@ def enqueue(
     tx: Transaction, webhook_id: str, state: WebhookState, events: Iterable[LoggedEvent], now: float
 ) -> WebhookState:
     """Append events to a queue and return the new state. A full queue drops them, and gets a notice in their place."""
-    for logged in events:
+    for logged_event in events:
         if state.queued < QUEUE_EVENTS_MAX * (QUEUE_RESUME_FRACTION if state.is_overflowing else 1):
-            state = _append(tx, webhook_id, replace(state, is_overflowing=False), logged)
+            state = _append(tx, webhook_id, replace(state, is_overflowing=False), logged_event)
             continue
         if not state.is_overflowing:
-            notice = create_notice(EVENTS_LOST, "the webhook's queue was full, so events were dropped", now)
+            notice = create_synthetic_event(EVENTS_LOST, "the webhook's queue was full, so events were dropped", now)
             state = _append(tx, webhook_id, state, notice)
         state = replace(state, is_overflowing=True, dropped=state.dropped + 1)
     return state
 
 
-def _append(tx: Transaction, webhook_id: str, state: WebhookState, logged: LoggedEvent) -> WebhookState:
-    _QUEUES.put(tx, f"{webhook_id}/{state.tail}", None, QueuedEvent(*logged))
+def _append(tx: Transaction, webhook_id: str, state: WebhookState, logged_event: LoggedEvent) -> WebhookState:
+    _QUEUES.put(tx, f"{webhook_id}/{state.tail}", None, QueuedEvent(*logged_event))
     return replace(state, tail=state.tail + 1)
 
 

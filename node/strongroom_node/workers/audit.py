@@ -45,8 +45,8 @@ class AuditForwarder:
             future, self._future = self._future, None
             records, self._queued = self._queued, []
             try:
-                for part in _split_into_messages(records):
-                    await self._send(msgpack.encode(part))
+                for batch in _split_into_messages(records):
+                    await self._send(msgpack.encode(batch))
             except (AuditWriteFailed, ClusterError) as error:
                 future.fail(AuditWriteFailed(str(error)))
             except Exception as error:  # noqa: BLE001  -- if this task ended, every request would wait forever

@@ -10,7 +10,7 @@ from multidict import CIMultiDict, CIMultiDictProxy
 from strongroom_cluster.forwarding.frames import truncate_reason
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_node.audit.writer import AuditWriteFailed
-from strongroom_node.ha.forwarder import KIND, REDIRECT_FIELD, REQUEST
+from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD, REDIRECT_FIELD
 from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
@@ -68,19 +68,19 @@ class WorkerHandlers:
         self._store_directory = store_directory
         self._is_memory_locked = is_memory_locked
         self._handlers_by_kind: dict[str, Callable[[WorkerProcess, bytes], Awaitable[ForwardedResponse]]] = {
-            REQUEST[KIND]: self._handle_request,
-            LOCAL_ENDPOINT_REQUEST[KIND]: self._handle_local_request,
-            STARTUP_REQUEST[KIND]: self._build_startup_settings,
-            NEXT_ROOT_KEY_REQUEST[KIND]: self._export_root_key,
-            SETTINGS_REQUEST[KIND]: self._build_settings_response,
-            REPORT[KIND]: self._record_report,
-            AUDIT_RECORDS[KIND]: self._store_audit_records,
+            CLIENT_REQUEST_HEADER[KIND_FIELD]: self._handle_request,
+            LOCAL_ENDPOINT_REQUEST[KIND_FIELD]: self._handle_local_request,
+            STARTUP_REQUEST[KIND_FIELD]: self._build_startup_settings,
+            NEXT_ROOT_KEY_REQUEST[KIND_FIELD]: self._export_root_key,
+            SETTINGS_REQUEST[KIND_FIELD]: self._build_settings_response,
+            REPORT[KIND_FIELD]: self._record_report,
+            AUDIT_RECORDS[KIND_FIELD]: self._store_audit_records,
         }
 
     async def handle_message(self, process: "WorkerProcess", forwarded: ForwardedRequest) -> ForwardedResponse:
         """Dispatch a worker's message by kind, and return the reply."""
         try:
-            return await self._handlers_by_kind[forwarded.header[KIND]](process, forwarded.payload)
+            return await self._handlers_by_kind[forwarded.header[KIND_FIELD]](process, forwarded.payload)
         except RedirectToActive as error:
             return ForwardedResponse({REDIRECT_FIELD: error.address}, b"")
         except Exception as error:  # noqa: BLE001 -- the process boundary: every error becomes a response
@@ -132,7 +132,10 @@ class WorkerHandlers:
         return ForwardedResponse({}, msgpack.encode(startup_settings))
 
     async def _export_root_key(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
-        """Return the encrypted root key. Raises BarrierSealed, or NotActive if this process has not received it yet."""
+        """Return the new root key after a rotation, encrypted.
+
+        Raises BarrierSealed, or NotActive if this process has not received the key yet.
+        """
         return ForwardedResponse({}, self._core.components.barrier.keys.export_root_key())
 
     async def _build_settings_response(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
@@ -158,7 +161,7 @@ class WorkerHandlers:
         for mount, operation, is_login, durations in report.request_durations:
             for seconds in durations:
                 self._core.components.metrics.record_request(seconds, mount, operation, is_login)
-        for milliseconds in report.stalls:
+        for milliseconds in report.stalls:  # event loop stalls
             self._core.components.metrics.summary(STALL_METRIC).observe(milliseconds)
         await self._core.usage.accept_worker_counters(report.usage)
         return _EMPTY_RESPONSE

@@ -21,7 +21,7 @@ class ForwardedLog(ServerLog):
         self.verbosity = LEVELS["info"]
         self._send = send
 
-    def get_threshold(self, name: str) -> int:  # noqa: ARG002  -- see above
+    def get_threshold(self, name: str) -> int:  # noqa: ARG002  -- the core process filters by logger name
         """Return the lowest level that is sent."""
         return self.verbosity
 

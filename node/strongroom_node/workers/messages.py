@@ -8,26 +8,27 @@ from typing import Any, Final, get_type_hints
 import msgspec
 
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.ha.forwarder import KIND
+from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.http.server.acceptor import ClientAddress
 from strongroom_node.http.settings import ForwardedFor, ListenerSettings
 
-STARTUP_REQUEST: Final = {KIND: "orders"}
+# The headers of forwarded requests. `KIND_FIELD` holds the wire identifier of the request type.
+STARTUP_REQUEST: Final = {KIND_FIELD: "orders"}
 """A worker's first request; the response is its `StartupSettings`."""
 
-SETTINGS_REQUEST: Final = {KIND: "settings"}
+SETTINGS_REQUEST: Final = {KIND_FIELD: "settings"}
 """An empty request for the current `WorkerSettings`, sent after `SETTINGS_CHANGED`."""
 
-NEXT_ROOT_KEY_REQUEST: Final = {KIND: "root-key"}
+NEXT_ROOT_KEY_REQUEST: Final = {KIND_FIELD: "root-key"}
 """An empty request for the next root key after a rotation. The key is encrypted as it is for another node."""
 
-REPORT: Final = {KIND: "report"}
+REPORT: Final = {KIND_FIELD: "report"}
 """A `WorkerReport`; the response is empty."""
 
 REPORT_INTERVAL_SECONDS: Final = 1.0
 """Interval between a worker's reports."""
 
-AUDIT_RECORDS: Final = {KIND: "records"}
+AUDIT_RECORDS: Final = {KIND_FIELD: "records"}
 """Audit records with their device IDs. The response is sent once the records are stored.
 
 If they could not be stored, the response has `RECORDS_LOST_FIELD`.
@@ -35,7 +36,7 @@ If they could not be stored, the response has `RECORDS_LOST_FIELD`.
 
 RECORDS_LOST_FIELD: Final = "lost"
 
-LOCAL_ENDPOINT_REQUEST: Final = {KIND: "tell"}
+LOCAL_ENDPOINT_REQUEST: Final = {KIND_FIELD: "tell"}
 """A request for node status or a key ceremony: listener index, method, headers, path, query and body."""
 
 READY: Final = b"r"
@@ -44,8 +45,9 @@ READY: Final = b"r"
 READ_INDEX_REQUEST: Final = b"q"
 """From a worker: a read index request. Only one is in flight at a time; the response is `READ_INDEX_RESPONSE`."""
 
+READ_INDEX_RESPONSE_TAG: Final = b"a"
 READ_INDEX_RESPONSE: Final = Struct(">cq")
-"""To a worker: `a` and the store generation (its replacement count), or -1 if the read index was not confirmed."""
+"""To a worker: the tag and the store generation (its replacement count), or -1 if the read index was not confirmed."""
 
 CONNECTION: Final = Struct(">cBH")
 """In both directions: `c`, the listener index, and the client's port and address. The socket is attached."""
@@ -56,8 +58,9 @@ SETTINGS_CHANGED: Final = b"n"
 LOG_MESSAGE: Final = b"g"
 """From a worker: a log message follows, as `WorkerLogMessage` in msgpack."""
 
+SHUTDOWN_TAG: Final = b"l"
 SHUTDOWN: Final = Struct(">cdd")
-"""To a worker: `l` and the drain timeouts for in-flight requests and idle connections. The worker then exits."""
+"""To a worker: the tag and the drain timeouts for in-flight requests and idle connections. The worker then exits."""
 
 SEAL: Final = b"s"
 """To a worker: discard the keys, drain and exit. The worker echoes the message once the keys are gone."""

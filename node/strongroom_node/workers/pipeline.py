@@ -31,10 +31,10 @@ from strongroom_node.http.server.responder import API_PREFIX, NAMESPACE_HEADER, 
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.http.wire.upload import IncomingUpload
-from strongroom_node.namespaces.names import normalize_header
+from strongroom_node.namespaces.names import normalize_namespace_path
 from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 from strongroom_node.quotas.bucket import RateLimitBuckets
-from strongroom_node.runtime.request_path import build_request_path
+from strongroom_node.runtime.request_path import build_request_dispatcher
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.path import Path, Where
@@ -70,11 +70,11 @@ class WorkerForwarder(RequestForwarder):
         self, log: ForwarderLog, hooks: ForwarderHooks, namespaces: NamespaceTree, forward: ForwardFunction
     ) -> None:
         hooks = replace(hooks, is_replayable=lambda _request: False, require_forwardable=None)
-        super().__init__(log, hooks, forward, str)
+        super().__init__(log, hooks, forward, active_address=lambda: "")
         self._router = namespaces.root.components.router
         self._find_route = namespaces.router.find_route
 
-    def may_forward(self, request: Request) -> bool:  # noqa: ARG002  -- see above
+    def may_forward(self, request: Request) -> bool:  # noqa: ARG002  -- every request may be forwarded
         """Return True: forwarding to the core process is always allowed."""
         return True
 
@@ -156,14 +156,14 @@ def build_pipeline(
         NodeServices(read_only_store.barrier, config, settings, audit, metrics, buckets, _raise_not_active)
     )
     namespaces.register(partial(_declare_worker_system_type, SharedSystemState(read_only_store.barrier)))
-    site = SiteGate(SiteStore(read_only_store.barrier))
+    site_gate = SiteGate(SiteStore(read_only_store.barrier))
     create_forwarder = partial(
         WorkerForwarder, read_only_store.log, namespaces=namespaces, forward=partial(sender.forward, "", "")
     )
-    dispatcher = build_request_path(namespaces, site, read_only_store.log, create_forwarder=create_forwarder)
-    site.store.reload()
-    read_only_store.log.on_applied.append(site.store.refresh)
-    read_only_store.log.on_replaced.append(site.store.reload)
+    dispatcher = build_request_dispatcher(namespaces, site_gate, read_only_store.log, create_forwarder=create_forwarder)
+    site_gate.store.reload()
+    read_only_store.log.on_applied.append(site_gate.store.refresh)
+    read_only_store.log.on_replaced.append(site_gate.store.reload)
     read_only_store.log.on_replaced.append(namespaces.close_engines)
     return WorkerPipeline(namespaces.root.components, dispatcher, read_only_store.log.poll_changes, namespaces)
 
@@ -225,7 +225,7 @@ class WorkerResponder(Responder):
     def _is_namespace_streaming_path(self, head: RequestHead, path: str) -> bool:
         """Return whether the segments before `sys/` are namespaces, rather than a mount and a path in it."""
         self._poll_changes()
-        requested_namespace = normalize_header(head.headers.get(NAMESPACE_HEADER, ""))
+        requested_namespace = normalize_namespace_path(head.headers.get(NAMESPACE_HEADER, ""))
         header = f"{self.settings.chroot_namespace}/{requested_namespace}".strip("/")
         try:
             _, relative = self._namespaces.resolve(header, unquote(path).removeprefix(API_PREFIX))
@@ -252,7 +252,7 @@ class WorkerResponder(Responder):
         query: str,
         remote: tuple[str, int] = ("", 0),  # noqa: ARG002  -- relevant only while the node is sealed
         *,
-        is_local: bool = True,  # noqa: ARG002  -- as above
+        is_client_local: bool = True,  # noqa: ARG002  -- as above
     ) -> Coroutine[Any, Any, EncodedResponse]:
         """Forward a request for a node-local endpoint to the core process."""
         headers = {name: head.headers[name] for name in ("Accept", "Content-Type") if name in head.headers}

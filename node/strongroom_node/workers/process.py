@@ -21,10 +21,12 @@ from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.messages import (
     READ_INDEX_REQUEST,
     READ_INDEX_RESPONSE,
+    READ_INDEX_RESPONSE_TAG,
     READY,
     SEAL,
     SETTINGS_CHANGED,
     SHUTDOWN,
+    SHUTDOWN_TAG,
 )
 
 SEAL_TIMEOUT_SECONDS: Final = 1.0
@@ -44,12 +46,12 @@ class WorkerProcess:
     """
 
     def __init__(self, memory_descriptor: int, handlers: WorkerHandlers, log: OrderedLog) -> None:
-        """Start the worker, which inherits `memory_descriptor`. Raises OSError."""
+        """Start the worker, which inherits `memory_descriptor`, the shared memory's file descriptor. Raises OSError."""
         self.is_ready = self.has_been_ready = False
         self.missed_reports = 0
         self.in_flight: dict[str, Any] = {}
         self._handlers = handlers
-        self._log = log
+        self._replicated_log = log
         self._exited = asyncio.Event()
         self._has_sealed = asyncio.Event()
         self._receiver = ForwardReceiver(partial(handlers.handle_message, self), LOCAL_PEER.__eq__, RejectionLog())
@@ -95,7 +97,7 @@ class WorkerProcess:
     def request_shutdown(self, timeout_seconds: float, idle_seconds: float) -> None:
         """Tell the worker to finish its requests and exit; see `Listener.drain`."""
         is_ready, self.is_ready = self.is_ready, False
-        if not (is_ready and self._channel.send(SHUTDOWN.pack(b"l", timeout_seconds, idle_seconds))):
+        if not (is_ready and self._channel.send(SHUTDOWN.pack(SHUTDOWN_TAG, timeout_seconds, idle_seconds))):
             self.kill()
 
     async def seal(self) -> None:
@@ -142,9 +144,9 @@ class WorkerProcess:
         The response holds the store generation (how often the store was replaced), or -1 if the confirmation failed.
         """
         try:
-            await self._log.read_index()
-            store_generation = self._log.store_generation
+            await self._replicated_log.read_index()
+            store_generation = self._replicated_log.store_generation
         except ProposalRejected:
             store_generation = -1
-        if not self._channel.send(READ_INDEX_RESPONSE.pack(b"a", store_generation)):
+        if not self._channel.send(READ_INDEX_RESPONSE.pack(READ_INDEX_RESPONSE_TAG, store_generation)):
             self.kill()  # a worker that does not read its channel is unusable

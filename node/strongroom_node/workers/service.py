@@ -26,6 +26,7 @@ from strongroom_node.workers.messages import (
     NEXT_ROOT_KEY_REQUEST,
     READ_INDEX_REQUEST,
     READ_INDEX_RESPONSE,
+    READ_INDEX_RESPONSE_TAG,
     READY,
     REPORT,
     REPORT_INTERVAL_SECONDS,
@@ -33,6 +34,7 @@ from strongroom_node.workers.messages import (
     SETTINGS_CHANGED,
     SETTINGS_REQUEST,
     SHUTDOWN,
+    SHUTDOWN_TAG,
     STARTUP_REQUEST,
     StartupSettings,
     WorkerSettings,
@@ -95,7 +97,7 @@ class WorkerService:
         Afterward, only the barrier holds keys.
         """
         response = await self._sender.forward("", "", STARTUP_REQUEST, b"", REQUEST_TIMEOUT_SECONDS)
-        if response.header:
+        if response.header:  # only an error response has a header
             return False
         startup = msgpack.decode(response.payload, type=StartupSettings)
         if startup.locks_memory:
@@ -138,13 +140,13 @@ class WorkerService:
             await self._pipeline.namespaces.close()
         await self._send_report()
 
-    def _lock_memory(self, store: Path) -> None:
+    def _lock_memory(self, store_directory: Path) -> None:
         try:
             process_memory.lock_memory()
         except process_memory.MemoryLockFailed as error:
             _log.warning("memory is not locked, keys may be swapped out", reason=str(error))
         else:
-            self._background.start("munlock", partial(hardening.keep_file_mappings_unlocked, store))
+            self._background.start("munlock", partial(hardening.keep_file_mappings_unlocked, store_directory))
 
     # --- background tasks
 
@@ -163,7 +165,7 @@ class WorkerService:
         """
         try:
             response = await self._sender.forward("", "", NEXT_ROOT_KEY_REQUEST, b"", REQUEST_TIMEOUT_SECONDS)
-            if not response.header:
+            if not response.header:  # only an error response has a header
                 barrier.keys.import_root_key(response.payload)
         except (ClusterError, StorageError) as error:
             _log.debug("worker cannot fetch the root key", error=type(error).__name__)
@@ -215,9 +217,9 @@ class WorkerService:
         elif message == SEAL:
             self._seal()
             self._channel.send(SEAL)
-        elif message[:1] == b"a":
+        elif message[:1] == READ_INDEX_RESPONSE_TAG:
             self._read_index.on_response(READ_INDEX_RESPONSE.unpack(message)[1])
-        elif message[:1] == b"l":
+        elif message[:1] == SHUTDOWN_TAG:
             self._request_exit(*SHUTDOWN.unpack(message)[1:])
 
     def _seal(self) -> None:

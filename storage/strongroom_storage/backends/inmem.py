@@ -15,6 +15,7 @@ class InmemBackend:
         self._records: SortedDict[bytes, bytes] = SortedDict()
         self.get: Get = self._records.get
         self.epoch = 0
+        """A change counter, which `apply` and `close` increment."""
         self._size_bytes = 0
 
     def create_seeker(self) -> Seek:

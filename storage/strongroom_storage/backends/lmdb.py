@@ -88,6 +88,7 @@ class LMDBBackend:
         self._reader: Any = self._env.begin()
         self._read: Get = self._reader.get
         self.epoch: int = self._epoch_offset + self._reader.id()
+        """A counter that increases with every change to the store, also when its file is replaced."""
 
     def get(self, key: bytes, /) -> bytes | None:
         """Return the record stored under a key, or None. Raises StoreCorrupt."""
@@ -104,11 +105,12 @@ class LMDBBackend:
     def create_seeker(self) -> Seek:
         """Return a function that finds the first key at or after a given key."""
         cursor = self._reader.cursor()
-        set_range, current = cursor.set_range, cursor.key
+        set_range = cursor.set_range
+        get_current_key = cursor.key
 
         def seek(key: bytes) -> bytes | None:
             try:
-                return current() if set_range(key) else None
+                return get_current_key() if set_range(key) else None
             except lmdb.Error as error:
                 raise self._build_corruption_error(error) from error
 

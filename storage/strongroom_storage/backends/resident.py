@@ -18,12 +18,12 @@ _MAPS: Final = Path("/proc/self/maps")
 # The limit on resident file pages. With 70 MB of interpreter, libraries and caches, it keeps a process below 250 MB.
 RESIDENT_BYTES_MAX: Final = 144 << 20
 
-# The map is released in this many parts, because releasing it at once would block requests for 10 ms.
-_PARTS: Final = 64
+# The map is released in this many chunks, because releasing it at once would block requests for 10 ms.
+_CHUNK_COUNT: Final = 64
 CHECK_INTERVAL_SECONDS: Final = 0.25
 """Poll interval while below the limit. At 5,000 random reads a second, 64 KiB each, RSS grows 80 MB per interval."""
 RELEASE_INTERVAL_SECONDS: Final = 0.004
-"""Delay before the next part of the map is released."""
+"""Delay before the next chunk of the map is released."""
 
 
 class ResidentLimit:
@@ -32,7 +32,7 @@ class ResidentLimit:
     def __init__(self, file: Path, resident_bytes_max: int = RESIDENT_BYTES_MAX) -> None:
         self._file = file
         self._resident_bytes_max = resident_bytes_max
-        self._part = -1
+        self._chunk_index = -1
         self._mapping: tuple[int, int] | None = None
         self._madvise = ctypes.CDLL(None, use_errno=True).madvise
         self._madvise.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int)
@@ -42,7 +42,7 @@ class ResidentLimit:
         self._mapping = None
 
     def enforce(self) -> float:
-        """Release the next part of the map if file pages exceed the limit. Return the seconds until the next call."""
+        """Release the next chunk of the map if file pages exceed the limit. Return the seconds until the next call."""
         try:
             pages = int(_STATM.read_bytes().split()[2])
             size = self._file.stat().st_size  # release nothing if the file has been moved
@@ -54,10 +54,10 @@ class ResidentLimit:
         if self._mapping is None:
             return CHECK_INTERVAL_SECONDS
         start, length = self._mapping
-        part_bytes = -(-min(length, size) // (_PARTS * _PAGE_BYTES)) * _PAGE_BYTES
-        self._part = (self._part + 1) % _PARTS
-        offset = self._part * part_bytes
-        self._madvise(start + offset, max(0, min(part_bytes, length - offset)), _MADV_DONTNEED)
+        chunk_bytes = -(-min(length, size) // (_CHUNK_COUNT * _PAGE_BYTES)) * _PAGE_BYTES
+        self._chunk_index = (self._chunk_index + 1) % _CHUNK_COUNT
+        offset = self._chunk_index * chunk_bytes
+        self._madvise(start + offset, max(0, min(chunk_bytes, length - offset)), _MADV_DONTNEED)
         return RELEASE_INTERVAL_SECONDS
 
 

@@ -35,7 +35,7 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 from strongroom_storage.write_future import WriteFuture
 
-_KEYRING_PATH_CLASS: Final = "keys"
+_KEYRING_GENERATION_NAME: Final = "keys"
 _FRAME_OFFSET: Final = BODY_OFFSET + frame.HEADER.size
 
 
@@ -62,7 +62,7 @@ class Barrier:
         self.is_sealed = True
         self._format_checks: list[Callable[[int], bool]] = []
         self._tenant_write_hooks: list[Callable[[Transaction], None]] = []
-        self.keys = BarrierKeys(backend, partial(self.generation, _KEYRING_PATH_CLASS))
+        self.keys = BarrierKeys(backend, partial(self.generation, _KEYRING_GENERATION_NAME))
         self.fence = WriteFence()
         self.keyring = StoredKeyring(backend, log, self.keys, clock, is_format_readable, self.fence)
         self._log = log
@@ -85,7 +85,10 @@ class Barrier:
         )
 
     def add_tenant_write_hook(self, hook: Callable[[Transaction], None]) -> None:
-        """Run `hook` at the end of each transaction that writes below `TENANT_PREFIX`. It may write more, or raise."""
+        """Run `hook` at the end of each transaction that writes below `NAMESPACE_PREFIX`, the prefix of namespace data.
+
+        The hook may write more, or raise.
+        """
         self._tenant_write_hooks.append(hook)
 
     def run_tenant_write_hooks(self, tx: Transaction) -> None:
@@ -196,7 +199,7 @@ class Barrier:
             return FrameInvalid("a record has the wrong type for its key")
         return KeyTermUnknown(f"the keyring has no key for term {frame.read_frame_term(record, BODY_OFFSET)}")
 
-    def admit(self, prefix: str = "") -> None:
+    def require_writable(self, prefix: str = "") -> None:
         """Raise BarrierSealed, WriteFenced, NotActive, LogBusy or LogFailed if a view may not open a transaction."""
         self.require_unsealed()
         if self.fence.prefixes is not None:

@@ -37,7 +37,10 @@ class RotationConfig:
 
 @dataclass(frozen=True, slots=True)
 class KeyTerm:
-    """One key of the keyring. `installed` is Unix time; `encryptions` includes those before the last restart."""
+    """One key of the keyring.
+
+    `installed` is its install time in Unix seconds. `encryptions` is its encryption count, which survives restarts.
+    """
 
     term: int
     key: SecretBytes = field(repr=False)

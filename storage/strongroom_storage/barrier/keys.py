@@ -34,7 +34,7 @@ class BarrierKeys:
         """True if this node has not received the stored keyring's root key. Other nodes must handle its requests."""
         self.ciphers_by_term: dict[int, AEAD] = {}
         self.ciphers_by_prefix: dict[bytes, AEAD] = {}
-        """The ciphers by the result of `build_record_prefix`, so that a read need not parse a record's header."""
+        """The ciphers by record prefix (see `build_record_prefix`), so that a read need not parse the header."""
         self.encrypt_record: Callable[[bytes, bytes], bytes] | None = None
         """Takes a storage key and a value, encrypts with the active term, and returns the record without its index."""
         self.store_replacement_count = 0
@@ -124,13 +124,13 @@ class BarrierKeys:
         """
         return encrypt_successor_key(self.ciphers_by_term, self.root_key() if root_key is None else root_key)
 
-    def import_root_key(self, successor: bytes) -> None:
+    def import_root_key(self, encrypted_root_key: bytes) -> None:
         """Accept the output of another member's `export_root_key`, for use now or when its keyring is replicated.
 
         Raises BarrierSealed, or RootKeyInvalid if that member shares no key term with this node.
         """
         self.require_keyring()
-        self._candidates.add(decrypt_successor_key(self.ciphers_by_term, successor))
+        self._candidates.add(decrypt_successor_key(self.ciphers_by_term, encrypted_root_key))
         if self.is_root_key_stale:
             with suppress(RootKeyInvalid):
                 self.reload()
@@ -192,8 +192,9 @@ class BarrierKeys:
         self.is_root_key_stale = False
         self._loaded_generation = self._generation()
         active = keyring.active.term
-        record_prefix, seal = build_record_prefix(active), self.ciphers_by_term[active].seal
-        self.encrypt_record = lambda key, value: record_prefix + seal(value, key)
+        record_prefix = build_record_prefix(active)
+        encrypt = self.ciphers_by_term[active].seal
+        self.encrypt_record = lambda key, value: record_prefix + encrypt(value, key)
 
     def _find_unchanged_ciphers(self, keyring: Keyring) -> dict[int, AEAD]:
         """Return the ciphers whose keys are unchanged in `keyring`. A snapshot restore can change a term's key."""

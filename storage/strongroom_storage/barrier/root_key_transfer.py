@@ -30,17 +30,17 @@ def encrypt_successor_key(keys: Mapping[int, AEAD], root_key: bytes) -> bytes:
     return codec.pack([[term, key.seal(root_key, NEW_ROOT_KEY_STORAGE_KEY)] for term, key in keys.items()])
 
 
-def decrypt_successor_key(keys: Mapping[int, AEAD], sealed: bytes) -> bytes:
+def decrypt_successor_key(keys: Mapping[int, AEAD], ciphertext: bytes) -> bytes:
     """Decrypt the output of `encrypt_successor_key`. Raises RootKeyInvalid if none of `keys` decrypts it."""
     try:
         return next(
-            keys[term].open(body, NEW_ROOT_KEY_STORAGE_KEY) for term, body in codec.unpack(sealed) if term in keys
+            keys[term].open(body, NEW_ROOT_KEY_STORAGE_KEY) for term, body in codec.unpack(ciphertext) if term in keys
         )
     except (CodecInvalid, FrameInvalid, StopIteration, TypeError, ValueError) as error:
         raise RootKeyInvalid("the root key was replaced, and its successor cannot be decrypted") from error
 
 
-def build_successor_record(keys: Mapping[int, AEAD], root_key: bytes) -> bytes:
+def build_legacy_root_key_record(keys: Mapping[int, AEAD], root_key: bytes) -> bytes:
     """Build the record, without its index, from which nodes of the first release read the new root key."""
     return bytes([FLAGS_BARRIER]) + encrypt_successor_key(keys, root_key)
 
@@ -66,9 +66,9 @@ class RootKeyCandidates:
 
     def discard_up_to(self, root_key: bytes) -> None:
         """Wipe the candidate that has become the root key, and all older candidates."""
-        used = SecretBytes(root_key)
-        if used in self._keys:
-            while self._keys[-1] != used:
+        current_key = SecretBytes(root_key)
+        if current_key in self._keys:
+            while self._keys[-1] != current_key:
                 self._keys.pop().wipe()
             self._keys.pop().wipe()
 

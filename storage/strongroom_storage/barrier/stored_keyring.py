@@ -13,7 +13,7 @@ from strongroom_storage.barrier.plain import build_plain_operations
 from strongroom_storage.barrier.root_key_transfer import (
     KEY_TRANSFER_FORMAT,
     NEW_ROOT_KEY_STORAGE_KEY,
-    build_successor_record,
+    build_legacy_root_key_record,
 )
 from strongroom_storage.barrier.write_fence import WriteFence
 from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
@@ -128,10 +128,11 @@ class StoredKeyring:
             keyring = keys.require_keyring().with_counts(keys.get_encryption_counts())
             if self._fence.prefixes is None:
                 keyring = keyring.with_new_term(random_bytes(KEY_BYTES), self._clock())
-            record = (
+            # Members that are too old to receive the new root key from a peer read it from this record.
+            legacy_root_key_record = (
                 None
                 if self._is_format_readable(KEY_TRANSFER_FORMAT)
-                else build_successor_record(keys.ciphers_by_term, root_key)
+                else build_legacy_root_key_record(keys.ciphers_by_term, root_key)
             )
             keys.add_root_key_candidate(root_key)
             await self._store_keyring(
@@ -139,7 +140,7 @@ class StoredKeyring:
                 root_key,
                 [
                     *build_plain_operations(plain_records or {}),
-                    (NEW_ROOT_KEY_STORAGE_KEY, record),
+                    (NEW_ROOT_KEY_STORAGE_KEY, legacy_root_key_record),
                     *_encrypt_records(keyring.active, encrypted_records or {}),
                 ],
             )
@@ -183,7 +184,7 @@ class StoredKeyring:
         if len(root_key) != KEY_BYTES:
             raise RootKeyInvalid("the root key has an invalid length")
         self._keys.require_current_root_key()
-        self._log.admit()
+        self._log.admit()  # raises if this node cannot queue a write now
         self._fence.check_keys([KEYRING_KEY, *(key for key, _ in extra_operations)])
         store_replacement_count = self._keys.store_replacement_count
         body = bytes([FLAGS_ROOT_KEY]) + keyring.encrypt(root_key, KEYRING_KEY)

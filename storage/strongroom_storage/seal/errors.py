@@ -7,8 +7,8 @@ class SealError(StorageError):
     """A seal or a ceremony failed. The message contains no secret and is safe to display."""
 
 
-class SharePlanInvalid(SealError):
-    """The number of shares or the threshold is invalid."""
+class ShareConfigInvalid(SealError):
+    """The plan for splitting a key is invalid: its number of shares, its threshold or its PGP keys."""
 
 
 class ShareInvalid(SealError):

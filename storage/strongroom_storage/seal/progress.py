@@ -11,7 +11,7 @@ from typing import Final
 
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.errors import CeremonyRejected
-from strongroom_storage.seal.shares import SharePlan
+from strongroom_storage.seal.shares import ShareConfig
 
 NO_NONCE: Final = ""
 
@@ -105,7 +105,7 @@ class UnsealProgress:
 class RekeyParameters:
     """The parameters of a rekey: the number of shares, their PGP recipients, and whether verification is required."""
 
-    plan: SharePlan
+    plan: ShareConfig
     pgp_keys: tuple[str, ...] = ()
     pgp_fingerprints: tuple[str, ...] = ()
     has_backup: bool = False

@@ -14,7 +14,7 @@ Source: A. Shamir, "How to share a secret", 1979; FIPS 197 §4.2 for the field.
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from strongroom_storage.seal.errors import ShareInvalid, SharePlanInvalid
+from strongroom_storage.seal.errors import ShareConfigInvalid, ShareInvalid
 
 SHARES_MAX: Final = 255
 """The maximum number of shares: one for each nonzero x coordinate. The secret is at x = 0."""
@@ -77,16 +77,16 @@ def _compute_weights(coordinates: Sequence[int]) -> list[int]:
 def split(secret: bytes, shares: int, threshold: int, entropy: Callable[[int], bytes]) -> list[bytes]:
     """Split `secret` so that any `threshold` of the `shares` reconstruct it and fewer reveal nothing.
 
-    `entropy(n)` returns n random bytes. Every share is one byte longer than the secret. Raises SharePlanInvalid.
+    `entropy(n)` returns n random bytes. Every share is one byte longer than the secret. Raises ShareConfigInvalid.
     """
     if not secret:
-        raise SharePlanInvalid("cannot split an empty secret")
+        raise ShareConfigInvalid("cannot split an empty secret")
     if shares > SHARES_MAX:
-        raise SharePlanInvalid("parts cannot exceed 255")
+        raise ShareConfigInvalid("parts cannot exceed 255")
     if threshold < 2:  # a threshold of one would hand out the secret itself
-        raise SharePlanInvalid("threshold must be at least 2")
+        raise ShareConfigInvalid("threshold must be at least 2")
     if shares < threshold:
-        raise SharePlanInvalid("parts cannot be less than threshold")
+        raise ShareConfigInvalid("parts cannot be less than threshold")
     width = len(secret)
     coefficients = [int.from_bytes(entropy(width)) for _ in range(threshold - 1)]
     constant = int.from_bytes(secret)

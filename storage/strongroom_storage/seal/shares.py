@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from strongroom_storage.seal import shamir
-from strongroom_storage.seal.errors import ShareInvalid, SharePlanInvalid
+from strongroom_storage.seal.errors import ShareConfigInvalid, ShareInvalid
 
 KEY_BYTES: Final = 32
 SHARE_BYTES_MIN: Final = 16
@@ -18,29 +18,29 @@ _INPUT_CHARACTERS_MAX: Final = 1024
 
 
 @dataclass(frozen=True, slots=True)
-class SharePlan:
+class ShareConfig:
     """The number of key shares, and the threshold needed to reconstruct the key."""
 
     shares: int
     threshold: int
 
     def check(self) -> None:
-        """Raise SharePlanInvalid if the plan is invalid, with Vault's messages and order of checks."""
+        """Raise ShareConfigInvalid for invalid values, with Vault's messages and order of checks."""
         if self.shares < 1:
-            raise SharePlanInvalid("shares must be at least one")
+            raise ShareConfigInvalid("shares must be at least one")
         if self.threshold < 1:
-            raise SharePlanInvalid("threshold must be at least one")
+            raise ShareConfigInvalid("threshold must be at least one")
         if self.shares > 1 and self.threshold == 1:
-            raise SharePlanInvalid("threshold must be greater than one for multiple shares")
+            raise ShareConfigInvalid("threshold must be greater than one for multiple shares")
         if self.shares > shamir.SHARES_MAX:
-            raise SharePlanInvalid("shares must be less than 256")
+            raise ShareConfigInvalid("shares must be less than 256")
         if self.threshold > shamir.SHARES_MAX:
-            raise SharePlanInvalid("threshold must be less than 256")
+            raise ShareConfigInvalid("threshold must be less than 256")
         if self.threshold > self.shares:
-            raise SharePlanInvalid("threshold cannot be larger than shares")
+            raise ShareConfigInvalid("threshold cannot be larger than shares")
 
 
-def split_key(key: bytes, plan: SharePlan, entropy: Callable[[int], bytes]) -> list[bytes]:
+def split_key(key: bytes, plan: ShareConfig, entropy: Callable[[int], bytes]) -> list[bytes]:
     """Split `key` into shares. With a single share, return the key itself, as Vault does."""
     plan.check()
     if plan.shares == 1:

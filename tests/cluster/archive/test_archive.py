@@ -220,9 +220,9 @@ def test_wrong_checksums_are_rejected():
 
 
 def test_sealed_checksums_authenticate_only_with_the_same_key_and_checksums():
-    sums, sealed = b"sums", layout.ChecksumAuthenticator(ROOT_KEY).seal(b"sums")
+    sums, sealed = b"sums", layout.ChecksumAuthenticator(ROOT_KEY).sign(b"sums")
     assert layout.is_authenticated_by(ROOT_KEY, sums, sealed)
-    assert layout.ChecksumAuthenticator(ROOT_KEY).seal(sums) != sealed
+    assert layout.ChecksumAuthenticator(ROOT_KEY).sign(sums) != sealed
     assert not layout.is_authenticated_by(ROOT_KEY[::-1], sums, sealed)
     assert not layout.is_authenticated_by(ROOT_KEY, b"Sums", sealed)
     for offset in range(len(sealed)):

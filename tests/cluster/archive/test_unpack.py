@@ -154,7 +154,7 @@ async def test_modified_archive_is_rejected_without_force(stage):
     with pytest.raises(ArchiveInvalid, match="failed authentication"):
         stage.unpack(build_tar_with_recomputed_sums(edited))
     assert stage.unpack(build_tar_with_recomputed_sums(edited), is_forced=True).has_same_keys
-    other = {**files, layout.SEALED_SUMS_FILE: layout.ChecksumAuthenticator(OTHER_ROOT).seal(files[layout.SUMS_FILE])}
+    other = {**files, layout.SEALED_SUMS_FILE: layout.ChecksumAuthenticator(OTHER_ROOT).sign(files[layout.SUMS_FILE])}
     with pytest.raises(ArchiveInvalid, match="failed authentication"):
         stage.unpack(build_tar(other))
 
@@ -183,7 +183,7 @@ def forge_archive(store, records, position=None):
             layout.META_FILE: meta,
             layout.STATE_FILE: state,
             layout.SUMS_FILE: sums,
-            layout.SEALED_SUMS_FILE: layout.ChecksumAuthenticator(ROOT).seal(sums),
+            layout.SEALED_SUMS_FILE: layout.ChecksumAuthenticator(ROOT).sign(sums),
         }
     )
 

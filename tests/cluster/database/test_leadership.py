@@ -30,9 +30,9 @@ class FakeDatabase:
         pass
 
     async def take_leadership(self, term, _address):
-        return await self.raise_term(term)
+        return await self.advance_term(term)
 
-    async def raise_term(self, term):
+    async def advance_term(self, term):
         if term != self.term:
             return 0
         self.term += 1

@@ -40,7 +40,7 @@ def challenger() -> JoinChallenger:
     return JoinChallenger(KEY)
 
 
-def test_holder_of_the_join_key_receives_a_grant(challenger: JoinChallenger) -> None:
+def test_node_with_the_join_key_receives_its_credentials_and_the_members(challenger: JoinChallenger) -> None:
     challenge = challenger.issue_challenge("n4", 100.0)
     challenger.verify_proof(challenge, solve_challenge(KEY, challenge, CANDIDATE), CANDIDATE, 101.0)
     sealed = challenger.encrypt_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
@@ -159,7 +159,7 @@ def test_arbitrary_bytes_are_rejected_as_challenge_proof_or_grant(challenge: byt
         decrypt_grant(KEY, challenge, proof, CANDIDATE)
 
 
-def test_join_grant_does_not_decrypt_with_another_challenge_or_candidate(challenger: JoinChallenger) -> None:
+def test_join_grant_does_not_decrypt_with_another_challenge_or_joining_node(challenger: JoinChallenger) -> None:
     challenge, later_challenge = challenger.issue_challenge("n4", 100.0), challenger.issue_challenge("n4", 100.0)
     sealed = challenger.encrypt_grant(challenge, CANDIDATE, CREDENTIALS, MEMBERS)
     for other_challenge, candidate in (

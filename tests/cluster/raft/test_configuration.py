@@ -63,7 +63,7 @@ def test_message_from_a_voter_cancels_only_the_not_member_response_of_that_voter
     assert not node.configuration.is_excluded
     for peer in peers:
         node.receive(peer, wire.NotMember())
-    node.withdraw()
+    node.stop_participating()
     node.rejoin()
     assert not node.configuration.is_excluded  # rejoining clears all reports
 
@@ -89,7 +89,7 @@ async def test_node_removed_while_down_detects_its_removal(cluster):
     others = dict(cluster.stores)
     await wait_until(lambda: all(name not in store.log.members for store in others.values()))
     # As if the grace period for replicating the removal had expired.
-    leader.log.core.configuration.release_removed_peers(math.inf)
+    leader.log.core.configuration.disconnect_removed_peers(math.inf)
     removed = await cluster.start(name)
     await wait_until(lambda: removed.log.is_excluded)
     assert not removed.log.core.configuration.is_removed
@@ -104,4 +104,4 @@ def test_not_member_message_from_a_learner_is_ignored():
     paused = PausedCluster(2, learners=1)
     node = paused.followers[0]
     node.receive(paused.learners[0].name, wire.NotMember())
-    assert not node.configuration.excluded_by
+    assert not node.configuration.removal_reported_by

@@ -35,7 +35,7 @@ def list_events(logs: list[Any], node: str) -> list[str]:
     return [entry["event"] for entry in logs if entry["node"] == node]
 
 
-def test_manual_lists_exactly_the_raft_events() -> None:
+def test_documentation_lists_exactly_the_raft_log_events() -> None:
     section = PAGE.read_text().split("## Raft")[1].split("\n## ")[0]
     rows = re.findall(r"^\| `([a-z, -]+)` \| (.*?) \| (.*?) \|$", section, re.MULTILINE)
     assert [name for name, *_ in rows] == [event.value for event in EVENTS]
@@ -111,7 +111,7 @@ def test_step_down_is_logged_with_its_reason() -> None:
         new_leader = find_leader_name(world)
         world.nodes[new_leader].core.abandon_proposal(99)
         world.run_for(2)
-        world.nodes[find_leader_name(world)].core.withdraw()
+        world.nodes[find_leader_name(world)].core.stop_participating()
     reasons = [entry["reason"] for entry in logs if entry["event"] == "stepped down"]
     assert reasons == ["entry 99 was not committed in time", "withdrawing from the cluster"]
 

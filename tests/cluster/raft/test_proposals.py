@@ -38,7 +38,7 @@ async def test_proposal_is_abandoned_after_the_commit_timeout() -> None:
     proposals.expire(now() + RaftTimings().commit_timeout_seconds + 1, is_disk_full=False)
     assert resolved.result() == 1
     assert isinstance(waiting.exception(), ProposalTimedOut)
-    assert (abandoned, stats.undecided) == ([2], 1)
+    assert (abandoned, stats.unknown_outcomes) == ([2], 1)
 
 
 async def test_stall_time_of_the_leader_does_not_count_toward_the_commit_timeout() -> None:

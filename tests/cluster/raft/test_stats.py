@@ -41,7 +41,7 @@ async def test_proposals_reads_elections_and_traffic_are_counted(cluster):
     assert stats.elections_started >= stats.elections_won >= 1
     assert stats.read_duration_seconds.count == 5
     assert 0 < stats.read_rounds <= 9
-    assert (stats.reads_rejected, stats.rejected, stats.undecided, stats.quorums_lost) == (0, 0, 0, 0)
+    assert (stats.reads_rejected, stats.rejected, stats.unknown_outcomes, stats.quorums_lost) == (0, 0, 0, 0)
     for store in cluster.stores.values():
         node_stats = store.log.stats
         assert node_stats.applied == node_stats.entries_per_apply.total >= stats.proposed

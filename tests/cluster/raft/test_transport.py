@@ -181,7 +181,7 @@ async def test_two_nodes_exchange_messages_and_reconnect() -> None:
     for name, other in (("n1", "n2"), ("n2", "n1")):
         await until(recorders[name], lambda name=name, other=other: f"+{other}" in recorders[name].events)
     await asyncio.sleep(0.5)  # long enough for both to have dialled
-    big = wire.SnapshotPart(1, 1, 1, 0, bytes(1 << 20), False, 1)
+    big = wire.SnapshotChunk(1, 1, 1, 0, bytes(1 << 20), False, 1)
     nodes["n1"].send("n2", wire.Vote(3))
     nodes["n1"].send("n2", big)
     nodes["n2"].send("n1", wire.ReadRequest(1, 5))
@@ -521,7 +521,7 @@ def test_both_cas_are_trusted_during_rotation_and_certificate_renewal_is_due_bef
     assert "PRIVATE" not in repr(new_node) + repr(new_ca)
 
 
-async def test_peer_format_is_negotiated_by_alpn(server: tuple[ListeningTransport, EventRecorder]) -> None:
+async def test_wire_format_version_is_negotiated_by_alpn(server: tuple[ListeningTransport, EventRecorder]) -> None:
     server_transport, recorder = server
     for protocols, peer_format in ((tuple(PROTOCOLS), LATEST_FORMAT), (("strongroom-raft/1",), OLDEST_FORMAT)):
         context = create_client_context(protocols=protocols)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from strongroom_cluster.command import encode_write
-from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, is_shared_key, merge_shared_operations
+from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, is_replicated_key, merge_replicated_operations
 from strongroom_cluster.traces import build_request_tag
 
 ROOT = Path(__file__).parents[3]
@@ -48,7 +48,7 @@ def find_in_source(pattern):
 
 @pytest.mark.parametrize("name", sorted(LOCAL | SHARED))
 def test_storage_key_is_classified_as_site_local_or_replicated(name):
-    assert is_shared_key(b"core/" + name.encode()) == (name in SHARED)
+    assert is_replicated_key(b"core/" + name.encode()) == (name in SHARED)
 
 
 def test_every_site_local_prefix_is_covered_by_the_expected_list():
@@ -67,4 +67,4 @@ def test_every_core_key_in_the_source_is_classified_as_local_or_replicated():
 def test_merging_commands_keeps_the_last_operation_of_each_replicated_key():
     first = encode_write([(b"a", b"1"), (b"core/keyring", b"k"), (b"ns/x/core/drill", b"1"), build_request_tag("r", 3)])
     second = encode_write([(b"a", None), (b"b", b"2")])
-    assert merge_shared_operations([first, b"", second]) == [(b"a", None), (b"ns/x/core/drill", b"1"), (b"b", b"2")]
+    assert merge_replicated_operations([first, b"", second]) == [(b"a", None), (b"ns/x/core/drill", b"1"), (b"b", b"2")]

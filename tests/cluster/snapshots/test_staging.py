@@ -186,7 +186,7 @@ def test_corrupt_restore_intent_prevents_startup(tmp_path: Path) -> None:
     directory.unlock()
 
 
-def test_unfinished_drafts_are_deleted_on_restart(tmp_path: Path) -> None:
+def test_partially_staged_snapshots_are_deleted_on_restart(tmp_path: Path) -> None:
     node = Node(tmp_path)
     stage(node)
     StageDraft(node.stages.directory, staging.UNPACKED_DRAFT).store.close()
@@ -291,7 +291,7 @@ async def test_receiver_closed_early_leaves_no_files(tmp_path: Path) -> None:
     assert not any(node.stages.directory.iterdir())
 
 
-def test_late_checkpoint_does_not_delete_a_newer_one(tmp_path: Path) -> None:
+def test_creating_a_checkpoint_keeps_one_with_a_higher_index(tmp_path: Path) -> None:
     node = Node(tmp_path)
     snapshot = node.backend.snapshot()
     (tmp_path / "checkpoint-00000000000000000011").mkdir()
@@ -303,7 +303,9 @@ def test_late_checkpoint_does_not_delete_a_newer_one(tmp_path: Path) -> None:
 
 
 @pytest.mark.integration
-def test_draft_is_rejected_when_a_write_hits_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_staging_a_snapshot_fails_when_a_write_hits_a_full_disk(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The free space check cannot detect a quota."""
     monkeypatch.setattr(staging, "FREE_BYTES_MIN", 0)
     draft = StageDraft(tmp_path, staging.UNPACKED_DRAFT)

@@ -82,7 +82,7 @@ async def test_stall_that_holds_the_interpreter_lock_is_reported(pair):
 
 
 @pytest.mark.parametrize("reason", ["no role", "silent sender", "silent receiver"])
-async def test_no_stall_notice_arrives_from_a_node_without_a_raft_role_or_during_a_silence_drill(pair, reason):
+async def test_no_stall_notice_arrives_if_the_sender_has_no_raft_role_or_either_node_is_isolated(pair, reason):
     sender, receiver = pair
     if reason == "no role":
         sender.term_for_stall_notices = 0

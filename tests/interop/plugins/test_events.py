@@ -50,7 +50,7 @@ def test_vault_cli_receives_filtered_events_of_a_descendant_namespace(server, tm
 
 @pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["json", "protobuf"])
-def test_go_client_receives_its_secrets_until_its_token_is_revoked(server, tmp_path, encoding):
+def test_go_client_receives_events_of_permitted_secrets_until_its_token_is_revoked(server, tmp_path, encoding):
     token = server.write("team/auth/token/create", policies=["events"]).body["auth"]["client_token"]
     command = [build_plugin("subscriber"), encoding, server.node.address.removeprefix("http://")]
     with running_client(command, token, tmp_path, VAULT_NAMESPACE="team") as client:

@@ -34,6 +34,6 @@ def flags_on_hold(source):
     return source.observe_on_hold(read_hold_flags)
 
 
-def test_status_shows_the_hold_after_a_restart_until_the_activation(server, flags_on_hold):
+def test_status_reports_the_takeover_hold_across_a_restart_until_the_cluster_is_activated(server, flags_on_hold):
     assert flags_on_hold.result() == [None if server.is_reference else True] * 2
     assert read_hold_flags(server) == [None, None]

@@ -21,7 +21,7 @@ async def node():
         yield node
 
 
-async def test_one_anchor_per_day_is_retained(node, monkeypatch):
+async def test_one_hash_chain_anchor_per_day_is_retained(node, monkeypatch):
     monkeypatch.setattr(anchors, "DAILY_ANCHORS_MAX", 3)
     store = node.core.audit_manager.anchors
     for number in range(1, 11):
@@ -32,7 +32,7 @@ async def test_one_anchor_per_day_is_retained(node, monkeypatch):
     assert store.list_chains()[CHAIN].number == 10
 
 
-async def test_node_that_lost_records_cannot_roll_back_its_anchor(node, capsys):
+async def test_node_that_lost_audit_records_cannot_roll_back_its_hash_chain_anchor(node, capsys):
     store = node.core.audit_manager.anchors
     await store.store_links("n", [build_link(9)])
     for link in (build_link(8), build_link(9, "1")):

@@ -33,7 +33,7 @@ def split_lines(data):
     return data.splitlines(keepends=True)
 
 
-def test_intact_log_has_no_faults():
+def test_intact_log_passes_verification():
     report = chain.verify_lines(LOG, lambda _: ANCHORS, PREFIX)
     assert not report.faults
     assert report.records == 12
@@ -87,7 +87,7 @@ def test_rewritten_log_tail_is_detected_by_the_hashes_stored_in_the_cluster(at):
     )
 
 
-def test_log_without_anchors_or_records_fails_verification():
+def test_verification_fails_for_an_empty_log_or_without_hashes_stored_in_the_cluster():
     assert "no anchor for chain" in find_faults(LOG, {})[0].description
     assert "no record" in find_faults([])[0].description
 
@@ -103,7 +103,7 @@ def test_verification_stops_after_the_maximum_number_of_errors():
     assert len(find_faults([b"x\n"] * 10_000)) == chain.FAULTS_MAX
 
 
-def test_log_that_lacks_only_the_last_anchored_record_fails_verification():
+def test_log_that_lacks_only_the_last_record_whose_hash_the_cluster_stored_fails_verification():
     assert "record 12 of chain" in find_faults(LOG[:11])[0].description
 
 

@@ -111,12 +111,12 @@ async def test_active_node_without_the_audit_stanza_keeps_the_device_but_enforce
 
 async def test_declared_device_missing_after_a_restore_is_reported_and_enabled_again(node):
     await node.core.audit_manager.table.remove("main/")
-    assert node.core.health()["missing_audit_devices"] == 1
+    assert node.core.build_health_status()["missing_audit_devices"] == 1
     error = await node.expect_error("update", "sys/audit/main", type="file", options={"file_path": "discard"})
     assert error.messages[0] == "path already in use"
     node.core.on_state_replaced()
     await wait_until(lambda: "main/" in get_devices(node))
-    assert "missing_audit_devices" not in node.core.health()
+    assert "missing_audit_devices" not in node.core.build_health_status()
 
 
 async def test_renaming_a_stanza_to_a_path_in_use_keeps_the_old_device(node, rules):

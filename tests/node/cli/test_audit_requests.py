@@ -13,7 +13,7 @@ import pytest
         ((), {"VAULT_NAMESPACE": "team/"}, "team-secret"),
     ],
 )
-def test_only_the_entries_of_the_clients_namespace_are_evaluated(
+def test_policy_try_evaluates_only_audit_entries_of_the_clients_namespace(
     strongroom, vault, tmp_path, flags, environment, expected_path
 ):
     entries = [

@@ -136,7 +136,7 @@ def test_invalid_drill_arguments_send_no_request(strongroom, vault, words):
     assert vault.requests == []
 
 
-def test_silence_drill_is_not_measured_through_the_silenced_node(strongroom, vault):
+def test_unresponsive_leader_drill_sends_its_requests_through_a_standby(strongroom, vault):
     with running_fake(vault=FakeCluster()) as standby:
         vault.api_addresses = {"n0": vault.address, "n1": standby.address}
         assert f"through {standby.address}\n" in strongroom("operator", "drill", "silence").out

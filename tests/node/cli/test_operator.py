@@ -279,7 +279,7 @@ def test_generate_root_decode_validates_its_arguments(strongroom) -> None:
     assert strongroom("operator", "generate-root", "-decode=-", "-otp=a", stdin=b"AA\n").out == "a\n"
 
 
-def test_members_prints_vaults_table(strongroom, vault: FakeVault) -> None:
+def test_members_prints_the_same_table_as_vault(strongroom, vault: FakeVault) -> None:
     node = {"hostname": "vm", "api_address": "http://a", "cluster_address": "https://a", "active_node": True}
     vault.add_response("GET", "sys/ha-status", {"nodes": [{**node, "version": "1.15.2", "last_echo": None}]})
     assert strongroom("operator", "members").out == (
@@ -289,14 +289,14 @@ def test_members_prints_vaults_table(strongroom, vault: FakeVault) -> None:
     )
 
 
-def test_members_lists_the_changes_of_leader(strongroom, vault: FakeVault) -> None:
+def test_members_lists_leader_changes(strongroom, vault: FakeVault) -> None:
     change = {"time": "2030-01-02T03:04:05.678Z", "node_id": "n1", "previous_node_id": "n0"}
     vault.add_response("GET", "sys/ha-status", {"nodes": [], "leader_changes": [change]})
     output = strongroom("operator", "members", "-leader-changes").out
     assert output.splitlines()[2].split() == ["2030-01-02T03:04:05Z", "n1", "n0"]
 
 
-def test_members_reports_a_server_that_does_not_record_changes_of_leader(strongroom, vault: FakeVault) -> None:
+def test_members_reports_a_server_that_does_not_record_leader_changes(strongroom, vault: FakeVault) -> None:
     vault.add_response("GET", "sys/ha-status", {"nodes": []})
     assert "does not record" in strongroom("operator", "members", "-leader-changes").err
 

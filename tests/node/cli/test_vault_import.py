@@ -313,7 +313,7 @@ async def test_a_secret_that_is_deleted_between_list_and_read_is_deleted_on_the_
     assert (code, json.loads(text)["counts"]["secrets"]["deleted"]) == (0, 1)
 
 
-async def test_mfa_is_reported_if_the_source_fails_to_list_it(strongroom, source):
+async def test_import_reports_login_mfa_if_listing_the_sources_login_enforcements_fails(strongroom, source):
     source.script("identity/mfa/login-enforcement", respond(404, b"no backend"))
     assert "login MFA" in (await strongroom())[1]
 

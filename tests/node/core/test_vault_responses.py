@@ -33,7 +33,11 @@ async def test_token_mount_accessor_has_the_auth_prefix(node):
 
 
 async def test_health_response_has_the_fields_of_recent_vault_versions(node):
-    assert {"enterprise": False, "echo_duration_ms": 0, "clock_skew_ms": 0}.items() < node.core.health().items()
+    assert {
+        "enterprise": False,
+        "echo_duration_ms": 0,
+        "clock_skew_ms": 0,
+    }.items() < node.core.build_health_status().items()
 
 
 async def test_seal_backend_status_reports_an_unreachable_seal_as_unhealthy(node, monkeypatch):

@@ -92,7 +92,7 @@ async def test_intent_cannot_become_a_lease_once_its_revocation_has_started(harn
     assert harness.revoked == [intent.lease_id]
 
 
-async def test_intent_with_a_pending_creation_is_revoked_a_second_time(harness, owner):
+async def test_intent_is_revoked_twice_if_the_creation_of_its_secret_may_complete_late(harness, owner):
     intent = harness.prepare_intent(owner, pending_creation=PendingCreation(second_revocation_seconds=600.0))
     await intent.begin()
     harness.clock.advance(61)
@@ -106,7 +106,7 @@ async def test_intent_with_a_pending_creation_is_revoked_a_second_time(harness, 
     assert harness.leases.get_stored(intent.lease_id) is None
 
 
-async def test_dropped_intent_leaves_no_records(harness, owner):
+async def test_discarded_write_ahead_intent_leaves_no_records(harness, owner):
     before = harness.records()
     intent = harness.prepare_intent(owner)
     await intent.drop()
@@ -173,7 +173,7 @@ async def test_intent_check_fails_once_revocation_has_claimed_the_intent(harness
         await intent.check()
 
 
-async def test_drop_does_not_delete_an_intent_that_revocation_has_claimed(harness, owner):
+async def test_intent_cannot_be_discarded_once_it_is_claimed_for_revocation(harness, owner):
     intent = harness.prepare_intent(owner)
     await intent.begin()
     await harness.leases.revoker.claim_intents([harness.leases.get_stored(intent.lease_id)])

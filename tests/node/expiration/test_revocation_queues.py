@@ -98,7 +98,7 @@ async def test_hanging_revocation_does_not_block_other_revocations_on_the_same_e
     assert harness.leases.get(stuck).attempts == 1
 
 
-async def test_due_leases_beyond_the_queue_limit_are_held_in_storage(harness, owner, monkeypatch):
+async def test_revocations_beyond_the_queue_limit_are_postponed_in_storage(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "QUEUED_MAX", 8)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     monkeypatch.setattr(queues_module, "CAPACITY_WAIT_SECONDS", 0.01)
@@ -120,12 +120,12 @@ async def test_due_leases_beyond_the_queue_limit_are_held_in_storage(harness, ow
     assert harness.index.view.walk("held") == []
 
 
-async def test_expired_leases_are_not_marked_as_held_while_revocations_are_fast(harness, owner, monkeypatch):
+async def test_no_revocation_is_postponed_while_revocations_are_fast(harness, owner, monkeypatch):
     monkeypatch.setattr(schedule, "QUEUED_MAX", 8)
     monkeypatch.setattr(schedule, "BATCH_SIZE_MAX", 4)
     leases = [(await harness.lease(owner, ttl=10)).secret.lease_id for _ in range(50)]
     held = []
-    monkeypatch.setattr(harness.leases.revoker, "mark_held", held.append)
+    monkeypatch.setattr(harness.leases.revoker, "mark_postponed", held.append)
     harness.clock.advance(11)
     await revoke_all_due(harness.worker)
     assert sorted(harness.revoked) == sorted(leases)

@@ -3,11 +3,11 @@ import itertools
 
 import pytest
 
-from strongroom_node.lease_index.time_slices import SLICE_INTERVAL_SECONDS, CommitPipeline, SliceRateLimiter
+from strongroom_node.lease_index.time_slices import SLICE_INTERVAL_SECONDS, CommitPipeline, TimeSliceRateLimiter
 
 
 async def test_shared_pacer_enforces_its_interval_across_concurrent_tasks(monkeypatch):
-    pacer, starts = SliceRateLimiter(), []
+    pacer, starts = TimeSliceRateLimiter(), []
     loop, sleep = asyncio.get_running_loop(), asyncio.sleep
     now = 100.0
 
@@ -40,7 +40,7 @@ async def test_commit_pipeline_sleeps_only_after_a_transaction_with_writes(harne
 
     monkeypatch.setattr(asyncio, "sleep", record_sleep)
     monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: 100.0)
-    commits = CommitPipeline(harness.index.pacer)
+    commits = CommitPipeline(harness.index.rate_limiter)
     for number in range(3):
         await commits.wait_for_slot()
         with harness.index.view.transaction() as tx:

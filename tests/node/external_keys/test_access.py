@@ -11,7 +11,7 @@ from support.harness.hold import start_hold
 from support.harness.namespaces import create_namespaces
 
 from strongroom_node.external_keys import backend
-from strongroom_node.runtime.gauges import collect_cheap_readings
+from strongroom_node.runtime.gauges import collect_readings_without_scan
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, Unavailable, UpstreamFailed
 from strongroom_node.sdk.external_keys import ExternalKeyReplaced, SignatureScheme
 from strongroom_node.system.external_keys import probe_configs
@@ -146,7 +146,9 @@ async def test_probe_reports_an_outage_and_the_recovery_without_client_requests(
         await probe_configs(engine)
         [connection] = (await node.request("read", "sys/connections")).data["connections"]
         assert (connection["connection"], connection["state"]) == ("external-keys/hsm", state)
-        [reading] = [reading for reading in collect_cheap_readings(node.core) if reading.name == "connections.up"]
+        [reading] = [
+            reading for reading in collect_readings_without_scan(node.core) if reading.name == "connections.up"
+        ]
         assert reading.value == (not is_down)
 
 

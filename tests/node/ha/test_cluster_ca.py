@@ -35,7 +35,7 @@ async def test_first_ca_is_created_once(store) -> None:
     await ca_store.maintain([NODE])
     index = ca_store.index
     assert index
-    await ca_store.maintain([ca_store.add_trust_report(NODE)])
+    await ca_store.maintain([ca_store.add_ca_fingerprints(NODE)])
     assert ca_store.index == index
     credentials = ca_store.issue_credentials("n1")
     names = x509.load_pem_x509_certificate(credentials.certificate).extensions.get_extension_for_class(
@@ -49,13 +49,13 @@ async def test_ca_rotation_advances_only_when_all_members_trust_the_new_ca(store
     clock = [1_700_000_000.0]
     ca_store = ClusterCAStore(store.barrier, lambda: clock[0])
     await ca_store.maintain([NODE])
-    first, before = ca_store.issue_credentials("n1"), ca_store.add_trust_report(NODE)
+    first, before = ca_store.issue_credentials("n1"), ca_store.add_ca_fingerprints(NODE)
     clock[0] += ROTATION_INTERVAL_SECONDS
     await ca_store.maintain([before, before])
     during = ca_store.issue_credentials("n1")
     assert during.trusted_cas.count(b"BEGIN CERTIFICATE") == 2
     assert during.trusted_cas.startswith(first.trusted_cas)  # the old CA still signs
-    trusting = ca_store.add_trust_report(NODE)
+    trusting = ca_store.add_ca_fingerprints(NODE)
     clock[0] += 30 * DAY  # one of two members is down and trusts only the old CA
     await ca_store.maintain([trusting, before])
     assert ca_store.issue_credentials("n1").trusted_cas.startswith(first.trusted_cas)
@@ -63,9 +63,9 @@ async def test_ca_rotation_advances_only_when_all_members_trust_the_new_ca(store
     after = ca_store.issue_credentials("n1")
     assert not after.trusted_cas.startswith(first.trusted_cas)
     assert first.trusted_cas in after.trusted_cas
-    await ca_store.maintain([ca_store.add_trust_report(NODE), trusting])
+    await ca_store.maintain([ca_store.add_ca_fingerprints(NODE), trusting])
     assert len(ca_store.all) == 2
-    await ca_store.maintain([ca_store.add_trust_report(NODE)] * 2)
+    await ca_store.maintain([ca_store.add_ca_fingerprints(NODE)] * 2)
     assert first.trusted_cas not in ca_store.issue_credentials("n1").trusted_cas
 
 
@@ -75,7 +75,7 @@ async def test_rekey_rotates_the_ca_regardless_of_its_age(store) -> None:
     stolen = ca_store.all[0]
     await store.barrier.keyring.rekey(b"k" * 32, None, ca_store.build_rotated_record())
     for _ in range(2):
-        await ca_store.maintain([ca_store.add_trust_report(NODE)])
+        await ca_store.maintain([ca_store.add_ca_fingerprints(NODE)])
     assert stolen not in ca_store.all
     assert len(ca_store.all) == 1
     assert ca_store.all[0].is_signing
@@ -96,7 +96,7 @@ async def test_current_cluster_cas_are_available_after_an_unclean_restart(tmp_pa
     await ca_store.maintain([NODE])
     await ca_store.start_rotation()
     while len(ca_store.all) > 1 or not ca_store.all[0].is_signing:
-        await ca_store.maintain([ca_store.add_trust_report(NODE)])
+        await ca_store.maintain([ca_store.add_ca_fingerprints(NODE)])
     current_cas = ca_store.all
     await store.close()
     shutil.rmtree(tmp_path / "store")

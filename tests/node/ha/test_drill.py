@@ -72,7 +72,7 @@ async def cluster(monkeypatch):
 
 
 @pytest.mark.integration
-async def test_silence_drill_completes_after_its_duration_and_its_mount_expires(cluster):
+async def test_partition_drill_completes_after_its_duration_and_its_mount_expires(cluster):
     await cluster.start("silence", 1)
     assert (await cluster.wait_for_outcome()).state == "completed"
     assert cluster.events == ["isolated", "connected"]
@@ -84,7 +84,7 @@ async def test_silence_drill_completes_after_its_duration_and_its_mount_expires(
     assert await cluster.drills.find_blocker() == ""
 
 
-async def test_silence_drill_stops_when_a_standby_fails(cluster):
+async def test_partition_drill_stops_when_a_standby_fails(cluster):
     await cluster.start("silence", 3000)
     await wait_until(lambda: cluster.events)
     cluster.reachable.remove("n2")
@@ -92,7 +92,7 @@ async def test_silence_drill_stops_when_a_standby_fails(cluster):
     assert cluster.events == ["isolated", "connected"]
 
 
-async def test_stopping_the_drill_service_aborts_a_silence_drill(cluster):
+async def test_stopping_the_drill_service_aborts_a_partition_drill(cluster):
     await cluster.start("silence", 3000)
     await wait_until(lambda: cluster.events)
     await cluster.drills.stop()

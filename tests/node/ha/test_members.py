@@ -16,7 +16,7 @@ from strongroom_node.ha.members import Membership
 from strongroom_node.ha.node_records import NodeRecord, NodeRecordStore
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.errors import NotActive
-from strongroom_storage.seal.shares import SharePlan
+from strongroom_storage.seal.shares import ShareConfig
 
 ROOT_KEY = bytes(range(32))
 NEW_NODE = JoinCandidate("new", "new:8201")
@@ -56,7 +56,7 @@ class ActiveNode:
         self.node_records = NodeRecordStore(barrier, self.now)
         self.membership = Membership("a", self.log, self.node_records)
         self.ca_store = ClusterCAStore(barrier, self.now)
-        seal = SimpleNamespace(build_join_record=lambda: ("shamir", SharePlan(1, 1), b""))
+        seal = SimpleNamespace(build_join_seal_info=lambda: ("shamir", ShareConfig(1, 1), b""))
         self.admission = JoinAdmission(
             barrier, self.log, self.membership, self.ca_store, self.node_records, seal, self.now
         )
@@ -138,7 +138,7 @@ async def test_join_is_rejected_if_its_address_is_taken_concurrently(active):
 
 
 async def test_no_node_joins_or_changes_its_voter_status_during_a_restore(active):
-    active.membership.is_frozen = True
+    active.membership.is_restore_in_progress = True
     with pytest.raises(Unavailable, match="being restored"):
         await active.join(NEW_NODE)
     for change in (active.membership.promote, active.membership.demote):

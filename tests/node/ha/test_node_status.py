@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from strongroom_node.ha.node_records import NodeRecord, decode_echo
-from strongroom_node.ha.node_status import STALE_SECONDS, NodeStatus, StatusTracker, encode_echo
+from strongroom_node.ha.node_status import STATUS_AGE_SECONDS_MAX, NodeStatus, StatusTracker, encode_echo
 
 RECORD = NodeRecord(hostname="b")
 
@@ -18,10 +18,10 @@ class ActiveNode:
 
     def advance(self, seconds, entries):
         self.time, self.index = self.time + seconds, self.index + entries
-        self.tracker.sample_index()
+        self.tracker.sample_applied_index()
 
 
-def test_echo_with_a_status_still_decodes_as_a_node_record():
+def test_echo_heartbeat_with_a_status_still_decodes_as_a_node_record():
     assert decode_echo(encode_echo(RECORD, NodeStatus(applied_index=1))) == RECORD
 
 
@@ -46,12 +46,12 @@ def test_writes_since_the_last_standby_report_count_as_lag_only_once_that_report
         "lag_entries": 0,
         "lag_seconds": 0,
     }
-    node.advance(STALE_SECONDS, 1)
+    node.advance(STATUS_AGE_SECONDS_MAX, 1)
     assert node.tracker.describe("b") == {
         "disk_status": None,
         "disk_free_bytes": None,
         "lag_entries": 8,
-        "lag_seconds": STALE_SECONDS,
+        "lag_seconds": STATUS_AGE_SECONDS_MAX,
     }
 
 

@@ -185,7 +185,7 @@ def test_unencodable_or_oversized_request_is_rejected(monkeypatch) -> None:
         decode_request(bytes(201))
 
 
-def test_ceremony_requests_are_converted_to_the_first_releases_format():
+def test_key_ceremony_requests_are_converted_to_the_wire_format_of_the_first_release():
     rekey_request = Request(Operation.UPDATE, "sys/rekey/init", {"secret_shares": 1}, token="t")
     assert msgspec.msgpack.decode(convert_to_legacy_ceremony(encode_request(rekey_request))) == [
         "POST",

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
-from strongroom_node.ha.forwarder import KIND, TERM_FIELD
+from strongroom_node.ha.forwarder import KIND_FIELD, TERM_FIELD
 from strongroom_node.ha.wire import encode_request
 from strongroom_node.http.peers import PeerRequestHandler
 from strongroom_node.sdk.request import Operation, Request
@@ -29,7 +29,7 @@ class FakeCore:
             raise self.error
 
     async def receive(self, kind, payload=b"", term="0"):
-        message = SimpleNamespace(header={KIND: kind, TERM_FIELD: term}, payload=payload, peer="n1")
+        message = SimpleNamespace(header={KIND_FIELD: kind, TERM_FIELD: term}, payload=payload, peer="n1")
         return (await PeerRequestHandler(self)(message)).header["status"]
 
 
@@ -55,7 +55,7 @@ async def test_forwarded_request_runs_only_with_a_valid_term_and_id(term, id_len
     assert [request.lead for request in core.requests] == terms
 
 
-async def test_unknown_commit_outcome_is_left_to_the_forwarding_standby_only_if_it_sent_a_trace_marker():
+async def test_unknown_commit_outcome_is_propagated_to_the_standby_only_if_it_forwarded_a_term():
     core = FakeCore(error=CommitUnknown("lost"))
     payload = encode_request(Request(Operation.UPDATE, "x", id="r"))
     assert int(await core.receive("request", payload)) >= 500

@@ -25,7 +25,7 @@ async def group(identity):
     return group
 
 
-async def test_group_size_ignores_duplicate_changes_and_needs_no_scan(identity, group, monkeypatch):
+async def test_group_size_ignores_repeated_adds_and_removes_and_needs_no_scan(identity, group, monkeypatch):
     add, remove = groups.add_member, groups.remove_member
     await change(identity, group.id, (add, ANN), (add, BOB), (add, ANN), (remove, EVE))
     await change(identity, group.id, (add, EVE), (remove, BOB), (remove, BOB))

@@ -417,7 +417,7 @@ async def test_changed_group_policies_apply_to_a_cached_member_immediately(ident
     assert identity.get_policies(entity_id) == ("new",)
 
 
-async def test_cached_guest_entity_loses_policies_when_removed_from_a_group_or_disabled(identity):
+async def test_cached_entity_from_an_ancestor_namespace_loses_policies_when_removed_from_a_group_or_disabled(identity):
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     group_id = await create_group(identity, "g", "p", members=[entity_id])
     guest = identity.resolve(entity_id)

@@ -31,7 +31,7 @@ def allow(path, *capabilities):
     return f'path "{path}" {{ capabilities = {list(capabilities)} }}'.replace("'", '"')
 
 
-async def test_same_rules_apply_to_all_keys_under_a_prefix_only_if_they_do_in_every_namespace_acl(build_acl):
+async def test_has_same_rules_for_children_is_true_only_if_it_is_true_in_every_namespace_acl(build_acl):
     acl = await build_acl(allow("a/kv/home/x", "deny"), allow("kv/group/x", "deny"))
     assert [acl.has_same_rules_for_children(f"kv/{name}/") for name in ("home", "group", "other")] == [
         False,

@@ -130,7 +130,7 @@ async def test_batch_token_of_a_namespace_is_invalid_everywhere_once_the_deletio
     assert (await node.request("read", "sys/internal/ui/namespaces")).data["keys"] == ["a/", "a/c/"]
 
 
-async def test_deletion_unlinks_the_shadow_tokens_from_their_source_namespaces(node):
+async def test_deletion_removes_child_token_links_to_the_namespace_from_its_ancestors(node):
     await node.request("update", "b/cubbyhole/note", text="x")
     assert [key for key in list_keys(node, "token/parent") if key.endswith(node.ids["b"])]
     await node.request("delete", "sys/namespaces/b")

@@ -112,7 +112,7 @@ async def test_group_of_a_tenant_gives_a_member_from_root_no_root_namespace_priv
     await node.request("update", "a/sys/namespaces/api-lock/unlock", operator)
 
 
-async def test_lock_set_by_a_guest_is_attributed_to_the_namespace_whose_policy_allows_it(node):
+async def test_api_lock_set_with_a_token_from_an_ancestor_is_attributed_to_the_namespace_whose_policy_allows_it(node):
     ann, admin = await log_in(node), await create_token(node, "a/")
     await write_group(node, "a/", "admins", EVERYTHING, member_entity_ids=[ann.entity_id])
     await node.request("update", "a/sys/namespaces/api-lock/lock/c", ann.client_token)
@@ -130,7 +130,7 @@ async def test_sudo_counts_only_in_a_namespace_whose_policies_also_allow_the_req
     assert isinstance(error, PermissionDenied)
 
 
-async def test_groups_of_descendants_apply_to_a_guest_whose_policies_are_slow_to_compile(node):
+async def test_groups_of_descendants_apply_to_a_token_from_an_ancestor_whose_policies_are_slow_to_compile(node):
     ann = await log_in(node)
     member = {"member_entity_ids": [ann.entity_id]}
     padding = "".join(f'path "other/{number}" {{ capabilities = ["read"] }}' for number in range(600))

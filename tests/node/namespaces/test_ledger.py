@@ -168,7 +168,7 @@ async def test_plugin_path_is_exempt_from_max_bytes_based_on_its_frees_storage_f
             await node.request("update", f"a/plugin/{pattern}")
 
 
-async def test_no_store_revocations_exceed_the_storage_quota_only_by_a_fixed_margin(node, monkeypatch):
+async def test_revoking_no_store_certificates_exceeds_the_storage_quota_only_by_a_fixed_margin(node, monkeypatch):
     monkeypatch.setattr(ledger, "REVOCATION_OVER_QUOTA_BYTES_MAX", 2000)
     await node.request("update", "a/c/sys/mounts/pki", type="pki")
     await node.request("update", "a/c/pki/root/generate/internal", common_name="CA", key_type="ec", ttl="10h")

@@ -65,7 +65,7 @@ async def test_revoke_orphan_does_not_revoke_child_tokens_in_descendant_namespac
     assert not node.accounts.existing
 
 
-async def test_tidy_keeps_cross_namespace_token_links_and_shadow_tokens(node):
+async def test_tidy_keeps_the_link_from_a_token_to_its_leases_in_a_descendant_namespace(node):
     owner = await create_token(node, "")
     await node.request("read", "a/accounts/creds", owner)
     assert await node.core.components.tokens.tidy() == 0
@@ -89,7 +89,7 @@ async def test_a_token_has_one_cubbyhole_in_each_namespace(node):
 async def test_rotating_the_root_namespace_batch_key_invalidates_batch_tokens_of_descendants(node):
     token = await create_token(node, "a/c/", type="batch")
     with node.core.store.barrier.root_view.transaction() as tx:
-        for key, value in node.core.components.tokens.build_rotation_records().items():
+        for key, value in node.core.components.tokens.build_rekey_records().items():
             if value is None:
                 tx.delete(key)
             else:

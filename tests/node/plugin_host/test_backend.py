@@ -14,7 +14,7 @@ from support.harness.polling import wait_until
 
 from strongroom_node.plugin_host import instance, process, rpc
 from strongroom_node.plugin_host.backend import paths
-from strongroom_node.plugin_host.backend.declaration import declare_backend
+from strongroom_node.plugin_host.backend.declaration import build_external_engine_type
 from strongroom_node.plugin_host.backend.messages import (
     NANOSECONDS_PER_SECOND,
     EntryMessage,
@@ -45,7 +45,9 @@ async def node(tmp_path):
         host = node.core.components.node.plugin_host
         for kind in ("secret", "auth"):
             binary = install_fake_plugin(tmp_path, kind=kind, env=("OWN=1",))
-            fake = declare_backend("fake", is_auth=kind == "auth", host=host, find_binary=lambda _, b=binary: b)
+            fake = build_external_engine_type(
+                "fake", is_auth=kind == "auth", host=host, find_binary=lambda _, b=binary: b
+            )
             node.core.namespaces.register(lambda _, fake=fake: fake)
         config = {"max_lease_ttl": "1h", "passthrough_request_headers": ["x-passed", "X-Vault-Token"]}
         await node.request("update", "sys/mounts/fake", type="fake", config=config)
@@ -239,7 +241,7 @@ async def test_plugin_cannot_write_to_storage_after_a_leadership_change_or_once_
     await node.request("read", "fake/describe")
     components = node.core.components
     engine = components.router.find("fake/").engine
-    put = engine._backend.callbacks.declare()["/pb.Storage/Put"][1]
+    put = engine._backend.callbacks.build_grpc_methods()["/pb.Storage/Put"][1]
     entry = EntryMessage(StorageEntry("a", b"{}"))
     await put(entry)
     for target, name, value in [
@@ -265,7 +267,9 @@ async def test_sealing_stops_a_plugin_with_a_call_in_flight(node, tmp_path):
     assert isinstance(await hanging, PluginFailed)
 
 
-async def test_secondary_site_and_cluster_in_the_takeover_hold_start_no_plugin(node, tmp_path, monkeypatch):
+async def test_no_plugin_starts_on_a_secondary_site_or_before_a_migrated_cluster_is_activated(
+    node, tmp_path, monkeypatch
+):
     engine = node.core.components.router.find("fake/").engine
     with monkeypatch.context() as patch:
         patch.setattr(node.core.store.barrier.fence, "prefixes", ())

@@ -3,7 +3,7 @@ import base64
 import pytest
 
 from strongroom_node.policy import capability as c
-from strongroom_node.policy.parse import PolicyInvalid, decode_text, parse_policy
+from strongroom_node.policy.parse import PolicyInvalid, decode_policy_text, parse_policy
 
 
 def get_parse_error(text):
@@ -125,9 +125,9 @@ def test_invalid_mfa_methods_value_is_parsed_with_a_warning():
 
 def test_policy_text_is_decoded_only_if_it_is_base64():
     text = 'path "secret/bas" { capabilities = ["read"] }'
-    assert decode_text(base64.b64encode(text.encode()).decode()) == text
-    assert decode_text(text) == text
-    assert decode_text("") == ""
+    assert decode_policy_text(base64.b64encode(text.encode()).decode()) == text
+    assert decode_policy_text(text) == text
+    assert decode_policy_text("") == ""
 
 
 def test_deeply_nested_or_oversized_policy_is_rejected():

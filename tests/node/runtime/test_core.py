@@ -17,7 +17,7 @@ async def test_active_time_is_set_before_the_active_duties_start_and_is_unchange
         on_became_active = node.cluster.on_became_active
 
         async def record_status_and_advance_clock():
-            statuses.append(node.core.leader())
+            statuses.append(node.core.build_leader_status())
             clock[0] += 100
             await on_became_active()
 
@@ -27,5 +27,5 @@ async def test_active_time_is_set_before_the_active_duties_start_and_is_unchange
             while not node.core.active_duties.is_running:
                 await asyncio.sleep(0.005)
 
-        for status in (statuses[0], node.core.leader()):
+        for status in (statuses[0], node.core.build_leader_status()):
             assert (status["is_self"], status["active_time"]) == (True, "2023-11-14T22:15:00Z")

@@ -5,7 +5,7 @@ from strongroom_cluster.store import open_store
 from strongroom_node.assembly import create_core
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.development import set_up_development
-from strongroom_node.runtime.gauges import LeaseExpiryHistogram, UsageCollector, collect_cheap_readings
+from strongroom_node.runtime.gauges import LeaseExpiryHistogram, UsageCollector, collect_readings_without_scan
 from strongroom_node.telemetry.metrics import Metrics, MetricsSettings
 from strongroom_storage.seal.errors import SealUnavailable
 
@@ -31,29 +31,29 @@ async def test_usage_gauges_count_tokens_leases_and_entities():
 
 async def test_inexpensive_gauges_report_the_state_without_a_scan():
     async with running_node() as node:
-        readings = index_by_name(collect_cheap_readings(node.core))
+        readings = index_by_name(collect_readings_without_scan(node.core))
         assert readings["core.unsealed", ()] == 1
         assert readings["core.mount_table.num_entries", (("local", "true"), ("type", "logical"))] == 1
         assert readings["core.mount_table.num_entries", (("local", "false"), ("type", "auth"))] == 1
         assert readings["raft_storage.stats.applied_index", ()] > 0
         assert readings["barrier.estimated_encryptions", (("term", "1"),)] > 0
         await node.core.seal_manager.seal()
-        sealed = index_by_name(collect_cheap_readings(node.core))
+        sealed = index_by_name(collect_readings_without_scan(node.core))
         assert sealed["core.unsealed", ()] == 0
         assert all("mount_table" not in name for name, _ in sealed)
 
 
 async def test_seal_unreachable_time_is_reported_only_with_auto_unseal():
     async with running_node() as node:
-        assert ("seal.unreachable.time", ()) not in index_by_name(collect_cheap_readings(node.core))
+        assert ("seal.unreachable.time", ()) not in index_by_name(collect_readings_without_scan(node.core))
     kms = FakeKMS()
     core = create_core(open_store(None), kms.seal(), CoreConfig(dev_root_token="root"))
     await core.start()
     await set_up_development(core.seal_manager, core.components)
-    assert index_by_name(collect_cheap_readings(core))["seal.unreachable.time", ()] == 0
+    assert index_by_name(collect_readings_without_scan(core))["seal.unreachable.time", ()] == 0
     kms.failure = SealUnavailable("gone")
     await core.seal_manager.health_monitor.check_health()
-    assert index_by_name(collect_cheap_readings(core))["seal.unreachable.time", ()] > 0
+    assert index_by_name(collect_readings_without_scan(core))["seal.unreachable.time", ()] > 0
     await core.stop()
 
 

@@ -201,7 +201,7 @@ async def enroll_in_totp(node):
     return method, Authenticator(key.data["url"], node.now)
 
 
-async def test_rule_with_mfa_methods_needs_a_passcode(node):
+async def test_policy_with_mfa_methods_requires_a_passcode(node):
     _, authenticator = await enroll_in_totp(node)
     await node.policy("ci", 'path "secret/*" { capabilities = ["read"]\n mfa_methods = ["phone"] }')
     for headers in (HEADERS, {**HEADERS, "X-Vault-MFA": "phone:000000"}):
@@ -210,7 +210,7 @@ async def test_rule_with_mfa_methods_needs_a_passcode(node):
     assert (await send(node, {**HEADERS, "X-Vault-MFA": f"phone:{authenticator.passcode()}"})).data["data"]
 
 
-async def test_rule_with_a_control_group_rejects_the_request(node):
+async def test_inline_auth_is_rejected_if_the_policy_has_a_control_group(node):
     group = 'control_group = { factor "ops" { identity { group_names = ["ops"]\n approvals = 1 } } }'
     await node.policy("ci", f'path "secret/*" {{ capabilities = ["read"]\n {group} }}')
     with pytest.raises(BadRequest, match="inline authentication"):

@@ -307,7 +307,7 @@ def test_read_schedule_accepts_its_deprecated_keyword():
         assert read_schedule(line="0 3 * * *", window_seconds=0, now=0) == Schedule("0 3 * * *")
 
 
-def test_passwords_keep_their_released_keywords_beside_the_properties():
+def test_passwords_constructor_still_accepts_the_keywords_of_earlier_releases():
     current = Account(username="a")
     inactive = Account(username="b")
     passwords = Passwords(given=current, other=inactive, next="new", refusals=2)
@@ -317,6 +317,6 @@ def test_passwords_keep_their_released_keywords_beside_the_properties():
     assert initial.with_pending_password("new", rejection_count=2) == passwords
 
 
-def test_response_keeps_its_released_keywords_beside_the_constructor_functions():
+def test_response_constructor_still_accepts_the_flat_and_missing_keywords():
     assert build_top_level_response({"a": 1}) == Response(data={"a": 1}, flat=True)
     assert build_not_found_response(warnings=["gone"]) == Response(warnings=["gone"], missing=True)

@@ -12,7 +12,7 @@ from support.harness.namespaces import Accounts
 from support.harness.raft_node import RaftNode
 from support.servers.server import free_port
 
-from strongroom_cluster.shipping.local_keys import is_shared_key
+from strongroom_cluster.shipping.local_keys import is_replicated_key
 from strongroom_node.cli.commands.generate_root import decode_token
 from strongroom_node.sites import announcer, receiver, sender
 from strongroom_node.sites.link_client import LinkClient, LinkFailed
@@ -112,7 +112,7 @@ class Site:
     def read_records(self, *, is_shared=True):
         """Return the ciphertext of the shared or the local records."""
         records = self.store.backend.scan_records(b"\x01")(1 << 20)
-        return {key: record[FLAGS_OFFSET:] for key, record in records if is_shared_key(key) == is_shared}
+        return {key: record[FLAGS_OFFSET:] for key, record in records if is_replicated_key(key) == is_shared}
 
 
 class Pair:

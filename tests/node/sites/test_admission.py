@@ -40,7 +40,7 @@ async def test_without_serve_reads_a_secondary_serves_only_site_local_paths(pair
     for operation, path in (("read", "kv/config"), ("update", "kv/data/a"), ("read", "sys/generate-root/attempt")):
         assert str(await pair.west.expect_error(operation, path)) == "path disabled in replication DR secondary mode"
     assert (await pair.west.read("sys/ha-status"))["nodes"]
-    assert pair.west.core.health()["replication_dr_mode"] == "secondary"
+    assert pair.west.core.build_health_status()["replication_dr_mode"] == "secondary"
 
 
 async def test_secondary_serves_reads_and_transit_operations_and_redirects_writes(pair):
@@ -234,7 +234,7 @@ CHANGES_THE_NODE = (
 )
 
 
-async def test_only_the_primary_runs_the_duties_that_act_on_external_systems(pair):
+async def test_only_the_primary_runs_the_background_tasks_that_act_on_external_systems(pair):
     await pair.link()
     duties = ("expiration", "namespaces", "periodic", "maintenance", "usage")
     for primary, secondary in ((pair.east, pair.west), (pair.west, pair.east)):

@@ -28,7 +28,7 @@ async def test_secondary_writes_its_own_audit_file_and_applies_its_own_stanza_on
     log = west.folder / "main.log"
     await pair.until(lambda: log.exists() and '"kv/config"' in log.read_text())
     assert '"kv/config"' not in (east.folder / "main.log").read_text()
-    assert west.core.health()["missing_audit_devices"] == 1
+    assert west.core.build_health_status()["missing_audit_devices"] == 1
 
     await east.dr("primary/demote")
     await west.dr("secondary/promote", force=True)

@@ -76,11 +76,11 @@ def build_site_status(*timelines, phase=Phase.RUNNING):
     return SiteStatus("west", phase, timelines, (), 3)
 
 
-def create_gate(site, rule=OnSecondary.DEFAULT, *, knows_later_timeline=False):
+def create_gate(site, rule=OnSecondary.DEFAULT, *, has_found_newer_primary=False):
     declaration = SimpleNamespace(on_secondary=rule, on_secondary_write=None)
     router = SimpleNamespace(find_built_in_declaration=lambda _path, _operation: declaration)
     site.namespaces = SimpleNamespace(root=SimpleNamespace(components=SimpleNamespace(router=router)))
-    return CoreSiteGate(site, SimpleNamespace(knows_later_timeline=knows_later_timeline), None)
+    return CoreSiteGate(site, SimpleNamespace(has_found_newer_primary=has_found_newer_primary), None)
 
 
 @pytest.mark.parametrize("phase", Phase)
@@ -111,7 +111,7 @@ async def test_former_primary_becomes_a_secondary_without_a_full_copy_only_after
 
 
 @pytest.mark.parametrize("link", [None, replace(LINK, peer_keys=b"successor")], ids=["revoked", "ID reused"])
-async def test_message_in_flight_of_a_revoked_secondary_cannot_fence_the_primary(link):
+async def test_in_flight_message_from_a_revoked_secondary_cannot_fence_the_primary(link):
     site = create_site(Phase.RUNNING, link)
     before = site.store.state
     await apply_peer_status(site, LINK, build_site_status(FIRST, SECOND))
@@ -167,13 +167,13 @@ def test_secondary_serves_reads_only_while_replicating_and_within_max_staleness(
 
 
 @pytest.mark.parametrize("is_starting", [False, True])
-@pytest.mark.parametrize("knows_later_timeline", [False, True])
+@pytest.mark.parametrize("has_found_newer_primary", [False, True])
 def test_primary_restricts_requests_during_startup_or_once_it_learns_of_a_later_timeline(
-    is_starting, knows_later_timeline
+    is_starting, has_found_newer_primary
 ):
-    gate = create_gate(create_site(Phase.RUNNING), knows_later_timeline=knows_later_timeline)
+    gate = create_gate(create_site(Phase.RUNNING), has_found_newer_primary=has_found_newer_primary)
     gate.set_starting(is_starting=is_starting)
-    assert gate.is_restricted == (is_starting or knows_later_timeline)
+    assert gate.is_restricted == (is_starting or has_found_newer_primary)
 
 
 async def test_former_primary_serves_no_reads_of_its_own_records_during_its_full_copy():

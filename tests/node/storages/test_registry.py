@@ -64,8 +64,8 @@ async def test_custom_storage_needs_only_a_module_and_a_registry_line(tmp_path, 
         await node.start()
         init_result = await node.core.seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))
         await node.core.seal_manager.unseal(UnsealBody(key=init_result["keys"][0]))
-        assert node.core.health()["standby"] is False
-        assert node.core.leader()["ha_enabled"] is False
+        assert node.core.build_health_status()["standby"] is False
+        assert node.core.build_leader_status()["ha_enabled"] is False
     finally:
         await node.stop()
         log.close()

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sync import network
-from strongroom_node.sync.copies import KEYS_MAX, normalize_name, plan_copies
+from strongroom_node.sync.copies import KEYS_MAX, normalize_name, plan_remote_secrets
 from strongroom_node.sync.destination_types import DESTINATION_TYPES
 from strongroom_node.sync.records import Association, Destination
 
@@ -22,7 +22,7 @@ def plan(body, template="{{ .SecretKey }}", granularity="secret-key"):
     association = Association(
         accessor="kv_1", path="a/b", mount_path="x/kv/", template=template, granularity=granularity
     )
-    copies = plan_copies(Destination(type="aws-sm", name="main"), association, Namespace("Id1", "n/m/"), body)
+    copies = plan_remote_secrets(Destination(type="aws-sm", name="main"), association, Namespace("Id1", "n/m/"), body)
     return {name: copy.value for name, copy in copies.items()}
 
 

@@ -9,7 +9,7 @@ from support.fakes.example_engine import ENGINE
 from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
 
-from strongroom_node.runtime.gauges import UsageCollector, collect_cheap_readings
+from strongroom_node.runtime.gauges import UsageCollector, collect_readings_without_scan
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.errors import FrameInvalid
@@ -62,13 +62,13 @@ async def test_connection_state_is_reported_as_unused_before_the_first_call(node
         "requests_waiting": 0,
         "leases_waiting": 0,
     }
-    assert not select_gauges(collect_cheap_readings(node.core))
+    assert not select_gauges(collect_readings_without_scan(node.core))
 
 
 async def test_outage_is_reported_with_the_number_of_waiting_leases(node, server):
     await node.request("read", "accounts/creds/dev")
     assert (await read_connection(node))["state"] == "ok"
-    assert select_gauges(collect_cheap_readings(node.core)) == {"up": 1}
+    assert select_gauges(collect_readings_without_scan(node.core)) == {"up": 1}
     assert await collect_periodic_gauges(node) == {"held_leases": 0}
     await server.close()
     node.time += 10
@@ -77,7 +77,7 @@ async def test_outage_is_reported_with_the_number_of_waiting_leases(node, server
     assert (connection["state"], connection["leases_waiting"]) == ("away", 1)
     assert connection["since"] == "2023-11-14T22:13:30Z"
     assert connection["next_try"] == "2023-11-14T22:13:31Z"
-    assert select_gauges(collect_cheap_readings(node.core)) == {"up": 0}
+    assert select_gauges(collect_readings_without_scan(node.core)) == {"up": 0}
     assert await collect_periodic_gauges(node) == {"held_leases": 1}
     await node.expect_error("read", "accounts/creds/dev")
     await server.open()
@@ -91,7 +91,7 @@ async def test_rejected_credentials_are_distinguished_from_an_outage(node):
     assert isinstance(await node.expect_error("read", "accounts/creds/dev"), SystemRejected)
     connection = await read_connection(node)
     assert (connection["state"], connection["error"]) == ("refused", "wrong key")
-    assert select_gauges(collect_cheap_readings(node.core)) == {"up": 0}
+    assert select_gauges(collect_readings_without_scan(node.core)) == {"up": 0}
 
 
 async def test_connection_is_removed_with_its_mount(node):
@@ -120,5 +120,5 @@ async def test_unreadable_mount_does_not_hide_the_others(node, failing_hook, err
     await node.request("update", "sys/mounts/a/tune", description="reloaded")
     await node.request("read", "accounts/creds/dev")
     assert (await read_connection(node))["mount"] == "accounts/"
-    assert select_gauges(collect_cheap_readings(node.core)) == {"up": 1}
+    assert select_gauges(collect_readings_without_scan(node.core)) == {"up": 1}
     assert await collect_periodic_gauges(node) == {"held_leases": 0}

@@ -7,7 +7,7 @@ from support.takeover.storage import SourceStorage, taken_over
 
 from strongroom_cluster.store import open_store
 from strongroom_node.cli.commands.status import build_status_rows, merge_status
-from strongroom_node.runtime.gauges import collect_cheap_readings
+from strongroom_node.runtime.gauges import collect_readings_without_scan
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, RootNamespaceOnly
 from strongroom_storage.entry import VALUE_BYTES_MAX
 from strongroom_storage.errors import StoreCorrupt
@@ -55,8 +55,10 @@ async def test_status_metric_and_log_report_on_hold_until_the_takeover_is_activa
     def read_indicators():
         seal_status = node.core.seal_manager.get_seal_status()
         rows = dict(build_status_rows(merge_status(seal_status, {})))
-        (gauge,) = (reading.value for reading in collect_cheap_readings(node.core) if reading.name == "core.on_hold")
-        return seal_status.get("on_hold"), node.core.health().get("on_hold"), "On Hold" in rows, gauge
+        (gauge,) = (
+            reading.value for reading in collect_readings_without_scan(node.core) if reading.name == "core.on_hold"
+        )
+        return seal_status.get("on_hold"), node.core.build_health_status().get("on_hold"), "On Hold" in rows, gauge
 
     await node.core.components.hold.start({}, node.time)
     assert read_indicators() == (True, True, True, 1)

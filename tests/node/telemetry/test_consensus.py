@@ -102,5 +102,5 @@ async def test_metric_values_match_the_stores_statistics(node) -> None:
 async def test_standalone_node_registers_no_raft_metrics() -> None:
     metrics = Metrics()
     StandaloneBackend(None).register_metrics(metrics)
-    assert not metrics.watched
+    assert not metrics.component_series
     assert not metrics.collectors

@@ -33,7 +33,7 @@ def test_requests_are_counted_by_operation_and_mount():
     assert "process_resident_memory_bytes" in text
 
 
-def test_calls_of_a_seal_are_counted():
+def test_seal_encrypt_calls_and_errors_are_counted():
     metrics = Metrics()
     assert "vault_seal" not in scrape(metrics)
     metrics.record_seal_call("encrypt", 0.002, is_failed=False)

@@ -22,7 +22,7 @@ async def test_token_can_be_looked_up_but_is_never_stored_in_plaintext(harness):
     assert token.removeprefix("hvs.").encode() not in stored
 
 
-async def test_token_is_rejected_at_its_expiry_before_any_sweep(harness):
+async def test_token_is_rejected_at_its_expiry_while_it_is_still_stored(harness):
     token, entry = await harness.token(ttl=10)
     harness.clock.advance(9.999)
     assert harness.tokens.lookup(token) is not None

@@ -29,7 +29,7 @@ async def collect_reports(node, prefix, token, path):
     return reports
 
 
-async def test_a_tenant_sees_its_own_requests_and_no_name_of_another_namespace(node):
+async def test_usage_reports_of_a_namespace_show_its_requests_and_no_names_from_other_namespaces(node):
     own = await create_token(node, "a/", READ, "app", display_name="own")
     sibling = await create_token(node, "b/", READ, "app", display_name="marked")
     guest = await create_token(node, "", rule("a/kv/*", "read"), "app", display_name="marked")

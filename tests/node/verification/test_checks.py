@@ -156,7 +156,7 @@ def test_invalid_snapshot_fails_verification_with_its_reason(verify, sample, nam
 
 
 @pytest.mark.integration
-def test_orphaned_data_and_a_half_disabled_mount_are_not_faults(verify, sample):
+def test_snapshot_with_orphaned_data_or_a_tainted_mount_passes_verification(verify, sample):
     def disable_halfway(editor):
         editor.change_mount(f"{MARKER}/", tainted=True)
         editor.delete("/versions/")

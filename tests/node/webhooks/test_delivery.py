@@ -94,7 +94,7 @@ async def test_settings_change_cancels_the_retry_delay_but_a_new_event_does_not(
 async def test_retry_after_header_of_the_receiver_is_bounded(hook, header, seconds):
     hook.receiver.respond_with(respond(429, Retry_After=header))
     await hook.create()
-    core, notice = hook.node.core, store.create_notice("t", "m", 0)
+    core, notice = hook.node.core, store.create_synthetic_event("t", "m", 0)
     webhook = core.webhooks.store.get_webhook("chat")
     attempt = await sender.post_event(core.components.node, WebClient(is_pooled=False), webhook, notice)
     assert attempt.retry_after_seconds == seconds
@@ -240,5 +240,5 @@ async def test_deposed_leader_sends_nothing(hook, monkeypatch):
     node, webhook = hook.node.core.components.node, hook.node.core.webhooks.store.get_webhook("chat")
     monkeypatch.setattr(node, "require_active", reject)
     with pytest.raises(NotActive):
-        await sender.post_event(node, WebClient(is_pooled=False), webhook, store.create_notice("t", "m", 0))
+        await sender.post_event(node, WebClient(is_pooled=False), webhook, store.create_synthetic_event("t", "m", 0))
     assert hook.receiver.accepted == 0

@@ -62,7 +62,7 @@ def test_changes_are_applied_in_order(backend: Backend) -> None:
     assert list_keys(backend) == [b"k"]
 
 
-def test_epoch_changes_on_write_but_not_on_read(backend: Backend) -> None:
+def test_backend_epoch_counter_changes_on_write_but_not_on_read(backend: Backend) -> None:
     before = backend.epoch
     backend.apply([(b"k", b"1")])
     after_write = backend.epoch

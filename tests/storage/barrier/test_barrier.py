@@ -229,7 +229,7 @@ async def test_transactions_wait_for_the_last_write_that_was_in_flight_during_se
         vault.barrier.root_view.transaction()
 
 
-async def test_format_is_readable_only_if_the_cluster_and_every_registered_check_support_it(vault: Any) -> None:
+async def test_storage_format_is_readable_only_if_no_node_is_older_and_every_format_check_passes(vault: Any) -> None:
     vault.barrier.add_format_check(lambda number: number <= 3)
     vault.barrier.add_format_check(lambda number: number <= 2)
     assert [vault.barrier.is_format_readable(number) for number in (2, 3)] == [True, False]

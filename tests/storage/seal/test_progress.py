@@ -14,9 +14,9 @@ from strongroom_storage.seal.progress import (
     group_by_fingerprint,
     mask_token,
 )
-from strongroom_storage.seal.shares import SharePlan
+from strongroom_storage.seal.shares import ShareConfig
 
-REKEY_PARAMETERS = RekeyParameters(SharePlan(3, 2), requires_verification=True)
+REKEY_PARAMETERS = RekeyParameters(ShareConfig(3, 2), requires_verification=True)
 
 
 def test_unseal_attempt_keeps_its_first_nonce_and_completes_at_the_threshold():

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.seal import shamir
-from strongroom_storage.seal.errors import ShareInvalid, SharePlanInvalid
+from strongroom_storage.seal.errors import ShareConfigInvalid, ShareInvalid
 
 VECTORS = json.loads(Path(__file__, "../../../vectors/shamir.json").resolve().read_text())["cases"]
 
@@ -98,7 +98,7 @@ def test_split_terminates_with_a_constant_entropy_source():
     [(b"", 3, 2), (b"x", 256, 2), (b"x", 3, 1), (b"x", 3, 0), (b"x", 2, 3), (b"x", 1, 1), (b"x", -1, -1)],
 )
 def test_invalid_split_parameters_are_rejected(secret, shares, threshold):
-    with pytest.raises(SharePlanInvalid):
+    with pytest.raises(ShareConfigInvalid):
         shamir.split(secret, shares, threshold, random_bytes)
 
 

@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_storage.crypto.entropy import random_bytes
-from strongroom_storage.seal.errors import ShareInvalid, SharePlanInvalid
+from strongroom_storage.seal.errors import ShareConfigInvalid, ShareInvalid
 from strongroom_storage.seal.shares import (
-    SharePlan,
+    ShareConfig,
     check_share_length,
     check_share_length_bounds,
     combine_shares,
@@ -44,8 +44,8 @@ VECTORS = json.loads(Path(__file__, "../../../vectors/shamir.json").resolve().re
     ],
 )
 def test_invalid_share_count_or_threshold_is_rejected_with_vaults_message(shares, threshold, message):
-    with pytest.raises(SharePlanInvalid, match=f"^{message}$"):
-        SharePlan(shares, threshold).check()
+    with pytest.raises(ShareConfigInvalid, match=f"^{message}$"):
+        ShareConfig(shares, threshold).check()
 
 
 @pytest.mark.integration
@@ -53,14 +53,14 @@ def test_invalid_share_count_or_threshold_is_rejected_with_vaults_message(shares
 def test_threshold_must_not_exceed_the_share_count_and_may_be_one_only_for_a_single_share(shares, threshold):
     is_valid = threshold <= shares and (threshold > 1 or shares == 1)
     if is_valid:
-        SharePlan(shares, threshold).check()
+        ShareConfig(shares, threshold).check()
     else:
-        with pytest.raises(SharePlanInvalid):
-            SharePlan(shares, threshold).check()
+        with pytest.raises(ShareConfigInvalid):
+            ShareConfig(shares, threshold).check()
 
 
 def test_single_share_is_the_key_itself():
-    assert split_key(b"k" * 32, SharePlan(1, 1), random_bytes) == [b"k" * 32]
+    assert split_key(b"k" * 32, ShareConfig(1, 1), random_bytes) == [b"k" * 32]
     assert combine_shares([b"k" * 32], 1) == b"k" * 32
 
 

@@ -36,7 +36,7 @@ class FakeSettings:
 class FakeCore:
     """Records every request, and echoes it or responds with `respond`."""
 
-    leader = Core.leader
+    build_leader_status = Core.build_leader_status
     cluster = StandaloneBackend(None)
     active_since = 0.0
     replication = SimpleNamespace(store=SimpleNamespace(state=SiteState()))
@@ -62,7 +62,7 @@ class FakeCore:
             )
         return await self.respond(request)
 
-    def health(self):
+    def build_health_status(self):
         return self.state
 
     def list_in_flight(self):

@@ -67,7 +67,7 @@ class ClientSuite:
         with pytest.raises(ContentInvalid, match="reading a version requires"):
             await root.read(path, version=1)
 
-    async def test_a_stale_cas_is_rejected(self, root, name):
+    async def test_write_with_a_stale_check_and_set_version_is_rejected(self, root, name):
         await root.write(f"secret/{name}", {"x": "1"}, cas=0)
         with pytest.raises(RequestRejected, match="check-and-set"):
             await root.write(f"secret/{name}", {"x": "1"}, cas=0)

@@ -18,7 +18,7 @@ from support.harness.node import START, Node
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
 from strongroom_node.takeover.run import TakeoverOptions, take_over
-from strongroom_storage.seal.shares import SharePlan, split_key
+from strongroom_storage.seal.shares import ShareConfig, split_key
 
 
 def encode_varint(number):
@@ -89,7 +89,7 @@ class SourceStorage(Prefix):
     def __init__(self):
         super().__init__(self, "")
         self.term_key, self.root_key, self.unseal_key = (os.urandom(32) for _ in range(3))
-        self.shares = [share.hex() for share in split_key(self.unseal_key, SharePlan(3, 2), os.urandom)]
+        self.shares = [share.hex() for share in split_key(self.unseal_key, ShareConfig(3, 2), os.urandom)]
         self.tables, self.records = {}, {}
         self.use_seal("shamir", lambda plaintext: encode_protobuf({1: encrypt(self.unseal_key, plaintext)}))
 

@@ -81,7 +81,9 @@ def test_operator_switches_over_to_the_secondary_site_and_back_without_losing_a_
         user.page.context.close()
 
 
-def test_operator_links_a_site_promotes_it_after_a_disaster_and_links_the_old_primary(open_tab, tmp_path):
+def test_operator_adds_a_secondary_promotes_it_after_a_disaster_and_makes_the_old_primary_a_secondary(
+    open_tab, tmp_path
+):
     with running_ui_sites(tmp_path, 1) as sites:
         east, west = (User(open_tab(site.leader().address, bypass_csp=True), None) for site in (sites.east, sites.west))
         for user, site in ((east, sites.east), (west, sites.west)):

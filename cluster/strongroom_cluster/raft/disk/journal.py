@@ -3,6 +3,8 @@
 Appending never blocks. The driver collects the unwritten entries (`take_unwritten`), writes and syncs them, on a thread
 if the disk is slow (`write`), and reports completion (`mark_written`). Until then `durable_index` lags, and those
 entries must not be acknowledged. The camel-case methods are the interface that pysyncobj calls.
+
+A `LogEntry` is the tuple (data, index, term). The first byte of its data is the entry's kind.
 """
 
 from collections.abc import Iterator
@@ -98,10 +100,10 @@ class RaftJournal:
         self._term, self._vote = vote_store.load()
         self._entries: list[LogEntry] = []
         self._bytes = 0
-        self._member_entries: list[tuple[int, bytes]] = []
+        self._configuration_entries: list[tuple[int, bytes]] = []
         # For each snapshot restore entry that is not applied yet, its index and the ID of the staged state it installs.
         self.unapplied_restores: list[tuple[int, bytes]] = []
-        self._steps: list[LogEntry | int] = []
+        self._steps: list[LogEntry | int] = []  # queued appends (an entry) and truncations (an index)
         self._unwritten_steps: list[LogEntry | int] = []  # steps that the last write had no space for
         self._in_flight_last_index = -1
         self.is_full = False  # whether the last write ran out of space
@@ -134,7 +136,7 @@ class RaftJournal:
         if self._term < term:
             self.setCurrentTerm(term, _UNKNOWN_VOTE)
 
-    # Interface for the core
+    # Interface for the consensus core
 
     @property
     def base_index(self) -> int:
@@ -190,12 +192,12 @@ class RaftJournal:
     @property
     def latest_members(self) -> tuple[int, bytes] | None:
         """Return the index and encoding of the latest configuration, or None if the in-memory log has none."""
-        return self._member_entries[-1] if self._member_entries else None
+        return self._configuration_entries[-1] if self._configuration_entries else None
 
     @property
     def configuration_index(self) -> int:
         """Return the index of the latest configuration in the log, or 0 if there is none."""
-        return self._member_entries[-1][0] if self._member_entries else 0
+        return self._configuration_entries[-1][0] if self._configuration_entries else 0
 
     def trim(self, applied_index: int) -> None:
         """Evict old applied entries from memory, but retain the trailing entries for lagging followers."""
@@ -226,7 +228,7 @@ class RaftJournal:
         self._entries = [(bytes([KIND_NOOP]), index, term)]
         self.ack_watermark.reset_after_snapshot(self.end)
         self._bytes = 0
-        self._member_entries.clear()
+        self._configuration_entries.clear()
         self.unapplied_restores.clear()
         self.commit_index = self.durable_index = index
 
@@ -304,7 +306,7 @@ class RaftJournal:
         self._entries.append(entry)
         self._bytes += len(entry[0])
         if entry[0][0] == KIND_MEMBERS:
-            self._member_entries.append((entry[1], entry[0][1:]))
+            self._configuration_entries.append((entry[1], entry[0][1:]))
         elif entry[0][0] == KIND_RESTORE:
             self.unapplied_restores.append((entry[1], entry[0][1:]))
 
@@ -325,8 +327,8 @@ class RaftJournal:
             raise LogDiverged(f"a leader tried to overwrite entry {index}; the commit index is {self.commit_index}")
         self._bytes -= sum(len(entry[0]) for entry in self._entries[entryFrom:])
         del self._entries[entryFrom:]
-        while self._member_entries and self._member_entries[-1][0] >= index:
-            self._member_entries.pop()
+        while self._configuration_entries and self._configuration_entries[-1][0] >= index:
+            self._configuration_entries.pop()
         while self.unapplied_restores and self.unapplied_restores[-1][0] >= index:
             self.unapplied_restores.pop()
         self.durable_index = min(self.durable_index, index - 1)
@@ -339,8 +341,10 @@ class RaftJournal:
         """Evict the oldest entries from memory. The checkpointer compacts the files."""
         self._bytes -= sum(len(entry[0]) for entry in self._entries[:entryTo])
         del self._entries[:entryTo]
-        retained = [pair for pair in self._member_entries if pair[0] <= self.commit_index][-1:]
-        self._member_entries = retained + [pair for pair in self._member_entries if pair[0] > self.commit_index]
+        retained = [pair for pair in self._configuration_entries if pair[0] <= self.commit_index][-1:]
+        self._configuration_entries = retained + [
+            pair for pair in self._configuration_entries if pair[0] > self.commit_index
+        ]
 
     def clear(self) -> None:
         """Raise LogDiverged: only a snapshot may replace the log, through `reset_after_snapshot`."""

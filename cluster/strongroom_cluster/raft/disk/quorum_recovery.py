@@ -122,7 +122,7 @@ def _parse_peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
     return name, address, not is_non_voter
 
 
-def begin_quorum_recovery(directory: Path, node_id: str, current_members: Members, last_index: int, now: float) -> None:
+def start_quorum_recovery(directory: Path, node_id: str, current_members: Members, last_index: int, now: float) -> None:
     """Persist the configuration from `peers.json`, if present, next to the log and rename the file. Call at startup.
 
     `current_members` is the configuration in the log or the store, and `now` is in Unix seconds. Repeating the call
@@ -152,7 +152,7 @@ def begin_quorum_recovery(directory: Path, node_id: str, current_members: Member
     )
 
 
-def load_quorum_recovery(directory: Path, stored: Members) -> QuorumRecovery | None:
+def load_quorum_recovery(directory: Path, stored_members: Members) -> QuorumRecovery | None:
     """Return the recovery in progress, or None if there is none or the stored configuration supersedes it.
 
     Raises QuorumRecoveryRejected if its file is corrupt: without it, this node would revert to members that no longer
@@ -175,13 +175,13 @@ def load_quorum_recovery(directory: Path, stored: Members) -> QuorumRecovery | N
                 )
     except (StorageError, MembersInvalid) as error:
         raise QuorumRecoveryRejected(f"{path} is corrupt; write {PEERS_FILE} again") from error
-    if quorum_recovery.is_superseded_by(stored):
-        end_quorum_recovery(directory)
+    if quorum_recovery.is_superseded_by(stored_members):
+        complete_quorum_recovery(directory)
         return None
     return quorum_recovery
 
 
-def end_quorum_recovery(directory: Path) -> None:
+def complete_quorum_recovery(directory: Path) -> None:
     """Delete the recovery file once the store holds a newer configuration, which takes precedence from now on."""
     (directory / RECOVERY_FILE).unlink(missing_ok=True)
     sync_directory(directory)

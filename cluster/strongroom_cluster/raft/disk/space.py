@@ -26,7 +26,7 @@ _MARGIN_BYTES_MAX: Final = 16 << 20
 
 # Interval of write retries and free space checks: short enough for an operator who has just freed space, and long
 # enough to cost nothing.
-RETRY_SECONDS: Final = 1.0
+DISK_CHECK_INTERVAL_SECONDS: Final = 1.0
 
 # Delay before retrying a failed leadership transfer, because each attempt interrupts the active node.
 TRANSFER_RETRY_SECONDS: Final = 10.0
@@ -47,7 +47,7 @@ class DiskConsumer(StrEnum):
 class DiskStatus(IntEnum):
     """A node's disk status. The values are sent in responses to the leader."""
 
-    PLENTY = 0  # at least the reserve is free
+    SUFFICIENT = 0  # at least the reserve is free
     LOW = 1  # less than the reserve is free; the node still accepts in-flight entries
     FULL = 2  # no free space, so the node accepts no entries
 
@@ -81,7 +81,7 @@ class DiskSpace:
         """Return the disk status."""
         if self._retry_at:
             return DiskStatus.FULL
-        return DiskStatus.LOW if self.is_low else DiskStatus.PLENTY
+        return DiskStatus.LOW if self.is_low else DiskStatus.SUFFICIENT
 
     def may_attempt_write(self, consumer: DiskConsumer, now: float) -> bool:
         """Return whether a component has space or is due for a retry."""
@@ -91,7 +91,7 @@ class DiskSpace:
         """Record the result of a write and return whether the component's status changed."""
         was_full = consumer in self._retry_at
         if is_full:
-            self._retry_at[consumer] = now + RETRY_SECONDS
+            self._retry_at[consumer] = now + DISK_CHECK_INTERVAL_SECONDS
         elif was_full:
             del self._retry_at[consumer]
         return is_full is not was_full
@@ -117,12 +117,12 @@ def describe_disk_shortage(name: str, local: DiskSpace, peer_statuses: Mapping[s
 
     Peers do not report their disk size, so the message uses the largest reserve for them.
     """
-    if local.disk_status is not DiskStatus.PLENTY:
+    if local.disk_status is not DiskStatus.SUFFICIENT:
         return (
             f"{_round_up_to_mib(local.needed_bytes)} MiB must be free on {name}, which has {local.free_bytes >> 20} MiB"
         )
     low_peers = " and ".join(
-        sorted(other for other, disk_status in peer_statuses.items() if disk_status is not DiskStatus.PLENTY)
+        sorted(other for other, disk_status in peer_statuses.items() if disk_status is not DiskStatus.SUFFICIENT)
     )
     return f"{_round_up_to_mib(DiskSpace().needed_bytes)} MiB must be free on {low_peers or 'the other nodes'}"
 
@@ -136,7 +136,7 @@ def assess_cluster_disks(voter_count: int, local: DiskStatus, peer_statuses: Ite
     """Assess the cluster's disks for a leader. `peer_statuses` are those of the other reachable voters."""
     majority = voter_count // 2 + 1
     statuses = list(peer_statuses)
-    peers_with_space = statuses.count(DiskStatus.PLENTY)
-    has_local_space = local is DiskStatus.PLENTY
+    peers_with_space = statuses.count(DiskStatus.SUFFICIENT)
+    has_local_space = local is DiskStatus.SUFFICIENT
     lacks_quorum_with_space = peers_with_space + has_local_space < majority <= len(statuses) + 1
     return ClusterDiskStatus(not has_local_space or lacks_quorum_with_space, peers_with_space >= majority)

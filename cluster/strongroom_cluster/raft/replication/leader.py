@@ -57,7 +57,7 @@ class LeaderReplication:
 
     def send_round(self) -> None:
         """Send each follower its missing entries or a heartbeat."""
-        self.begin_round()
+        self.start_heartbeat_round()
         self._last_sent_indexes = (self._context.journal.last_index, self._raft.commit_index)
         self._sent_at = now()
         configuration = self._configuration
@@ -66,7 +66,7 @@ class LeaderReplication:
                 self.send_entries(peer, progress)
                 self._restore_coordinator.send(peer, progress, self._round)
 
-    def begin_round(self) -> None:
+    def start_heartbeat_round(self) -> None:
         """Start a new round and assign the waiting reads to it."""
         self._round += 1
         if self._raft.is_established_leader:

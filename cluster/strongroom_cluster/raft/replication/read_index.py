@@ -48,6 +48,7 @@ class ReadIndexProtocol:
         Call `send_requests` soon afterwards, once for all pending reads.
         """
         deadline = now() + self._context.timings.read_timeout_seconds
+        # `is_excluded`: a majority of the other voters report that this node is not a member.
         if self._configuration.is_removed or self._configuration.is_excluded:
             callback(None)
         elif self._raft.is_leader:
@@ -62,7 +63,7 @@ class ReadIndexProtocol:
         elif (
             self._leader_reads.needs_round
             and not self._leader_reads.is_round_in_flight
-            and self._raft.is_established_leader
+            and self._raft.is_established_leader  # it has applied all entries from earlier terms
         ):
             self._confirm_leadership(current_time)
 
@@ -100,7 +101,7 @@ class ReadIndexProtocol:
         if len(targets) < acks_needed:
             self._raft.send_entries()
             return
-        self._leader_replication.begin_round()
+        self._leader_replication.start_heartbeat_round()
         for _, name in targets:
             self._leader_replication.send_entries(name, progress[name])
 

@@ -23,7 +23,7 @@ PROGRESS_INTERVAL_SECONDS: Final = 5.0
 
 
 class CatchupHost(Protocol):
-    """The part of the consensus core that snapshot transfers use."""
+    """The methods of the consensus core that snapshot transfers use."""
 
     @property
     def wake(self) -> Callable[[], None]:
@@ -76,7 +76,7 @@ class SnapshotCatchup:
         self._incoming_from = ""
         self._is_finishing = False
         # A complete snapshot that waits for the journal write in progress.
-        self._pending_install: tuple[str, wire.SnapshotPart, SnapshotWriter] | None = None
+        self._pending_install: tuple[str, wire.SnapshotChunk, SnapshotWriter] | None = None
         self._disk_full_until = 0.0
         self._outgoing_timers: dict[str, _ProgressTimer] = {}
         self._incoming_timer = _ProgressTimer(0.0)
@@ -85,7 +85,7 @@ class SnapshotCatchup:
 
     def send(self, peer: str, progress: FollowerProgress, round_number: int) -> None:
         """Send the chunks that the window allows, starting a snapshot if none is in flight."""
-        if progress.is_full:  # the follower's disk is full
+        if progress.is_disk_full:
             self._probe_disk_status(peer, round_number)
             return
         outgoing = progress.snapshot
@@ -95,15 +95,15 @@ class SnapshotCatchup:
             self._context.events.log(RaftEvent.SNAPSHOT_STARTED, peer=peer, index=outgoing.reader.index)
         else:
             outgoing.count_heartbeat_round()
-        self._send_parts(peer, outgoing, round_number)
+        self._send_chunks(peer, outgoing, round_number)
 
     def _probe_disk_status(self, peer: str, round_number: int) -> None:
         """Send an empty chunk as a heartbeat to a follower with a full disk. The response reports its disk status."""
         index = self._machine.applied_index
         term = self._context.journal.term_at(index) or 0
-        self._context.network.send(peer, wire.SnapshotPart(self._raft.term, index, term, 0, b"", False, round_number))
+        self._context.network.send(peer, wire.SnapshotChunk(self._raft.term, index, term, 0, b"", False, round_number))
 
-    def _send_parts(self, peer: str, outgoing: OutgoingSnapshot, round_number: int) -> None:
+    def _send_chunks(self, peer: str, outgoing: OutgoingSnapshot, round_number: int) -> None:
         reader = outgoing.reader
         is_first = True
         while outgoing.may_send or is_first:
@@ -111,8 +111,8 @@ class SnapshotCatchup:
             offset = outgoing.sent_bytes if outgoing.may_send else outgoing.acked_bytes
             size = SNAPSHOT_CHUNK_BYTES if outgoing.may_send else 0  # an empty chunk is a heartbeat
             data, is_last = reader.read(offset, size) if size else (b"", False)
-            part = wire.SnapshotPart(self._raft.term, reader.index, reader.term, offset, data, is_last, round_number)
-            self._context.network.send(peer, part)
+            chunk = wire.SnapshotChunk(self._raft.term, reader.index, reader.term, offset, data, is_last, round_number)
+            self._context.network.send(peer, chunk)
             if size:
                 outgoing.sent_bytes = offset + len(data)
                 outgoing.is_all_sent = is_last
@@ -130,12 +130,12 @@ class SnapshotCatchup:
                     RaftEvent.SNAPSHOT_SENDING, peer=peer, **timer.build_log_fields(outgoing.acked_bytes, now())
                 )
             if outgoing.may_send:
-                self._send_parts(peer, outgoing, message.round)
+                self._send_chunks(peer, outgoing, message.round)
 
     def on_caught_up(self, peer: str, progress: FollowerProgress) -> None:
         """Finish the transfer: a follower that acknowledges entries has the snapshot or no longer needs it."""
         outgoing = progress.snapshot
-        progress.end_snapshot()
+        progress.close_snapshot()
         timer = self._outgoing_timers.pop(peer, None)
         if outgoing is not None and timer is not None and outgoing.is_all_sent:
             self._context.stats.snapshots_sent += 1
@@ -146,58 +146,60 @@ class SnapshotCatchup:
 
     # Follower side
 
-    def on_part(self, peer: str, part: wire.SnapshotPart) -> None:
+    def on_chunk(self, peer: str, chunk: wire.SnapshotChunk) -> None:
         """Store the next chunk from the leader. Respond to an out-of-order chunk with the expected offset."""
         # Treat the chunk as a heartbeat from the leader. Its commit index defaults to 0, so it commits no entries.
-        self._raft.handle_append_entries(peer, part.term)
-        if self._ack_if_in_log(peer, part):
+        self._raft.handle_append_entries(peer, chunk.term)
+        if self._ack_if_in_log(peer, chunk):
             return
         incoming = self._incoming
-        if incoming is None or incoming.index != part.last_included_index:
+        if incoming is None or incoming.index != chunk.last_included_index:
             if self._is_finishing:
-                self._request_offset(peer, part, 0)
+                self._request_offset(peer, chunk, 0)
                 return
             if incoming is not None:
                 incoming.close()
                 self._incoming = None
-            if self._disk_full_until > now() or not (part.data or part.is_last):
-                self._request_offset(peer, part, 0)
+            if self._disk_full_until > now() or not (chunk.data or chunk.is_last):
+                self._request_offset(peer, chunk, 0)
                 return
-            incoming = self._incoming = self._machine.begin_snapshot(part.last_included_index, part.last_included_term)
+            incoming = self._incoming = self._machine.begin_snapshot(
+                chunk.last_included_index, chunk.last_included_term
+            )
             self._incoming_from = peer
             self._incoming_timer = _ProgressTimer(now())
         if self._is_finishing:
-            self._request_offset(peer, part, incoming.stored_bytes)
+            self._request_offset(peer, chunk, incoming.stored_bytes)
             return
         if incoming.failure is not None:
-            self._abandon_snapshot(peer, part, incoming, incoming.failure)
+            self._abandon_snapshot(peer, chunk, incoming, incoming.failure)
             return
-        if part.offset == incoming.offset and (part.data or part.is_last):
-            incoming.write(part.data, lambda: self._on_part_stored(peer, part, incoming))
-            if part.is_last:
+        if chunk.offset == incoming.offset and (chunk.data or chunk.is_last):
+            incoming.write(chunk.data, lambda: self._on_chunk_stored(peer, chunk, incoming))
+            if chunk.is_last:
                 self._is_finishing = True
-                incoming.finish(lambda error: self._on_snapshot_finished(peer, part, incoming, error))
+                incoming.finish(lambda error: self._on_snapshot_finished(peer, chunk, incoming, error))
         else:
-            self._request_offset(peer, part, incoming.stored_bytes)
+            self._request_offset(peer, chunk, incoming.stored_bytes)
 
-    def _on_part_stored(self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter) -> None:
+    def _on_chunk_stored(self, peer: str, chunk: wire.SnapshotChunk, incoming: SnapshotWriter) -> None:
         """Request more data only once a chunk is written, so a slow disk throttles the leader and memory is bounded."""
         if incoming is self._incoming:
-            self._request_offset(peer, part, incoming.stored_bytes)
+            self._request_offset(peer, chunk, incoming.stored_bytes)
             timer, current_time = self._incoming_timer, now()
             if timer.is_due(current_time):
                 fields = timer.build_log_fields(incoming.stored_bytes, current_time)
                 self._context.events.log(RaftEvent.SNAPSHOT_RECEIVING, peer=peer, index=incoming.index, **fields)
 
-    def _request_offset(self, peer: str, part: wire.SnapshotPart, offset: int) -> None:
+    def _request_offset(self, peer: str, chunk: wire.SnapshotChunk, offset: int) -> None:
         """Send the leader the next expected offset and this node's disk status."""
         disk_status = self._context.space.disk_status if self._disk_full_until <= now() else DiskStatus.FULL
         self._send_response(
-            peer, wire.SnapshotAck(part.term, part.last_included_index, offset, part.round, disk_status)
+            peer, wire.SnapshotAck(chunk.term, chunk.last_included_index, offset, chunk.round, disk_status)
         )
 
     def _abandon_snapshot(
-        self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter, error: BaseException
+        self, peer: str, chunk: wire.SnapshotChunk, incoming: SnapshotWriter, error: BaseException
     ) -> None:
         """Discard an unusable snapshot. The leader resends it, after a delay if the disk was full."""
         self._incoming = None
@@ -205,52 +207,52 @@ class SnapshotCatchup:
         if isinstance(error, JournalFull) or is_disk_full_error(error):
             self._disk_full_until = now() + DISK_FULL_RETRY_SECONDS
         reason = str(error) or repr(error)
-        self._context.events.log(RaftEvent.SNAPSHOT_UNUSABLE, peer=peer, index=part.last_included_index, reason=reason)
-        self._request_offset(peer, part, 0)
+        self._context.events.log(RaftEvent.SNAPSHOT_UNUSABLE, peer=peer, index=chunk.last_included_index, reason=reason)
+        self._request_offset(peer, chunk, 0)
 
-    def _ack_if_in_log(self, peer: str, part: wire.SnapshotPart) -> bool:
+    def _ack_if_in_log(self, peer: str, chunk: wire.SnapshotChunk) -> bool:
         """Acknowledge the snapshot and return True if the log already contains its last included entry.
 
         The log is then retained, including later entries. They may have been acknowledged, so they must not be
         discarded.
         """
-        index = part.last_included_index
+        index = chunk.last_included_index
         if index > self._raft.commit_index:
-            if self._context.journal.term_at(index) != part.last_included_term:
+            if self._context.journal.term_at(index) != chunk.last_included_term:
                 return False
             self._raft.advance_commit_index(index)
             self._node.wake()
         committed_index = min(self._raft.commit_index, self._context.journal.durable_index)
-        self._send_response(peer, wire.AppendResponse(part.term, committed_index + 1, True, part.round))
+        self._send_response(peer, wire.AppendResponse(chunk.term, committed_index + 1, True, chunk.round))
         return True
 
     def _on_snapshot_finished(
-        self, peer: str, part: wire.SnapshotPart, incoming: SnapshotWriter, error: BaseException | None
+        self, peer: str, chunk: wire.SnapshotChunk, incoming: SnapshotWriter, error: BaseException | None
     ) -> None:
         if incoming is not self._incoming:
             return  # the snapshot was discarded meanwhile, because this node is stopping
         if error is not None:
             self._is_finishing = False
-            self._abandon_snapshot(peer, part, incoming, error)
+            self._abandon_snapshot(peer, chunk, incoming, error)
             return
-        self._pending_install = (peer, part, incoming)
+        self._pending_install = (peer, chunk, incoming)
         self.install_if_ready()
 
     def install_if_ready(self) -> None:
         """Install a complete snapshot. Installing resets the journal, so it waits for a journal write in progress."""
         if self._pending_install is None or self._context.journal.is_writing:
             return
-        peer, part, incoming = self._pending_install
+        peer, chunk, incoming = self._pending_install
         self._pending_install = self._incoming = None
         self._is_finishing = False
-        if self._ack_if_in_log(peer, part):
+        if self._ack_if_in_log(peer, chunk):
             incoming.close()
             return
         try:
             incoming.install()
-            self._node.on_snapshot_installed(part.last_included_index, part.last_included_term)
+            self._node.on_snapshot_installed(chunk.last_included_index, chunk.last_included_term)
         except StoreFull as error:
-            self._abandon_snapshot(peer, part, incoming, error)
+            self._abandon_snapshot(peer, chunk, incoming, error)
             return
         except Exception as failure:  # noqa: BLE001  -- never continue after a partial installation
             self._node.fail(failure)
@@ -259,9 +261,9 @@ class SnapshotCatchup:
         self._context.stats.snapshots_received += 1
         self._context.stats.snapshot_receive_seconds.observe(self._incoming_timer.compute_elapsed_seconds(now()))
         fields = self._incoming_timer.build_log_fields(incoming.offset, now())
-        self._context.events.log(RaftEvent.SNAPSHOT_INSTALLED, peer=peer, index=part.last_included_index, **fields)
-        if part.term == self._raft.term:
-            self._send_response(peer, wire.AppendResponse(part.term, part.last_included_index + 1, True, part.round))
+        self._context.events.log(RaftEvent.SNAPSHOT_INSTALLED, peer=peer, index=chunk.last_included_index, **fields)
+        if chunk.term == self._raft.term:
+            self._send_response(peer, wire.AppendResponse(chunk.term, chunk.last_included_index + 1, True, chunk.round))
         self._node.wake()
 
     def on_disconnected(self, peer: str) -> None:

@@ -8,8 +8,8 @@ So the leader first sends the state to its peers, which *stage* it next to their
 staged it, the leader appends a restore entry, which commits like any other. A node accepts that entry only if it has
 the staged state, so every node that has the entry can apply it.
 
-Until then the cluster operates normally. A staged state that goes unused is deleted. Variables and fields named `stage`
-hold the ID of a staged state.
+Until then the cluster operates normally. A staged state that goes unused is deleted. The `stage` field of a message
+holds the ID of a staged state.
 """
 
 from collections.abc import Callable
@@ -23,7 +23,7 @@ from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
-from strongroom_cluster.raft.context import RaftContext, StageWriter
+from strongroom_cluster.raft.context import RaftContext, StagedSnapshotWriter
 from strongroom_cluster.raft.progress import FollowerProgress, OutgoingSnapshot
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 from strongroom_cluster.record import KIND_RESTORE
@@ -32,8 +32,8 @@ _log = structlog.get_logger("strongroom.raft")
 
 # Chunk size and in-flight limit per node. Both are small because chunks are read and encrypted on the event loop. With
 # a 50 ms round trip, they still allow 10 MB/s.
-PART_BYTES: Final = 64 << 10
-WINDOW_BYTES: Final = 8 * PART_BYTES
+CHUNK_BYTES: Final = 64 << 10
+WINDOW_BYTES: Final = 8 * CHUNK_BYTES
 
 # A restore is aborted if no node makes progress for this long. Even a slow disk fsyncs 1 GB in less time.
 IDLE_TIMEOUT_SECONDS: Final = 60.0
@@ -52,7 +52,7 @@ ProposalCallback = Callable[[int | None], None]
 
 
 class RestoreHost(Protocol):
-    """The part of the consensus core that a restore uses."""
+    """The subset of the consensus core that a restore uses."""
 
     @property
     def wake(self) -> Callable[[], None]:
@@ -72,7 +72,7 @@ class RestoreHost(Protocol):
 class _RestoreRequest(NamedTuple):
     """A restore that was requested on this node and is not in the log yet."""
 
-    stage: bytes
+    stage_id: bytes
     term: int
     on_resolved: ProposalCallback
     on_appended: Callable[[int], None]
@@ -81,17 +81,17 @@ class _RestoreRequest(NamedTuple):
 
 @dataclass(slots=True)
 class _OutgoingState:
-    stage: bytes
+    stage_id: bytes
     snapshot: OutgoingSnapshot
     rounds_without_response: int = 0
 
 
 @dataclass(slots=True)
 class _IncomingState:
-    stage: bytes
+    stage_id: bytes
     peer: str
     term: int
-    writer: StageWriter
+    writer: StagedSnapshotWriter
     offset: int = 0  # bytes received
     stored_bytes: int = 0  # bytes written to disk
     is_finishing: bool = False
@@ -106,7 +106,7 @@ class RestoreCoordinator:
         self._context = context
         self._raft = raft
         self._configuration = configuration
-        self._stages = context.machine.stages
+        self._staged_states = context.machine.stages
         self._node = node
         self._request: _RestoreRequest | None = None
         self._last_progress_at = 0.0  # when a node last made progress
@@ -126,7 +126,7 @@ class RestoreCoordinator:
 
     def begin(
         self,
-        stage: bytes,
+        stage_id: bytes,
         on_resolved: ProposalCallback,
         on_appended: Callable[[int], None],
         on_failed: Callable[[str], None],
@@ -140,9 +140,9 @@ class RestoreCoordinator:
             raise ProposalRejected("this node is not the leader")
         if self.is_in_progress:
             raise ProposalRejected("another snapshot is being restored")
-        if not self._stages.has(stage):
+        if not self._staged_states.has(stage_id):
             raise ProposalRejected("no snapshot is staged under this ID")
-        self._request = _RestoreRequest(stage, self._raft.term, on_resolved, on_appended, on_failed)
+        self._request = _RestoreRequest(stage_id, self._raft.term, on_resolved, on_appended, on_failed)
         self._last_progress_at = self._last_staging_activity_at = now()
         self._quorum_staged_at = None
         self._rejected_at.clear()
@@ -153,10 +153,10 @@ class RestoreCoordinator:
         request, self._request = self._request, None
         if request is None:
             return
-        for peer in [peer for peer, outgoing in self._outgoing.items() if outgoing.stage == request.stage]:
+        for peer in [peer for peer, outgoing in self._outgoing.items() if outgoing.stage_id == request.stage_id]:
             self._stop_sending(peer)
         for peer in self._configuration.progress:
-            self._context.network.send(peer, wire.StageCancel(self._raft.term, request.stage))
+            self._context.network.send(peer, wire.StageCancel(self._raft.term, request.stage_id))
         self.delete_unreferenced_staged_states()
         request.on_failed(reason)
 
@@ -173,13 +173,13 @@ class RestoreCoordinator:
 
     def delete_unreferenced_staged_states(self) -> None:
         """Delete the staged states that no log entry or requested restore refers to."""
-        referenced = {stage for _, stage in self._context.journal.unapplied_restores}
+        referenced = {stage_id for _, stage_id in self._context.journal.unapplied_restores}
         if self._request is not None:
-            referenced.add(self._request.stage)
+            referenced.add(self._request.stage_id)
         incoming = self._incoming
-        if incoming is not None and incoming.stage not in referenced:
+        if incoming is not None and incoming.stage_id not in referenced:
             self._drop_incoming()
-        self._stages.delete_except(referenced)
+        self._staged_states.delete_except(referenced)
 
     def _advance_restore(self, request: _RestoreRequest, current_time: float) -> None:
         members = self._configuration.members
@@ -187,7 +187,7 @@ class RestoreCoordinator:
         staged_voters = {
             peer
             for peer in voters
-            if peer == self._context.name or request.stage in self._stage_ids_by_peer.get(peer, ())
+            if peer == self._context.name or request.stage_id in self._stage_ids_by_peer.get(peer, ())
         }
         quorum = len(voters) // 2 + 1
         if not self._raft.is_leader or self._raft.term != request.term:
@@ -196,7 +196,7 @@ class RestoreCoordinator:
             self._quorum_staged_at = current_time if self._quorum_staged_at is None else self._quorum_staged_at
             has_stragglers = any(
                 peer in members
-                and outgoing.stage == request.stage
+                and outgoing.stage_id == request.stage_id
                 and outgoing.rounds_without_response <= ROUNDS_WITHOUT_RESPONSE_MAX
                 for peer, outgoing in self._outgoing.items()
             )
@@ -206,7 +206,7 @@ class RestoreCoordinator:
             _log.info(
                 "committing the snapshot restore", node=self._context.name, staged_on=",".join(sorted(staged_voters))
             )
-            request.on_appended(self._node.append(bytes([KIND_RESTORE]) + request.stage, request.on_resolved))
+            request.on_appended(self._node.append(bytes([KIND_RESTORE]) + request.stage_id, request.on_resolved))
         elif len(voters - set(self._rejected_at)) < quorum:
             self.abort(
                 f"too many nodes cannot store the snapshot, see their logs: {', '.join(sorted(self._rejected_at))}"
@@ -238,7 +238,7 @@ class RestoreCoordinator:
         for peer in list(self._outgoing):
             self._stop_sending(peer)
         for progress in self._configuration.progress.values():
-            progress.end_snapshot()
+            progress.close_snapshot()
 
     def filter_sendable(self, peer: str, entries: tuple[wire.LogEntry, ...]) -> tuple[wire.LogEntry, ...]:
         """Return the entries up to, but excluding, the first restore whose state the peer has not staged."""
@@ -252,46 +252,55 @@ class RestoreCoordinator:
         """Return whether a peer can accept the entry at `index`."""
         peer_stage_ids = self._stage_ids_by_peer.get(peer, ())
         return all(
-            restore_index != index or stage in peer_stage_ids
-            for restore_index, stage in self._context.journal.unapplied_restores
+            restore_index != index or stage_id in peer_stage_ids
+            for restore_index, stage_id in self._context.journal.unapplied_restores
         )
 
     def send(self, peer: str, progress: FollowerProgress, round_number: int) -> None:
         """Send the chunks of a state that a peer lacks, as far as the window allows."""
         is_restoring = self._request is not None or bool(self._context.journal.unapplied_restores)
-        stage = self._find_missing_stage_id(peer, progress) if is_restoring else None
+        stage_id = self._find_missing_stage_id(peer, progress) if is_restoring else None
         outgoing = self._outgoing.get(peer)
-        if outgoing is not None and outgoing.stage != stage:
+        if outgoing is not None and outgoing.stage_id != stage_id:
             self._stop_sending(peer)
             outgoing = None
-        if stage is None:
+        if stage_id is None:
             return
         if outgoing is None:
-            outgoing = self._outgoing[peer] = _OutgoingState(stage, OutgoingSnapshot(self._stages.open(stage)))
+            outgoing = self._outgoing[peer] = _OutgoingState(
+                stage_id, OutgoingSnapshot(self._staged_states.open(stage_id))
+            )
         else:
             outgoing.rounds_without_response += 1
             outgoing.snapshot.count_heartbeat_round()
-        self._send_parts(peer, outgoing, round_number)
+        self._send_chunks(peer, outgoing, round_number)
 
     def _find_missing_stage_id(self, peer: str, progress: FollowerProgress) -> bytes | None:
         if progress.snapshot is not None or progress.next_index <= self._context.journal.base_index:
             return None  # the peer is receiving a snapshot, which must precede the log entries
         if now() - self._rejected_at.get(peer, float("-inf")) < REJECTED_RETRY_SECONDS:
             return None
-        needed_stage_ids = [stage for _, stage in self._context.journal.unapplied_restores]
+        needed_stage_ids = [stage_id for _, stage_id in self._context.journal.unapplied_restores]
         if self._request is not None:
-            needed_stage_ids.append(self._request.stage)
+            needed_stage_ids.append(self._request.stage_id)
         peer_stage_ids = self._stage_ids_by_peer.get(peer, ())
         return next(
-            (stage for stage in needed_stage_ids if stage not in peer_stage_ids and self._stages.has(stage)), None
+            (
+                stage_id
+                for stage_id in needed_stage_ids
+                if stage_id not in peer_stage_ids and self._staged_states.has(stage_id)
+            ),
+            None,
         )
 
-    def _send_parts(self, peer: str, transfer: _OutgoingState, round_number: int) -> None:
+    def _send_chunks(self, peer: str, transfer: _OutgoingState, round_number: int) -> None:
         outgoing = transfer.snapshot
         while not outgoing.is_all_sent and outgoing.sent_bytes - outgoing.acked_bytes < WINDOW_BYTES:
-            data, is_last = outgoing.reader.read(outgoing.sent_bytes, PART_BYTES)
-            part = wire.StagePart(self._raft.term, transfer.stage, outgoing.sent_bytes, data, is_last, round_number)
-            self._context.network.send(peer, part)
+            data, is_last = outgoing.reader.read(outgoing.sent_bytes, CHUNK_BYTES)
+            chunk = wire.StagedSnapshotChunk(
+                self._raft.term, transfer.stage_id, outgoing.sent_bytes, data, is_last, round_number
+            )
+            self._context.network.send(peer, chunk)
             outgoing.sent_bytes += len(data)
             outgoing.is_all_sent = is_last
 
@@ -316,11 +325,11 @@ class RestoreCoordinator:
             self._stage_ids_by_peer[peer].discard(message.stage)
             progress.restart(progress.match_index + 1)
         outgoing = self._outgoing.get(peer)
-        if outgoing is not None and outgoing.stage == message.stage:
+        if outgoing is not None and outgoing.stage_id == message.stage:
             outgoing.rounds_without_response = 0
             if outgoing.snapshot.acknowledge(message.offset):
                 self._last_progress_at = now()
-                self._send_parts(peer, outgoing, message.round)
+                self._send_chunks(peer, outgoing, message.round)
 
     def _stop_sending(self, peer: str) -> None:
         outgoing = self._outgoing.pop(peer, None)
@@ -333,46 +342,50 @@ class RestoreCoordinator:
         """Return the message, truncated before the first restore entry whose state is not staged on this node."""
         for position, (data, index, _) in enumerate(message.entries):
             if data[0] == KIND_RESTORE and index > self._context.journal.base_index:
-                stage = data[1:]
-                if (index, stage) not in self._context.journal.unapplied_restores and not self._stages.has(stage):
-                    self._send_response(peer, wire.StageAck(message.term, stage, 0, False, False, message.round))
+                stage_id = data[1:]
+                if (index, stage_id) not in self._context.journal.unapplied_restores and not self._staged_states.has(
+                    stage_id
+                ):
+                    self._send_response(peer, wire.StageAck(message.term, stage_id, 0, False, False, message.round))
                     return structs.replace(message, entries=message.entries[:position])
         return message
 
-    def receive(self, peer: str, message: wire.StagePart | wire.StageAck | wire.StageCancel) -> None:
+    def receive(self, peer: str, message: wire.StagedSnapshotChunk | wire.StageAck | wire.StageCancel) -> None:
         """Handle a message about a staged state."""
         if isinstance(message, wire.StageAck):
             self._on_ack(peer, message)
         elif message.term != self._raft.term or self._raft.leader != peer or self._raft.is_leader:
             return
-        elif isinstance(message, wire.StagePart):
-            self._on_part(peer, message)
+        elif isinstance(message, wire.StagedSnapshotChunk):
+            self._on_chunk(peer, message)
         else:
             self.delete_unreferenced_staged_states()
 
-    def _on_part(self, peer: str, part: wire.StagePart) -> None:
+    def _on_chunk(self, peer: str, chunk: wire.StagedSnapshotChunk) -> None:
         self._last_staging_activity_at = now()
-        if self._stages.has(part.stage):
-            self._send_response(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
+        if self._staged_states.has(chunk.stage):
+            self._send_response(peer, wire.StageAck(chunk.term, chunk.stage, 0, True, False, chunk.round))
             return
         incoming = self._incoming
-        if incoming is not None and (incoming.peer, incoming.term) != (peer, part.term):
+        if incoming is not None and (incoming.peer, incoming.term) != (peer, chunk.term):
             self._drop_incoming()
             incoming = self._incoming
-        if incoming is None or incoming.stage != part.stage:
+        if incoming is None or incoming.stage_id != chunk.stage:
             if incoming is not None and incoming.is_finishing:
                 return
-            if part.offset:
-                self._send_response(peer, wire.StageAck(part.term, part.stage, 0, False, False, part.round))
+            if chunk.offset:
+                self._send_response(peer, wire.StageAck(chunk.term, chunk.stage, 0, False, False, chunk.round))
                 return
             self.delete_unreferenced_staged_states()
-            incoming = self._incoming = _IncomingState(part.stage, peer, part.term, self._stages.receive(part.stage))
-        if part.offset != incoming.offset or incoming.is_finishing or not (part.data or part.is_last):
-            self._acknowledge_stored_bytes(peer, part, incoming)
+            incoming = self._incoming = _IncomingState(
+                chunk.stage, peer, chunk.term, self._staged_states.receive(chunk.stage)
+            )
+        if chunk.offset != incoming.offset or incoming.is_finishing or not (chunk.data or chunk.is_last):
+            self._acknowledge_stored_bytes(peer, chunk, incoming)
             return
-        incoming.offset += len(part.data)
-        incoming.is_finishing = part.is_last
-        incoming.writer.write(part.data, lambda error: self._on_part_stored(peer, part, incoming, error))
+        incoming.offset += len(chunk.data)
+        incoming.is_finishing = chunk.is_last
+        incoming.writer.write(chunk.data, lambda error: self._on_chunk_stored(peer, chunk, incoming, error))
 
     def _drop_incoming(self) -> None:
         """Discard the incoming state unless its last chunk has arrived."""
@@ -381,42 +394,46 @@ class RestoreCoordinator:
             incoming.writer.close()
             self._incoming = None
 
-    def _on_part_stored(
-        self, peer: str, part: wire.StagePart, incoming: _IncomingState, error: BaseException | None
+    def _on_chunk_stored(
+        self, peer: str, chunk: wire.StagedSnapshotChunk, incoming: _IncomingState, error: BaseException | None
     ) -> None:
         if incoming is not self._incoming:
             return
         if error is not None:
-            self._reject_stage(peer, part, incoming, error)
+            self._reject_staging(peer, chunk, incoming, error)
             return
-        incoming.stored_bytes += len(part.data)
-        self._acknowledge_stored_bytes(peer, part, incoming)
-        if part.is_last:
-            incoming.writer.finish(lambda failure: self._on_stage_finished(peer, part, incoming, failure))
+        incoming.stored_bytes += len(chunk.data)
+        self._acknowledge_stored_bytes(peer, chunk, incoming)
+        if chunk.is_last:
+            incoming.writer.finish(lambda failure: self._on_staging_finished(peer, chunk, incoming, failure))
 
-    def _on_stage_finished(
-        self, peer: str, part: wire.StagePart, incoming: _IncomingState, error: BaseException | None
+    def _on_staging_finished(
+        self, peer: str, chunk: wire.StagedSnapshotChunk, incoming: _IncomingState, error: BaseException | None
     ) -> None:
         if incoming is not self._incoming:
             return
         if error is not None:
-            self._reject_stage(peer, part, incoming, error)
+            self._reject_staging(peer, chunk, incoming, error)
             return
         self._incoming = None
         _log.info("snapshot staged", node=self._context.name, leader=peer)
-        self._send_response(peer, wire.StageAck(part.term, part.stage, 0, True, False, part.round))
+        self._send_response(peer, wire.StageAck(chunk.term, chunk.stage, 0, True, False, chunk.round))
 
-    def _reject_stage(self, peer: str, part: wire.StagePart, incoming: _IncomingState, error: BaseException) -> None:
+    def _reject_staging(
+        self, peer: str, chunk: wire.StagedSnapshotChunk, incoming: _IncomingState, error: BaseException
+    ) -> None:
         self._incoming = None
         incoming.writer.close()
         _log.warning(
             "cannot stage the leader's snapshot for a restore", node=self._context.name, leader=peer, reason=str(error)
         )
-        self._send_response(peer, wire.StageAck(part.term, part.stage, 0, False, True, part.round))
+        self._send_response(peer, wire.StageAck(chunk.term, chunk.stage, 0, False, True, chunk.round))
 
-    def _acknowledge_stored_bytes(self, peer: str, part: wire.StagePart, incoming: _IncomingState) -> None:
+    def _acknowledge_stored_bytes(self, peer: str, chunk: wire.StagedSnapshotChunk, incoming: _IncomingState) -> None:
         """Acknowledge only the stored bytes, so that a slow disk throttles the sender."""
-        self._send_response(peer, wire.StageAck(part.term, part.stage, incoming.stored_bytes, False, False, part.round))
+        self._send_response(
+            peer, wire.StageAck(chunk.term, chunk.stage, incoming.stored_bytes, False, False, chunk.round)
+        )
 
     def _send_response(self, peer: str, message: wire.StageAck) -> None:
         if message.term == self._raft.term:

@@ -65,7 +65,8 @@ def _decode_method_settings(method_type: str, block: Block, collector: NoticeCol
     for config in list_blocks(block.body, "config"):
         settings |= decode_block(readers, config.body, collector)
     for name, setting in method_settings.items():
-        if setting.description is None and settings[name]:
+        is_ignored = setting.description is None
+        if is_ignored and settings[name]:
             collector.warn(f"{name} has no effect in this version", block.position)
         if setting.is_required and not settings[name]:
             raise HCLError(block.position, f'auth method "{method_type}" requires "{name}" in its config block')

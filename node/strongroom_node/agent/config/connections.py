@@ -17,14 +17,14 @@ from strongroom_node.config.listener import decode_listener
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError
 
-_RETRY: Final = {
+_RETRY_PARAMETERS: Final = {
     "num_retries": Parameter(
         values.read_integer,
         "Number of retries before `exit_on_retry_failure` applies; 12 by default, and -1 for none. Also limits "
         "the retries of the API proxy.",
     ),
 }
-_API: Final = {
+_API_BLOCK_PARAMETERS: Final = {
     "enable_quit": Parameter(values.read_boolean, "Enable the `quit` endpoint, which is unauthenticated."),
 }
 _API_BLOCKS: Final = ("agent_api", "proxy_api")
@@ -47,7 +47,7 @@ def decode_vault(block: Block, collector: NoticeCollector) -> VaultConfig:
     retries = (
         0
         if retry is None
-        else decode_block(build_parameter_readers(_RETRY), retry.body, collector).get("num_retries", 0)
+        else decode_block(build_parameter_readers(_RETRY_PARAMETERS), retry.body, collector).get("num_retries", 0)
     )
     return VaultConfig(**fields, retries_max=max(retries or RETRIES_DEFAULT, 0))
 
@@ -57,7 +57,7 @@ def decode_agent_listener(block: Block, collector: NoticeCollector) -> AgentList
     fields: dict[str, Any] = {}
     for name in _API_BLOCKS:
         for api in list_blocks(block.body, name):
-            fields |= decode_block(build_parameter_readers(_API), api.body, collector)
+            fields |= decode_block(build_parameter_readers(_API_BLOCK_PARAMETERS), api.body, collector)
     config = decode_listener(block._replace(body=drop_items(block.body, _API_BLOCKS)), collector)
     if config.tls_pki_path:
         raise HCLError(block.position, "tls_pki_path is supported only in a server listener; use tls_cert_file")

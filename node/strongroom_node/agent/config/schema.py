@@ -119,7 +119,7 @@ class AutoAuthConfig:
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """Write a file once its output has been stable for `min`, but at most `max` after the first change."""
+    """A template's `wait` block: write once the output is stable for `min`, or `max` after the first change."""
 
     min: float
     max: float

@@ -164,10 +164,12 @@ class ClientConnection:
     def _build_head(
         self, status: int, headers: Iterable[tuple[str, str]], framing: Iterable[tuple[str, str]]
     ) -> h11.Response | h11.InformationalResponse:
-        layers = (
+        custom_header_sets = (
             self._config.custom_response_headers.get(key, {}) for key in ("default", f"{status // 100}xx", f"{status}")
         )
-        custom = {name.lower(): (name, value) for layer in layers for name, value in layer.items()}
+        custom = {
+            name.lower(): (name, value) for header_set in custom_header_sets for name, value in header_set.items()
+        }
         pairs = [*(pair for pair in headers if pair[0].lower() not in custom), *custom.values()]
         pairs = [pair for pair in pairs if pair[0].lower() not in _HOP_BY_HOP_HEADERS]
         if not any(name.lower() == "date" for name, _ in pairs):

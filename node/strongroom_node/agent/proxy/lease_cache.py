@@ -61,7 +61,11 @@ class _Entry:
 
 
 class LeaseCache:
-    """Caches orphan tokens, and the leases and child tokens of cached tokens and of the auto-auth token."""
+    """Caches orphan tokens, and the leases and child tokens of cached tokens and of the auto-auth token.
+
+    A record's `owner` is the token that holds its lease, or the parent of its token; it is empty for an orphan token.
+    Its `creator` is the token that created its token, even if that token is an orphan.
+    """
 
     def __init__(self, session: Session, jobs: JobGroup, watchers: TokenWatchers) -> None:
         self.changed = asyncio.Event()

@@ -43,7 +43,7 @@ _log: Final = structlog.get_logger("agent.cache")
 
 
 class PersistentCache:
-    """Restores the cache from its file at startup, and keeps the file current unless restoring deleted it."""
+    """Restores the cache from its file at startup, and keeps the file current unless it was deleted on import."""
 
     def __init__(
         self, runtime: Runtime, config: PersistConfig, auth: AutoAuth | None, leases: LeaseCache | None

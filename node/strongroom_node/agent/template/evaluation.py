@@ -84,7 +84,7 @@ class Template:
             output = evaluator.render()
         except TemplateError as error:
             if not external.missing:
-                error.used = external.used
+                error.dependencies = external.used
                 raise
         if external.missing:
             return Result(

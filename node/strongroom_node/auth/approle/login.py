@@ -5,7 +5,12 @@ from typing import Final
 import msgspec
 
 from strongroom_node.auth.approle.engine import ROLE_ID_CHARACTERS_MAX, ROLES, AppRoleEngine, Role
-from strongroom_node.auth.approle.secret_id_store import SecretID, build_key, consume_use, find_secret_id
+from strongroom_node.auth.approle.secret_id_store import (
+    SecretID,
+    build_secret_id_storage_key,
+    consume_use,
+    find_secret_id,
+)
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.login import Login, Renewal
@@ -34,38 +39,38 @@ async def login(engine: AppRoleEngine, request: Request) -> Response | None:
         return _build_login_response(name, role, None, request)
     if not secret_id:
         raise BadRequest("missing secret_id")
-    key = build_key(role, secret_id)
-    secret = find_secret_id(engine, key)
-    if secret is None:
+    key = build_secret_id_storage_key(role, secret_id)
+    secret_id_entry = find_secret_id(engine, key)
+    if secret_id_entry is None:
         raise CredentialsInvalid(INVALID_CREDENTIALS_MESSAGE)
-    response = _build_login_response(name, role, secret, request)
-    if secret.uses_left and not await consume_use(engine, key):
+    response = _build_login_response(name, role, secret_id_entry, request)
+    if secret_id_entry.uses_left and not await consume_use(engine, key):
         raise CredentialsInvalid(INVALID_CREDENTIALS_MESSAGE)
     return response
 
 
-def _build_login_response(name: str, role: Role, secret: SecretID | None, request: Request) -> Response:
+def _build_login_response(name: str, role: Role, secret_id_entry: SecretID | None, request: Request) -> Response:
     """Build the login response. Raise BadRequest or PermissionDenied if a CIDR restriction excludes the caller."""
     address = request.remote_address
-    if secret is not None and not is_address_allowed(address, secret.bound_cidrs):
+    if secret_id_entry is not None and not is_address_allowed(address, secret_id_entry.bound_cidrs):
         raise BadRequest(f'source address "{address}" unauthorized through CIDR restrictions on the secret ID')
     if not is_address_allowed(address, role.secret_id_bound_cidrs):
         raise BadRequest(f'source address "{address}" unauthorized by CIDR restrictions on the role')
     if not role.token.allows_address(address):
         raise PermissionDenied
     metadata, token = {"role_name": name}, role.token
-    if secret is not None and secret.token_bound_cidrs:
+    if secret_id_entry is not None and secret_id_entry.token_bound_cidrs:
         # The role's CIDRs may have been narrowed since the secret ID was created.
-        bound = tuple(cidr for cidr in secret.token_bound_cidrs if is_within(cidr, token.bound_cidrs))
-        if not bound or not is_address_allowed(address, bound):
+        bound_cidrs = tuple(cidr for cidr in secret_id_entry.token_bound_cidrs if is_within(cidr, token.bound_cidrs))
+        if not bound_cidrs or not is_address_allowed(address, bound_cidrs):
             raise PermissionDenied
-        token = msgspec.structs.replace(token, bound_cidrs=bound)
+        token = msgspec.structs.replace(token, bound_cidrs=bound_cidrs)
     return Response(
         login=Login(
             alias=role.role_id,
             alias_metadata=metadata,
             # A secret ID's metadata goes only to the token, because all secret IDs of a role share one alias.
-            metadata=metadata if secret is None else {**secret.metadata, **metadata},
+            metadata=metadata if secret_id_entry is None else {**secret_id_entry.metadata, **metadata},
             token=token,
             records=(ROLES.prefix + name,),
         )

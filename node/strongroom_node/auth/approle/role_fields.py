@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from strongroom_node.auth.approle.engine import ROLES, AppRoleEngine
-from strongroom_node.auth.approle.roles import NAME_FIELD, ROLE_FIELDS, describe_role, update
+from strongroom_node.auth.approle.roles import NAME_FIELD, ROLE_FIELDS, describe_role, update_role
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.path import Path
@@ -36,12 +36,12 @@ def _declare_field_path(last_segment: str, field: str, deprecated: str = "") -> 
     async def write(engine: AppRoleEngine, request: Request) -> Response | None:
         if field != "token_bound_cidrs" and not any(request.has(name) for name in names):  # as in Vault
             raise BadRequest(f"missing {field}")
-        return await update(engine, request)
+        return await update_role(engine, request)
 
     async def delete(engine: AppRoleEngine, request: Request) -> Response | None:
         if ROLES.exists(engine, request):
             request.fields[field] = _RESET_VALUES.get(field, 0)
-            await update(engine, request)
+            await update_role(engine, request)
         return None
 
     return Path(

@@ -87,7 +87,7 @@ def _update_existing_role(before: Role | None, request: Request) -> Role:
     return apply_role_fields(before, request)
 
 
-async def update(engine: AppRoleEngine, request: Request) -> Response | None:
+async def update_role(engine: AppRoleEngine, request: Request) -> Response | None:
     """Update an existing role."""
     await ROLES.change(engine, request, _update_existing_role)
     return None
@@ -103,7 +103,7 @@ async def write_role_id(engine: AppRoleEngine, request: Request) -> Response | N
     """Set the role's role ID. The previous one becomes invalid immediately."""
     if not request.get("role_id"):
         raise BadRequest("missing role_id")
-    return await update(engine, request)
+    return await update_role(engine, request)
 
 
 PATHS = (

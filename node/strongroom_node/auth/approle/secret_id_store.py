@@ -14,8 +14,8 @@ import msgspec
 from strongroom_node.auth.approle.engine import AppRoleEngine, Role
 from strongroom_storage.transaction import Transaction
 
-SECRET_IDS: Final = "secret-id/"
-ACCESSORS: Final = "accessor/"
+SECRET_ID_PREFIX: Final = "secret-id/"
+ACCESSOR_PREFIX: Final = "accessor/"
 EXPIRY_INDEX: Final = "due/"
 
 
@@ -40,7 +40,7 @@ class SecretID(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return not self.expires or now < self.expires
 
 
-def build_key(role: Role, secret_id: str) -> str:
+def build_secret_id_storage_key(role: Role, secret_id: str) -> str:
     """Return a secret ID's storage key: its role's prefix and its keyed BLAKE2b-256 (RFC 7693, section 2.9).
 
     Reading the store therefore reveals no secret IDs, and the timing of a lookup does not show how close a guess was.
@@ -55,7 +55,7 @@ def build_key(role: Role, secret_id: str) -> str:
 
 def find_secret_id(engine: AppRoleEngine, key: str) -> SecretID | None:
     """Return the unexpired secret ID record with this key, or None."""
-    stored_secret_id = engine.view.get_cached(SECRET_IDS + key, decode)
+    stored_secret_id = engine.view.get_cached(SECRET_ID_PREFIX + key, decode)
     return (
         stored_secret_id
         if stored_secret_id is not None and stored_secret_id.is_unexpired(engine.system.now())
@@ -65,7 +65,7 @@ def find_secret_id(engine: AppRoleEngine, key: str) -> SecretID | None:
 
 def find_in_transaction(tx: Transaction, key: str, now: float) -> SecretID | None:
     """Return the unexpired secret ID record with this key, as the transaction sees it."""
-    stored_secret_id = tx.get_cached(SECRET_IDS + key, decode)
+    stored_secret_id = tx.get_cached(SECRET_ID_PREFIX + key, decode)
     return stored_secret_id if stored_secret_id is not None and stored_secret_id.is_unexpired(now) else None
 
 
@@ -73,26 +73,26 @@ def find_key_by_accessor(engine: AppRoleEngine, role: Role, accessor: str) -> st
     """Return the storage key of the secret ID with this accessor, or None."""
     if not accessor or "/" in accessor:
         return None
-    digest = engine.view.get(f"{ACCESSORS}{role.secret_id_prefix}/{accessor}")
+    digest = engine.view.get(f"{ACCESSOR_PREFIX}{role.secret_id_prefix}/{accessor}")
     return None if digest is None else f"{role.secret_id_prefix}/{digest.decode()}"
 
 
 def put_secret_id(tx: Transaction, key: str, secret: SecretID) -> None:
     """Write a secret ID record with its accessor and expiry index entries."""
     role_prefix, _, digest = key.partition("/")
-    tx.put(SECRET_IDS + key, encode(secret))
-    tx.put(f"{ACCESSORS}{role_prefix}/{secret.accessor}", digest.encode())
+    tx.put(SECRET_ID_PREFIX + key, encode(secret))
+    tx.put(f"{ACCESSOR_PREFIX}{role_prefix}/{secret.accessor}", digest.encode())
     if secret.expires:
         tx.put(EXPIRY_INDEX + build_expiry_key(secret.expires, key), b"")
 
 
 def delete_secret_id(tx: Transaction, key: str) -> None:
     """Delete a secret ID record and its index entries, if it exists."""
-    secret = tx.get_cached(SECRET_IDS + key, decode)
+    secret = tx.get_cached(SECRET_ID_PREFIX + key, decode)
     if secret is None:
         return
-    tx.delete(SECRET_IDS + key)
-    tx.delete(f"{ACCESSORS}{key.partition('/')[0]}/{secret.accessor}")
+    tx.delete(SECRET_ID_PREFIX + key)
+    tx.delete(f"{ACCESSOR_PREFIX}{key.partition('/')[0]}/{secret.accessor}")
     if secret.expires:
         tx.delete(EXPIRY_INDEX + build_expiry_key(secret.expires, key))
 
@@ -107,8 +107,8 @@ async def consume_use(engine: AppRoleEngine, key: str) -> bool:
         if secret.uses_left == 1:
             delete_secret_id(tx, key)
         else:
-            after = msgspec.structs.replace(secret, uses_left=secret.uses_left - 1, updated=now)
-            tx.put(SECRET_IDS + key, encode(after))
+            updated_secret = msgspec.structs.replace(secret, uses_left=secret.uses_left - 1, updated=now)
+            tx.put(SECRET_ID_PREFIX + key, encode(updated_secret))
     await tx.commit()
     return True
 

@@ -5,9 +5,9 @@ from typing import Any, Final
 from strongroom_node.auth.approle.engine import ROLES, AppRoleEngine, Role
 from strongroom_node.auth.approle.roles import NAME_FIELD
 from strongroom_node.auth.approle.secret_id_store import (
-    ACCESSORS,
+    ACCESSOR_PREFIX,
     SecretID,
-    build_key,
+    build_secret_id_storage_key,
     delete_secret_id,
     find_in_transaction,
     find_key_by_accessor,
@@ -52,7 +52,7 @@ async def _create_secret_id(engine: AppRoleEngine, request: Request, secret_id: 
         if role is None:
             raise NotFound(f'role "{name}" does not exist')
         secret = _build_record(role, request, now, engine.system.max_lease_ttl())
-        key = build_key(role, secret_id)
+        key = build_secret_id_storage_key(role, secret_id)
         if find_in_transaction(tx, key, now) is not None:
             raise BadRequest("failed to store secret_id: SecretID is already registered")
         delete_secret_id(tx, key)  # an expired record may not have been tidied yet
@@ -105,7 +105,7 @@ def _parse_cidr_subset(request: Request, field: str, role_cidrs: tuple[str, ...]
 
 async def list_accessors(engine: AppRoleEngine, request: Request) -> Response | None:
     """List the accessors of a role's secret IDs."""
-    prefix = f"{ACCESSORS}{_require_role(engine, request, BadRequest).secret_id_prefix}/"
+    prefix = f"{ACCESSOR_PREFIX}{_require_role(engine, request, BadRequest).secret_id_prefix}/"
     return listing(engine.view.list_page(prefix, *request.page))
 
 
@@ -138,8 +138,8 @@ async def destroy_accessor(engine: AppRoleEngine, request: Request) -> Response 
 async def _destroy_secret_id(engine: AppRoleEngine, request: Request, key: str) -> None:
     """Delete a secret ID and rewrite its role, which invalidates logins that are waiting for MFA.
 
-    Such a login is rejected if a storage record in its `Login.records` has changed. That field holds the role instead
-    of the secret ID, because the login itself deletes the secret ID if it consumes the last use.
+    Such a login is rejected if a storage record that it depends on (`Login.records`) has changed. It depends on the
+    role's record instead of the secret ID's, because the login itself deletes the secret ID on its last use.
     """
     name = ROLES.key(request)
     with engine.view.transaction() as tx:
@@ -172,7 +172,7 @@ def _find_key_by_secret_id(engine: AppRoleEngine, request: Request) -> str:
     secret_id = str(request.get("secret_id", ""))
     if not secret_id:
         raise BadRequest("missing secret_id")
-    return build_key(_require_role(engine, request), secret_id)
+    return build_secret_id_storage_key(_require_role(engine, request), secret_id)
 
 
 def _find_key_by_accessor(engine: AppRoleEngine, request: Request) -> str:

@@ -5,9 +5,9 @@ from typing import Final
 
 from strongroom_node.auth.approle.engine import DELETED_ROLES, AppRoleEngine
 from strongroom_node.auth.approle.secret_id_store import (
-    ACCESSORS,
+    ACCESSOR_PREFIX,
     EXPIRY_INDEX,
-    SECRET_IDS,
+    SECRET_ID_PREFIX,
     delete_secret_id,
     parse_expiry_key,
 )
@@ -48,7 +48,8 @@ async def _delete_obsolete_page(engine: AppRoleEngine) -> bool:
             tx.delete(EXPIRY_INDEX + expiry_key)
         for role_prefix in deleted_role_prefixes:
             has_more = [
-                tx.delete_tree(f"{prefix}{role_prefix}/", PAGE_SIZE) == PAGE_SIZE for prefix in (SECRET_IDS, ACCESSORS)
+                tx.delete_tree(f"{prefix}{role_prefix}/", PAGE_SIZE) == PAGE_SIZE
+                for prefix in (SECRET_ID_PREFIX, ACCESSOR_PREFIX)
             ]
             if not any(has_more):
                 tx.delete(DELETED_ROLES + role_prefix)

@@ -25,7 +25,7 @@ DEFAULT_STS_URL: Final = "https://sts.amazonaws.com"
 INPUT_CHARACTERS_MAX: Final = 1 << 15
 """The length limit of a field or header value. The longest, a session token, has a few thousand characters."""
 HEADERS_CHARACTERS_MAX: Final = 2 * INPUT_CHARACTERS_MAX
-HEADERS_MAX: Final = 100
+HEADER_COUNT_MAX: Final = 100
 """The limit on the number of headers in `iam_request_headers`. Clients send about ten."""
 
 _Headers = dict[str, str | list[str]]
@@ -110,8 +110,8 @@ def _parse_headers(encoded_headers: Any) -> dict[str, str]:
             decoded_headers = msgspec.convert(encoded_headers, _Headers)
     except (Base64Invalid, *JSON_ERRORS) as error:
         raise BadRequest("iam_request_headers must be a JSON object, optionally base64-encoded") from error
-    if len(decoded_headers) > HEADERS_MAX:
-        raise BadRequest(f"iam_request_headers has more than {HEADERS_MAX} headers")
+    if len(decoded_headers) > HEADER_COUNT_MAX:
+        raise BadRequest(f"iam_request_headers has more than {HEADER_COUNT_MAX} headers")
     headers: dict[str, str] = {}
     for name, values in decoded_headers.items():
         value, *extra_values = [values] if isinstance(values, str) else values or [""]

@@ -81,10 +81,10 @@ def put_entry(tx: Transaction, list_name: str, name: str, entry: AccessOrDenyLis
 
 def remove_entry(tx: Transaction, list_name: str, name: str) -> None:
     """Delete an entry and its expiry index key, if it exists."""
-    before = load_entry(tx, list_name, name)
-    if before is not None:
+    entry = load_entry(tx, list_name, name)
+    if entry is not None:
         tx.delete(_build_entry_key(list_name, name))
-        tx.delete(_build_expiry_key(list_name, before.expires, name))
+        tx.delete(_build_expiry_key(list_name, entry.expires, name))
 
 
 async def run_periodic_tidy(engine: AWSAuthEngine) -> float:
@@ -164,9 +164,9 @@ async def _read_entry(list_name: str, engine: AWSAuthEngine, request: Request) -
 
 
 async def _write_entry(
-    list_name: str, update: AddEntryCallback, engine: AWSAuthEngine, request: Request
+    list_name: str, add_entry: AddEntryCallback, engine: AWSAuthEngine, request: Request
 ) -> Response | None:
-    await update(engine, _parse_entry_name(list_name, request))
+    await add_entry(engine, _parse_entry_name(list_name, request))
     return None
 
 
@@ -197,9 +197,9 @@ async def _tidy_now(list_name: str, engine: AWSAuthEngine, request: Request) -> 
     return None
 
 
-def declare_list_paths(list_name: str, update: AddEntryCallback | None = None) -> tuple[Path, ...]:
-    """Declare a list's paths under its current and deprecated names. `update` adds the entry named in the URL."""
-    buffer = Duration("How long entries are retained after they expire.", default=SAFETY_BUFFER_SECONDS)
+def declare_list_paths(list_name: str, add_entry: AddEntryCallback | None = None) -> tuple[Path, ...]:
+    """Declare a list's paths under its current and deprecated names. `add_entry` adds the entry named in the URL."""
+    safety_buffer_field = Duration("How long entries are retained after they expire.", default=SAFETY_BUFFER_SECONDS)
     default_config = _build_default_tidy_settings(list_name)
     description, paths = "identity access list entries" if list_name == ACCESS_LIST else "denied role tags", []
     title = "Identity access list" if list_name == ACCESS_LIST else "Role tag deny list"
@@ -223,7 +223,7 @@ def declare_list_paths(list_name: str, update: AddEntryCallback | None = None) -
                     )
                 },
                 read=partial(_read_entry, list_name),
-                update=None if update is None else partial(_write_entry, list_name, update),
+                update=None if add_entry is None else partial(_write_entry, list_name, add_entry),
                 delete=partial(_delete_entry, list_name),
                 help=f"Manage {description}.",
                 title="Instance" if list_name == ACCESS_LIST else "Denied role tag",
@@ -231,11 +231,11 @@ def declare_list_paths(list_name: str, update: AddEntryCallback | None = None) -
             *TIDY_CONFIGS[list_name].paths(
                 f"config/tidy/{name}",
                 fields={
-                    "safety_buffer": replace(buffer, default=default_config.safety_buffer),
+                    "safety_buffer": replace(safety_buffer_field, default=default_config.safety_buffer),
                     "disable_periodic_tidy": Bool("Disable the periodic deletion of expired entries."),
                 },
                 describe=_describe_tidy_config,
-                build_record=lambda before, request: apply_request_fields(before or default_config, request),
+                build_record=lambda old_config, request: apply_request_fields(old_config or default_config, request),
                 delete=TIDY_CONFIGS[list_name].delete,
                 help="Configure the periodic deletion of expired entries.",
                 title=f"{title} tidy settings",
@@ -243,7 +243,7 @@ def declare_list_paths(list_name: str, update: AddEntryCallback | None = None) -
             ),
             Path(
                 f"tidy/{name}",
-                fields={"safety_buffer": buffer},
+                fields={"safety_buffer": safety_buffer_field},
                 update=partial(_tidy_now, list_name),
                 help="Delete expired entries now.",
                 title=f"Tidy the {title.lower()}",

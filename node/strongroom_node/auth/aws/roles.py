@@ -78,11 +78,9 @@ async def _resolve_unique_ids(engine: AWSAuthEngine, role: Role) -> tuple[str, .
         if not is_wildcard(arn):
             principal = parse_arn(arn)
             try:
-                ids.append(
-                    (await (await create_account_client(engine, principal.account)).fetch_arn_and_unique_id(principal))[
-                        1
-                    ]
-                )
+                client = await create_account_client(engine, principal.account)
+                _, unique_id = await client.fetch_arn_and_unique_id(principal)
+                ids.append(unique_id)
             except AWSErrorResponse as error:
                 raise BadRequest(f"unable to resolve ARN {arn!r} to internal ID: {error.messages[0]}") from error
     return tuple(ids)
@@ -115,7 +113,8 @@ def validate_role(role: Role) -> None:
     """Raise BadRequest for inconsistent settings. A constraint that is never checked would admit any caller."""
     infers_entity, is_ec2 = bool(role.inferred_entity_type), role.auth_type == EC2
     constraint_names = [name for name, values in role.constraints.items() if values]
-    allows_migration, is_single_login = role.allow_instance_migration, role.disallow_reauthentication
+    allows_migration = role.allow_instance_migration
+    is_single_login = role.disallow_reauthentication
     for is_invalid, message in (
         (
             infers_entity and (is_ec2 or role.inferred_entity_type != EC2_INSTANCE_TYPE),

@@ -39,7 +39,7 @@ async def _write_config(engine: AzureAuthEngine, request: Request) -> Response |
     def validate(config: Config) -> None:
         if config.max_retries > RETRIES_MAX:
             raise BadRequest(f"max_retries must be at most {RETRIES_MAX}")
-        engine.get_credentials(config)
+        engine.get_credentials(config)  # raises BadRequest if they are incomplete
         engine.require_setting(config, "resource")
 
     await engine.write_config(request, Config(), validate)

@@ -67,7 +67,7 @@ def _build_login(role_name: str, role: Role, claims: IdentityClaims, verified: C
         groups=[group for group in claims.groups if group],
         internal={"role": role_name},
         token=role.token,
-        records=(CONFIG.prefix, ROLES.prefix + role_name.lower()),
+        records=(CONFIG.prefix, ROLES.prefix + role_name.lower()),  # storage keys that this login depends on
     )
 
 

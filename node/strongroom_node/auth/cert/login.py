@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from strongroom_node.auth.cert import ocsp
 from strongroom_node.auth.cert.constraints import CertificateNames, decode_extensions, satisfies_constraints
 from strongroom_node.auth.cert.engine import CertEngine, LoadedRole
-from strongroom_node.auth.cert.records import REVOCATION_MARKER, ROLES, StoredCRL
+from strongroom_node.auth.cert.records import REVOCATION_MARKER_KEY, ROLES, StoredCRL
 from strongroom_node.auth.cert.trust import CertificateUntrusted, Chain
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, ensure_parsed
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
@@ -53,7 +53,7 @@ async def login(engine: CertEngine, request: Request) -> Response | None:
             metadata=metadata,
             internal={PUBLIC_KEY_HASH_FIELD: hash_public_key(leaf)},
             token=role.token,
-            records=(ROLES.prefix + match.name, REVOCATION_MARKER),
+            records=(ROLES.prefix + match.name, REVOCATION_MARKER_KEY),
         )
     )
 

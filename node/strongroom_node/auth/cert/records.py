@@ -92,10 +92,10 @@ def _invalidate_pending_logins(tx: Transaction, _key: str, before: StoredCRL | N
     if after is not None and (
         before is None or before.normalized_issuer != after.normalized_issuer or not after.serials <= before.serials
     ):
-        tx.put(REVOCATION_MARKER, b"")
+        tx.put(REVOCATION_MARKER_KEY, b"")
 
 
-REVOCATION_MARKER: Final = "revoked"
+REVOCATION_MARKER_KEY: Final = "revoked"
 """Key that is written whenever a CRL revokes a certificate that it did not list before."""
 CONFIG: Final = Records("config", Config, built_in={"": Config()})
 CRLS: Final = Records("crl/", StoredCRL, on_change=_invalidate_pending_logins)

@@ -47,7 +47,11 @@ async def write(engine: CertEngine, request: Request) -> Response | None:
     text, url = str(request.get("crl", "")), str(request.get("url", ""))
     if not text and not url:
         raise BadRequest("one of 'crl' or 'url' must be provided")
-    crl = await _load_x509_crl(engine, text.encode("utf-8", "replace"), "") if text else await _fetch_crl(engine, url)
+    crl = (
+        await _parse_and_verify_crl(engine, text.encode("utf-8", "replace"), "")
+        if text
+        else await _fetch_crl(engine, url)
+    )
     await CRLS.change(engine, request, lambda _stored_crl, _request: crl)
     return build_warning_response(_UNVERIFIED_CRL_WARNING) if crl.url and crl.is_unverified else None
 
@@ -116,10 +120,10 @@ async def _fetch_crl(engine: CertEngine, url: str) -> StoredCRL:
         raise BadRequest(f"failed to fetch CRL: {error}") from None
     if response.status != 200:
         raise BadRequest(f"failed to fetch CRL: the server returned status {response.status}")
-    return await _load_x509_crl(engine, response.body, url)
+    return await _parse_and_verify_crl(engine, response.body, url)
 
 
-async def _load_x509_crl(engine: CertEngine, data: bytes, url: str) -> StoredCRL:
+async def _parse_and_verify_crl(engine: CertEngine, data: bytes, url: str) -> StoredCRL:
     roles = await engine.load_roles()
     ca_certificates = [
         certificate for loaded_role in roles.values() for certificate in loaded_role.trust_anchors.certificates

@@ -42,9 +42,9 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def update_role(before: Role | None, request: Request) -> Role:
+def update_role(old_role: Role | None, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest if the result is invalid."""
-    role = before or Role(certificate="")
+    role = old_role or Role(certificate="")
     token = role.token
     if request.has("lease"):
         token = msgspec.structs.replace(token, ttl=request.fields["lease"])

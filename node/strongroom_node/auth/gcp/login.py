@@ -88,7 +88,7 @@ def _build_login(
         groups=groups,
         internal={"role": name, "subject": msgspec.to_builtins(subject)},
         token=role.token,
-        records=(CONFIG.prefix, ROLES.prefix + name),
+        records=(CONFIG.prefix, ROLES.prefix + name),  # storage keys that this login depends on
     )
 
 

@@ -14,7 +14,7 @@ from strongroom_node.sdk.token_fields import TokenParams, sanitize_policies
 DEFAULT_KEY: Final = "default"
 """The map entry whose policies apply to every member, as in Vault."""
 
-_KEY: Final = re.compile(r"[\w-]{1,256}", re.ASCII)
+_MAP_KEY_PATTERN: Final = re.compile(r"[\w-]{1,256}", re.ASCII)
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -28,7 +28,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 def is_valid_map_key(name: str) -> bool:
     """Return whether a string is a valid GitHub username or team slug. A team's display name often is not."""
-    return _KEY.fullmatch(name) is not None
+    return _MAP_KEY_PATTERN.fullmatch(name) is not None
 
 
 def validate_key(name: str) -> str:

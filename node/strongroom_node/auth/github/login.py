@@ -33,9 +33,10 @@ async def _build_login_for_org_member(engine: GitHubEngine, config: Config, requ
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
     caller = await fetch_token_owner(config.base_url, token)
-    before, config = config, engine.get_config() or Config(organization="")
+    config_before_fetch = config
+    config = engine.get_config() or Config(organization="")
     # Ignore `organization_id`, because a concurrent login may have stored it in the meantime.
-    require_unchanged(replace(before, organization_id=0), replace(config, organization_id=0))
+    require_unchanged(replace(config_before_fetch, organization_id=0), replace(config, organization_id=0))
     organization = next(
         (
             membership

@@ -60,7 +60,8 @@ def _describe_config(config: Config) -> dict[str, Any]:
 async def write(engine: JWTEngine, request: Request) -> Response | None:
     """Replace the whole configuration, after fetching every key set that it names."""
     request.fields |= coerce_fields({"unsupported_critical_cert_extensions": StringList()}, request.data)
-    config = apply_request_fields(Config(state_key=random_bytes(32)), request)
+    oidc_state_key = random_bytes(32)
+    config = apply_request_fields(Config(state_key=oidc_state_key), request)
     validate_config(config)
     warnings = await _check_provider_config(engine, config)
     checks = (_check_key_set(source) for source in config.split_by_key_set())

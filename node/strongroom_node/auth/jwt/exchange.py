@@ -41,7 +41,7 @@ def find_state(engine: JWTEngine, request: Request) -> OAuthState | None:
 def load_state_and_role(engine: JWTEngine, request: Request, modes: Collection[str]) -> tuple[OAuthState, Role]:
     """Return the OAuth state and role of a pending login, whose callback mode must be in `modes`. Raises BadRequest."""
     pending_login = find_state(engine, request)
-    if pending_login is None or engine.view.get(pending_login.storage_key) == b"":
+    if pending_login is None or engine.view.get(pending_login.storage_key) == b"":  # empty once the login is complete
         raise BadRequest(STATE_EXPIRED_MESSAGE)
     role = engine.get_role(pending_login.role)
     if role is None or role.role_type != "oidc":

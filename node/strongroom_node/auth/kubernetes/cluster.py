@@ -15,7 +15,7 @@ from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 T = TypeVar("T")
 _CALLER_TOKEN_SOURCE: Final = "the login JWT"
-_ALIAS_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
+_ALIAS_ANNOTATION_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 
 
 def build_client(config: Config, caller_token: str, namespace: Namespace) -> KubernetesClient:
@@ -123,7 +123,11 @@ async def fetch_alias_metadata(client: KubernetesClient, account: ServiceAccount
     if metadata.uid != account.uid:  # recreated under the same name, while the API still accepts the old token
         raise PermissionDenied
     annotations = metadata.annotations.items()
-    return {key.removeprefix(_ALIAS_PREFIX): value for key, value in annotations if key.startswith(_ALIAS_PREFIX)}
+    return {
+        key.removeprefix(_ALIAS_ANNOTATION_PREFIX): value
+        for key, value in annotations
+        if key.startswith(_ALIAS_ANNOTATION_PREFIX)
+    }
 
 
 async def service_account_exists(client: KubernetesClient, namespace: str, name: str, uid: str) -> bool | None:

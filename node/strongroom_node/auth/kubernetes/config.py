@@ -27,7 +27,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
     }
 
 
-def build_config(_before: Config | None, request: Request) -> Config:
+def build_config(_old_config: Config | None, request: Request) -> Config:
     """Build a complete new configuration, or raise BadRequest. As in Vault, omitted fields revert to defaults."""
     host, pem_keys = request.get("kubernetes_host", ""), request.get("pem_keys", [])
     if not host:

@@ -87,7 +87,7 @@ def _build_login(role_name: str, role: Role, account: ServiceAccount, token: str
         metadata={**metadata, "role": role_name},
         internal={"role": role_name, _JWT_KEY: token},  # a renewal uses the JWT to verify the account
         token=role.token,
-        records=(CONFIG.prefix, ROLES.prefix + role_name.lower()),
+        records=(CONFIG.prefix, ROLES.prefix + role_name.lower()),  # storage keys of the config and the role
     )
 
 

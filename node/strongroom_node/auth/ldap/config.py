@@ -49,6 +49,7 @@ def update_config(before: Config | None, request: Request) -> Config:
             msgspec.structs.replace(config.settings, url=config.rotation_url).addresses()
         except ValueError:
             raise BadRequest("rotation_url must be a URL such as ldap://host:389 or ldaps://host") from None
+    # Setting `bindpass` discards `next_bindpass`, the new password of an unfinished rotation.
     return msgspec.structs.replace(config, next_bindpass="") if request.has("bindpass") else config
 
 

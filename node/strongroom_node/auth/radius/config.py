@@ -24,17 +24,17 @@ _FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def update_config(before: Config | None, request: Request) -> Config:
+def update_config(existing_config: Config | None, request: Request) -> Config:
     """Return the configuration updated with the request's fields. Raise BadRequest if the result is invalid."""
-    before = before or Config()
-    policies = before.unregistered_user_policies
+    existing_config = existing_config or Config()
+    policies = existing_config.unregistered_user_policies
     if request.has("unregistered_user_policies"):
         policies = sanitize_policies(request.fields["unregistered_user_policies"])
         if "root" in policies:
             raise BadRequest("root policy cannot be granted by an auth method")
-    token = parse_token_params(request, before.token)
-    port = request.fields.get("port", before.port) or _FIELDS["port"].default
-    config = apply_request_fields(before, request, unregistered_user_policies=policies, port=port, token=token)
+    token = parse_token_params(request, existing_config.token)
+    port = request.fields.get("port", existing_config.port) or _FIELDS["port"].default
+    config = apply_request_fields(existing_config, request, unregistered_user_policies=policies, port=port, token=token)
     for name in ("host", "secret"):
         if not getattr(config, name):
             raise BadRequest(f"config parameter `{name}` cannot be empty")

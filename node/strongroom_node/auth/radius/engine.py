@@ -63,7 +63,8 @@ class RADIUSEngine(Engine):
 
     def get_user_policies(self, username: str) -> tuple[str, ...] | None:
         """Return a user's policies, or None if the user is not registered."""
-        user_records = [USERS.get(self.view, key) for key in USERS.keys(self, self.view, build_user_key(username))]
+        equivalent_keys = USERS.keys(self, self.view, build_user_key(username))
+        user_records = [USERS.get(self.view, key) for key in equivalent_keys]
         return (
             None
             if None in user_records

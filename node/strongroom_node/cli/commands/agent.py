@@ -54,10 +54,10 @@ def run_agent_or_proxy(context: Context, program: Literal["agent", "proxy"]) -> 
     from strongroom_node.agent.run import run
 
     options = _build_options(context, program)
-    plan = load_plan(options)
+    plan = load_plan(options)  # the effective configuration, with its warnings and errors
     if plan.errors or context.flags.get_bool("check"):
-        for notice in plan.notices:
-            context.streams.print_stderr(f"Warning: {notice}")
+        for warning in plan.notices:
+            context.streams.print_stderr(f"Warning: {warning}")
         for error in plan.errors:
             context.streams.print_stderr(f"Error: {error}")
         if not plan.errors:

@@ -38,7 +38,7 @@ template_config {{
 
 vault {{
   address = {address}
-{connection}}}
+{connection_settings}}}
 
 {templates}
 exec {{
@@ -71,7 +71,9 @@ def _generate_config(context: Context) -> int:
     text = _CONFIG_TEMPLATE.format(
         token_path=_quote_hcl(get_variable(context.environment, "TOKEN_PATH") or f"{home}/.vault-token"),
         address=_quote_hcl(settings.address),
-        connection="".join(f"  {name} = {_quote_hcl(value)}\n" for name, value in _list_connection_settings(settings)),
+        connection_settings="".join(
+            f"  {name} = {_quote_hcl(value)}\n" for name, value in _list_connection_settings(settings)
+        ),
         templates="".join(_build_templates(context)),
         command=", ".join(map(_quote_hcl, command)),
     )

@@ -1,4 +1,4 @@
-"""`audit find`."""
+"""`audit find`: search the audit log of every node for requests to a path."""
 
 from typing import Any, Final
 
@@ -84,7 +84,10 @@ def _fetch_entries(context: Context, body: dict[str, Any], limit: int) -> dict[s
 
 
 def _have_all_nodes_searched_to(oldest_time: str, nodes: list[dict[str, Any]]) -> bool:
-    """Return whether every node has searched back to `oldest_time`, so that none can still find a newer entry."""
+    """Return whether every node has searched back to `oldest_time`, so that none can still find a newer entry.
+
+    A node's `searched_from` is the earliest time that its search has reached.
+    """
     return all((node["searched_from"] or "") <= oldest_time for node in nodes)
 
 

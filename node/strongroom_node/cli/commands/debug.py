@@ -35,6 +35,7 @@ TARGETS: Final = (*POLLED_PATHS, "log", "pprof")
 _HEALTH_STATUS_OVERRIDES: Final = dict.fromkeys(("standbycode", "sealedcode", "uninitcode", "removedcode"), "200")
 _PROGRESS_INTERVAL_SECONDS: Final = 0.5
 _PROFILE_SECONDS_MAX: Final = 30.0
+_RESPONSE_FIELD: Final = "answer"  # the JSON field of a sample that holds the response body
 
 
 def _create_output_directory(directory: Path) -> None:
@@ -79,7 +80,7 @@ def _run_debug(context: Context) -> int:
         context.streams.print_stderr("Interrupted: writing the data collected so far to the bundle.")
     for name, samples in samples_by_target.items():
         (directory / f"{name.replace('-', '_')}.json").write_text(json.dumps(samples, indent=2), encoding="utf-8")
-        if samples and all("answer" not in sample for sample in samples):
+        if samples and all(_RESPONSE_FIELD not in sample for sample in samples):
             target_errors[name] = _join_errors(samples[-1]["errors"])
     if profile_thread is not None:
         profile_thread.join()
@@ -134,7 +135,7 @@ def _query_target(client: SyncClient, path: str, *, is_first: bool) -> dict[str,
     now = datetime.now(UTC).isoformat()
     try:
         query = _HEALTH_STATUS_OVERRIDES if path == "sys/health" else None
-        return {"timestamp": now, "answer": client.call("GET", path, query=query).json()}
+        return {"timestamp": now, _RESPONSE_FIELD: client.call("GET", path, query=query).json()}
     except APIError as error:
         return {"timestamp": now, "status": error.status, "errors": list(error.errors)}
     except ClientError as error:

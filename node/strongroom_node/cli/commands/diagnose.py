@@ -9,7 +9,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.progress import show_long_wait
+from strongroom_node.cli.progress import show_progress_if_slow
 
 EXIT_FAILURES: Final = 1
 EXIT_WARNINGS: Final = 2
@@ -33,7 +33,7 @@ def _run_diagnose(context: Context) -> int:
             context.streams.print_stderr(
                 f'Ignoring unknown check "{name}". Valid checks: {", ".join(diagnosis.CHECKS)}'
             )
-    with show_long_wait(context.streams.stderr, "Running the checks"):
+    with show_progress_if_slow(context.streams.stderr, "Running the checks"):
         findings: list[Any] = diagnosis.diagnose(paths, os.environ, skipped_checks)
     if context.format != "table":
         print_value(context, [{name: getattr(finding, name) for name in finding.__slots__} for finding in findings])
@@ -45,9 +45,10 @@ def _run_diagnose(context: Context) -> int:
 
 def _print_findings(context: Context, findings: list[Any]) -> None:
     for finding in findings:
-        context.streams.print_line(f"[ {finding.status} ] {finding.about}: {finding.text}")
-        if finding.repair:
-            context.streams.print_line(f"              {finding.repair}")
+        component = finding.about
+        context.streams.print_line(f"[ {finding.status} ] {component}: {finding.text}")
+        if suggested_fix := finding.repair:
+            context.streams.print_line(f"              {suggested_fix}")
 
 
 DIAGNOSE: Final = Command(

@@ -76,7 +76,7 @@ def _run_drill(context: Context) -> int:
     try:
         client = context.create_client().with_settings(wrap_ttl="")
         if client.is_dry_run:
-            context.call("", "POST", API_PATH, request)
+            context.call("", "POST", API_PATH, request)  # a dry run prints the request instead of sending it
         return _plan_and_run(context, client, request)
     except CommandFailed as error:
         error.code = EXIT_FAILED  # the default, 2, would mean that only the plan was printed

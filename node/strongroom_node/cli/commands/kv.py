@@ -11,7 +11,7 @@ from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value, format_seconds, is_duration_name
-from strongroom_node.cli.formats.table import format_banner, format_key_value_table, format_map_banner
+from strongroom_node.cli.formats.table import format_banner, format_key_value_banner, format_key_value_table
 from strongroom_node.cli.output import (
     print_field,
     print_secret,
@@ -25,7 +25,7 @@ _SECTION: Final = "Common Options"
 
 def print_titled_table(context: Context, title: str, data: Body) -> None:
     """Print a dict as a table under a title."""
-    context.streams.print_line(format_map_banner(title, data))
+    context.streams.print_line(format_key_value_banner(title, data))
     rows = [
         (key, format_seconds(data[key]) if is_duration_name(key) else format_go_value(data[key]))
         for key in sorted(data)

@@ -25,6 +25,10 @@ _COUNT_COLUMNS: Final = {
 }
 
 
+_DENIED_COUNT_FIELD: Final = "hidden"
+"""The response field that counts the leases to which the token's policies deny access."""
+
+
 def _fetch_pages(context: Context, path: str, query: dict[str, str]) -> Iterator[dict[str, Any]]:
     """Yield the data of each response until the server has scanned all leases."""
     cursor = ""
@@ -39,10 +43,10 @@ def _fetch_pages(context: Context, path: str, query: dict[str, str]) -> Iterator
                     break
                 raise
             yield data
-            counts.update({name: data.get(name, 0) for name in ("hidden", "scanned", "total")})
+            counts.update({name: data.get(name, 0) for name in (_DENIED_COUNT_FIELD, "scanned", "total")})
             if not (cursor := data.get("next", "")):
                 break
-    _warn_of_denied_leases(context, counts["hidden"])
+    _warn_of_denied_leases(context, counts[_DENIED_COUNT_FIELD])
 
 
 def _warn_of_denied_leases(context: Context, count: int) -> None:
@@ -115,7 +119,7 @@ def _revoke_owner(context: Context) -> int:
     keeps_tokens = context.flags.get_bool("keep-tokens")
     if not context.flags.get_bool("yes"):
         return _print_plan(context, owner_id, keeps_tokens=keeps_tokens)
-    totals, cursor = {"tokens": 0, "secrets": 0, "hidden": 0}, ""
+    totals, cursor = {"tokens": 0, "secrets": 0, _DENIED_COUNT_FIELD: 0}, ""
     counts = Counter[str]()
     with ProgressLine(context.streams.stderr) as progress:
         while True:
@@ -138,9 +142,10 @@ def _revoke_owner(context: Context) -> int:
     else:
         tokens = format_count(totals["tokens"], "token")
         secrets = format_count(totals["secrets"], "secret")
-        context.streams.print_line(f"{'' if totals['hidden'] else 'Success! '}Revoked {tokens} and queued {secrets}.")
-    _warn_of_denied_leases(context, totals["hidden"])
-    return SERVER_ERROR if totals["hidden"] else OK
+        prefix = "" if totals[_DENIED_COUNT_FIELD] else "Success! "
+        context.streams.print_line(f"{prefix}Revoked {tokens} and queued {secrets}.")
+    _warn_of_denied_leases(context, totals[_DENIED_COUNT_FIELD])
+    return SERVER_ERROR if totals[_DENIED_COUNT_FIELD] else OK
 
 
 def _print_plan(context: Context, owner_id: str, *, keeps_tokens: bool) -> int:

@@ -1,4 +1,4 @@
-"""Mounts on the command line: the flags that tune them, request bodies and tables."""
+"""Flags, request bodies and output tables of the commands that manage mounts."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -89,7 +89,7 @@ def build_enable_config(context: Context) -> Body:
         "max_lease_ttl": format_duration(flags.get_int("max-lease-ttl")),
         "force_no_cache": flags.get_bool("force-no-cache"),
     }
-    return config | _collect_repeatable_flags(context) | _collect_settings(context)
+    return config | _collect_repeatable_flags(context) | _collect_same_name_flags(context)
 
 
 def build_tune_body(context: Context) -> Body:
@@ -100,7 +100,7 @@ def build_tune_body(context: Context) -> Body:
     if flags.is_provided("description"):
         body["description"] = flags.get_string("description")
     body |= {"max_lease_ttl": _format_ttl_flag(context, "max-lease-ttl"), "force_no_cache": False}
-    body |= _collect_repeatable_flags(context) | _collect_settings(context)
+    body |= _collect_repeatable_flags(context) | _collect_same_name_flags(context)
     lockout = _collect_lockout_flags(context)
     return {**body, "user_lockout_config": lockout} if lockout else body
 
@@ -116,7 +116,7 @@ def _collect_repeatable_flags(context: Context) -> Body:
     return {key: context.flags.get_list(name) for name, key, _ in _REPEATABLE_FLAGS if context.flags.is_provided(name)}
 
 
-def _collect_settings(context: Context) -> Body:
+def _collect_same_name_flags(context: Context) -> Body:
     """Collect the flags that were set and whose request field is named after the flag."""
     flags = context.flags
     readers = (

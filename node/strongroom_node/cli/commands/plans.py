@@ -30,7 +30,7 @@ def confirm_plan(context: Context, steps: Sequence[str]) -> None:
         streams.print_line("To apply the plan, run the command again with -yes.")
     else:
         print_value(context, {"applied": False, "plan": list(steps)})
-    raise CommandFailed("", PENDING)
+    raise CommandFailed("", PENDING)  # exit code 2: the plan awaits confirmation
 
 
 def report_success(context: Context, message: str, data: Body | None = None) -> int:

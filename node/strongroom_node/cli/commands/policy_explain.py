@@ -1,4 +1,4 @@
-"""`policy explain`."""
+"""The `policy explain` command: show why policies allow or deny a request."""
 
 import textwrap
 from typing import Any, Final
@@ -64,9 +64,9 @@ def _explain_denials(context: Context) -> int:
         )
         if denial["suggested_rule"]:
             print_line(textwrap.indent(denial["suggested_rule"], "    "))
-    report_unlisted_requests(
-        context, totals["hidden"], totals["requests"] - sum(denial["requests"] for denial in data["denials"])
-    )
+    hidden_count = totals["hidden"]  # requests to paths that the caller's token may not see
+    unlisted_count = totals["requests"] - sum(denial["requests"] for denial in data["denials"])
+    report_unlisted_requests(context, hidden_count, unlisted_count)
     return OK
 
 

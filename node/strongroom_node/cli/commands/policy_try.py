@@ -58,6 +58,7 @@ def _try_policy(context: Context) -> int:
     else:
         _print_changes(context, name, data)
     if data.get("unknown_policies") and not flags.get_bool("new"):
+        # `is_held` means that a role, user, group, entity or token references the policy.
         is_attached = bool(data["totals"]["requests"] or data["unknown_policies"][0]["is_held"])
         context.streams.print_stderr(escape_controls(_describe_unknown_policy(context, name, is_attached=is_attached)))
         if not is_attached:

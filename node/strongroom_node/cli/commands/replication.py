@@ -1,4 +1,7 @@
-"""`replication status`, `lost` and `config`: inspect and configure one site."""
+"""`replication status`, `lost` and `config`: inspect and configure one site (a cluster in replication).
+
+A timeline is a period during which one site was the primary. The loss report lists the writes that a promotion lost.
+"""
 
 from typing import Final
 

@@ -27,6 +27,7 @@ def _switch_over(context: Context) -> int:
         )
     if problem := _find_switchover_blocker(primary, primary_status, secondary, secondary_status):
         raise CommandFailed(f"{problem} Nothing was changed.")
+    # Read the report of lost writes only to check that the secondary accepts the token.
     secondary.read(f"checking the token at {secondary.address}", "lost", ignore_dry_run=True)
     is_demoted = primary_status["state"] == "idle"
     steps = [] if is_demoted else [f"Demote {primary.address}. Writes fail until the next step is done."]
@@ -47,14 +48,15 @@ def _switch_over(context: Context) -> int:
                 f" If {secondary.address} has failed and was not promoted, undo the demotion:"
                 f"\n{context.program} replication promote -address={primary.address} -force -yes"
             ) from None
-        if report["exact"]:
+        is_lossless = report["exact"]
+        if is_lossless:
             progress.start_step(3, 3)
             try:
                 primary.wait_for_state(progress, STREAMING)
             except CommandFailed as error:
                 raise CommandFailed(f"{secondary.address} is the primary, and no write was lost.\n{error}") from None
     code = _report_promotion(context, secondary, report)
-    return code if report["exact"] else SERVER_ERROR
+    return code if is_lossless else SERVER_ERROR
 
 
 def _find_switchover_blocker(
@@ -98,7 +100,8 @@ def _promote_site(context: Context) -> int:
 
 
 def _report_promotion(context: Context, site: SiteClient, report: Body) -> int:
-    if report["exact"]:
+    is_lossless = report["exact"]
+    if is_lossless:
         return report_success(context, f"{site.address} is the primary. No write was lost.", report)
     since = f" after {report['last_time'][:19]}Z" if report["last_time"] else ""
     code = report_success(context, f"{site.address} is the primary.", report)

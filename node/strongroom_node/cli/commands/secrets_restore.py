@@ -37,7 +37,7 @@ def _restore_mount(context: Context) -> int:
         context.streams.print_line(escape_controls(f"Success! Restored the secrets engine at: {plan['to']}"))
     else:
         context.streams.print_line("To apply the plan, run the command again with -yes.")
-    return OK if is_confirmed else PENDING
+    return OK if is_confirmed else PENDING  # exit code 2: the plan was printed but not applied
 
 
 def _list_trash(context: Context) -> int:

@@ -117,7 +117,7 @@ def build_status_rows(status: Body) -> list[tuple[str, str]]:
         rows += [("Cluster Name", format_cell("cluster_name")), ("Cluster ID", format_cell("cluster_id"))]
     if status.get("removed_from_cluster"):
         rows.append(("Removed From Cluster", "true"))
-    if status.get("on_hold"):
+    if status.get("on_hold"):  # converted from a Vault backup, and not yet activated by an operator
         rows.append(("On Hold", "true (no external system is changed until sys/takeover/activate)"))
     rows.append(("HA Enabled", format_cell("ha_enabled")))
     if status.get("ha_enabled") and not status.get("sealed"):
@@ -159,7 +159,7 @@ def _build_ha_rows(status: Body) -> list[tuple[str, str]]:
 def _run_status(context: Context) -> int:
     status = read_status(context)
     print_status(context, status)
-    return SERVER_ERROR if status.get("sealed") else OK
+    return SERVER_ERROR if status.get("sealed") else OK  # a sealed server exits with 2, like a server error
 
 
 STATUS: Final = Command("[options]", HELP, _run_status, flags=(FORMAT,))

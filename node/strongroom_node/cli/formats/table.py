@@ -77,6 +77,6 @@ def format_banner(title: str, width: int) -> str:
     return f"{equals_signs} {title} {equals_signs}"
 
 
-def format_map_banner(title: str, names: Iterable[str]) -> str:
+def format_key_value_banner(title: str, names: Iterable[str]) -> str:
     """Return a banner as wide as a key-value table with the keys `names`, ignoring the width of the values."""
     return format_banner(title, max((len(name) for name in names), default=0) + len(COLUMN_GAP) + len("Value"))

@@ -19,7 +19,7 @@ _NO_BREAK: Final = "\N{NO-BREAK SPACE}"
 def describe_report(report: dict[str, Any]) -> Iterator[str]:
     """Yield a summary, and then the changed and the omitted paths by reason."""
     source = report["source"]
-    due = report["due"]
+    pending_work = report["due"]  # lease revocations and the next rotation
     newest_record_time = source["newest_record"]
     product = f"{source['product']} {source['version']}".rstrip()
     index = f", Raft index {source['raft_index']:,}" if source["raft_index"] else ""
@@ -28,10 +28,10 @@ def describe_report(report: dict[str, Any]) -> Iterator[str]:
     yield from _format_row("Records", _join_counts(report["records"]))
     yield from _format_row("Carried", _join_counts(report["items"]))
     expired_leases = ", ".join(
-        f"{_format_count(count, 'leases')} in {path}" for path, count in due["expired_leases"].items()
+        f"{_format_count(count, 'leases')} in {path}" for path, count in pending_work["expired_leases"].items()
     )
     yield from _format_row("Expired", f"{expired_leases}; revoked at activation" if expired_leases else "no leases")
-    yield from _format_row("Rotation", due["next_rotation"] or "none scheduled")
+    yield from _format_row("Rotation", pending_work["next_rotation"] or "none scheduled")
     yield from _describe_section("Carried, but changed", report["changed"])
     yield from _describe_section("Omitted", report["omitted"])
 

@@ -9,8 +9,9 @@ class SettingSpec(NamedTuple):
     `kind` is the category under which the import report counts the setting.
 
     `secret` names a field that the source does not return. The setting uses that secret if the field named by
-    `secret_required_if` is set, or always if `secret_required_if` is empty. `is_manual` means that every write to the
-    target must include the secret, so a setting that uses it is not imported: the operator must write it by hand.
+    `secret_required_if` is set, or always if `secret_required_if` is empty. `must_write_manually` means that every
+    write to the target must include the secret, so a setting that uses it is not imported: the operator must write it
+    by hand.
 
     `omitted_defaults` has fields that the source omits when they have these values. `not_configured_error` is part of
     the message of the 400 that a server returns instead of a 404 for a configuration that was never written.
@@ -20,33 +21,33 @@ class SettingSpec(NamedTuple):
     kind: str = "roles"
     secret: str = ""
     secret_required_if: str = ""
-    is_manual: bool = False
+    must_write_manually: bool = False
     list_path: str = ""
     omitted_defaults: tuple[tuple[str, object], ...] = ()
     not_configured_error: str = ""
 
 
 def _declare_config(
-    path: str, secret: str = "", secret_required_if: str = "", *, is_manual: bool = False
+    path: str, secret: str = "", secret_required_if: str = "", *, must_write_manually: bool = False
 ) -> SettingSpec:
-    return SettingSpec(path, "configurations", secret, secret_required_if, is_manual)
+    return SettingSpec(path, "configurations", secret, secret_required_if, must_write_manually)
 
 
 _ROLE: Final = SettingSpec("role/")
 _ROLES: Final = SettingSpec("roles/")
 _KUBERNETES_CONFIG: Final = _declare_config(
-    "config", "token_reviewer_jwt", "token_reviewer_jwt_set", is_manual=True
+    "config", "token_reviewer_jwt", "token_reviewer_jwt_set", must_write_manually=True
 )._replace(
     omitted_defaults=(("token_reviewer_jwt_set", True),)  # older servers omit this field
 )
-_CONSUL_CONFIG: Final = _declare_config("config/access", "token", is_manual=True)._replace(
+_CONSUL_CONFIG: Final = _declare_config("config/access", "token", must_write_manually=True)._replace(
     not_configured_error="haven't been configured"
 )
 
 AUTH_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
     "approle": (SettingSpec("role/", secret="secret IDs", secret_required_if="bind_secret_id"),),
     "aws": (
-        _declare_config("config/client", "secret_key", "access_key", is_manual=True),
+        _declare_config("config/client", "secret_key", "access_key", must_write_manually=True),
         _declare_config("config/identity"),
         _declare_config("config/sts/"),
         SettingSpec("config/certificate/", "configurations", list_path="config/certificates/"),
@@ -54,41 +55,45 @@ AUTH_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
         _declare_config("config/tidy/roletag-denylist"),
         _ROLE,
     ),
-    "azure": (_declare_config("config", "client_secret", "client_id", is_manual=True), _ROLE),
+    "azure": (_declare_config("config", "client_secret", "client_id", must_write_manually=True), _ROLE),
     "cert": (_declare_config("config"), SettingSpec("certs/")),
     "gcp": (
-        _declare_config("config", "credentials", "client_email", is_manual=True),
+        _declare_config("config", "credentials", "client_email", must_write_manually=True),
         SettingSpec("role/", list_path="roles/"),
     ),
     "github": (_declare_config("config"), SettingSpec("map/teams/"), SettingSpec("map/users/", "users")),
-    "jwt": (_declare_config("config", "oidc_client_secret", "oidc_client_id", is_manual=True), _ROLE),
+    "jwt": (_declare_config("config", "oidc_client_secret", "oidc_client_id", must_write_manually=True), _ROLE),
     "kubernetes": (_KUBERNETES_CONFIG, _ROLE),
     "ldap": (_declare_config("config", "bindpass", "binddn"), SettingSpec("groups/"), SettingSpec("users/", "users")),
     "okta": (
-        _declare_config("config", "api_token", is_manual=True),
+        _declare_config("config", "api_token", must_write_manually=True),
         SettingSpec("groups/"),
         SettingSpec("users/", "users"),
     ),
-    "radius": (_declare_config("config", "secret", is_manual=True), SettingSpec("users/", "users")),
+    "radius": (_declare_config("config", "secret", must_write_manually=True), SettingSpec("users/", "users")),
     "token": (SettingSpec("roles/", omitted_defaults=(("token_num_uses", 0), ("token_bound_cidrs", ()))),),
     "userpass": (SettingSpec("users/", "users", "the user's password"),),
 }
 
 ENGINE_SETTINGS: Final[dict[str, tuple[SettingSpec, ...]]] = {
     "aws": (
-        _declare_config("config/root", "secret_key", "access_key", is_manual=True),
+        _declare_config("config/root", "secret_key", "access_key", must_write_manually=True),
         _declare_config("config/lease"),
         _ROLES,
     ),
-    "azure": (_declare_config("config", "client_secret", "client_id", is_manual=True), _ROLES),
+    "azure": (_declare_config("config", "client_secret", "client_id", must_write_manually=True), _ROLES),
     "consul": (_CONSUL_CONFIG, _ROLES),
     "database": (_declare_config("config/", "password"), _ROLES),
-    "gcp": (_declare_config("config", "credentials", is_manual=True),),
-    "kubernetes": (_declare_config("config", "service_account_jwt", is_manual=True), _ROLES),
+    "gcp": (_declare_config("config", "credentials", must_write_manually=True),),
+    "kubernetes": (_declare_config("config", "service_account_jwt", must_write_manually=True), _ROLES),
     "kv-v1": (),
     "kv-v2": (_declare_config("config"),),
-    "ldap": (_declare_config("config", "bindpass", is_manual=True), _ROLE),
-    "nomad": (_declare_config("config/access", "token", is_manual=True), _declare_config("config/lease"), _ROLE),
+    "ldap": (_declare_config("config", "bindpass", must_write_manually=True), _ROLE),
+    "nomad": (
+        _declare_config("config/access", "token", must_write_manually=True),
+        _declare_config("config/lease"),
+        _ROLE,
+    ),
     "pki": (_declare_config("config/urls"), _declare_config("config/cluster"), _declare_config("config/crl"), _ROLES),
     "rabbitmq": (_declare_config("config/lease"), _ROLES),
     "ssh": (_ROLES, _declare_config("config/zeroaddress")),

@@ -36,7 +36,7 @@ class Baseline(NamedTuple):
     pending: tuple[str, ...] = ()
 
 
-class Observation(NamedTuple):
+class ItemFingerprints(NamedTuple):
     """The current fingerprints of an item.
 
     `desired` is what the target should hold, and `actual` is what it holds. Both cover only the parts that the import
@@ -49,7 +49,7 @@ class Observation(NamedTuple):
     actual: str
 
 
-def decide(baseline: Baseline, current: Observation) -> Status:
+def determine_status(baseline: Baseline, current: ItemFingerprints) -> Status:
     """Choose what to do with an item. The target is written only if it is unchanged since the last import."""
     if current.desired == current.actual:
         return Status.EQUAL

@@ -40,7 +40,9 @@ async def run_round(context: ImportContext, import_round: Round) -> None:
         context.accessors[entry["accessor"]] = (target_mount or entry)["accessor"]
         if _was_replaced(import_round.state, path, entry):
             reason = "replaced on the source; the target keeps what was imported from the earlier mount"
-            import_round.outcomes.setdefault(path, Outcome("mounts", Status.TARGET_CHANGED, reason, is_listed=True))
+            import_round.outcomes.setdefault(
+                path, Outcome("mounts", Status.TARGET_CHANGED, reason, is_listed_by_source=True)
+            )
         is_new = import_round.state.get(_NEW_MOUNTS_KEY, path) is not None
         for collection in _list_collections(context, path, entry, is_mount_new=is_new):
             collection.is_target_missing = is_creation_planned

@@ -1,4 +1,8 @@
-"""KV secrets of both versions."""
+"""Import the secrets of KV v1 and KV v2 mounts.
+
+The history of a KV v2 secret is its metadata and its list of versions, in the format of `sys/import/secret`. Its times
+and durations are in microseconds.
+"""
 
 import hashlib
 from contextlib import suppress

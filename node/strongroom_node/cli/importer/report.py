@@ -62,7 +62,7 @@ def build_report(
         entry = {"path": path, "status": outcome.status.value, "reason": outcome.reason}
         report[section].append(entry | {"location": outcome.location} if section == "pending" else entry)
         counts[section] += 1
-        counts["equal"] -= outcome.is_listed
+        counts["equal"] -= outcome.is_listed_by_source  # only the items that the source lists are part of the total
     report["omitted"] += [{"path": path, "status": "omitted", "reason": reason} for path, reason in sorted(omissions)]
     report["warnings"] = [{"path": path, "status": "warning", "reason": text} for path, text in sorted(warnings)]
     return report

@@ -16,9 +16,9 @@ from strongroom_node.cli.importer.decision import (
     CHANGE_STATUSES,
     UNKNOWN_FINGERPRINT,
     Baseline,
-    Observation,
+    ItemFingerprints,
     Status,
-    decide,
+    determine_status,
 )
 from strongroom_node.cli.importer.servers import CONCURRENCY, ItemFailed
 from strongroom_node.cli.importer.state import ImportState, encode_canonical
@@ -39,7 +39,7 @@ class Outcome(NamedTuple):
     kind: str
     status: Status
     reason: str = ""
-    is_listed: bool = False
+    is_listed_by_source: bool = False
     """Whether the source lists the item, so that it counts towards the total."""
     location: str = ""
 
@@ -176,8 +176,8 @@ class Round:
         if status is Status.EQUAL:
             self.outcomes.pop(path, None)
         else:
-            is_listed = path not in self._unlisted_paths
-            self.outcomes[path] = Outcome(collection.kind, status, reason, is_listed, collection.location)
+            is_listed_by_source = path not in self._unlisted_paths
+            self.outcomes[path] = Outcome(collection.kind, status, reason, is_listed_by_source, collection.location)
 
     async def _reconcile(self, collection: Collection, name: str) -> tuple[Status, str]:
         source = await collection.read(collection.context.source, name)
@@ -199,7 +199,7 @@ class Round:
             and collection.is_default(name, item_state.target)
         )
         baseline = recorded_baseline or Baseline(target=current.target if is_default else "")
-        status = decide(baseline, current)
+        status = determine_status(baseline, current)
         if status is Status.EQUAL:
             self._record_baseline(collection, name, current)
             return await self._compare_values(collection, name, item_state.source)
@@ -242,10 +242,10 @@ class Round:
             return _ItemState(None, target, None, target)
         return _ItemState(source, target, *await collection.build_comparable_states(name, source, target))
 
-    def _compute_fingerprints(self, item_state: _ItemState) -> Observation:
-        return Observation(*map(self.state.fingerprint, item_state))
+    def _compute_fingerprints(self, item_state: _ItemState) -> ItemFingerprints:
+        return ItemFingerprints(*map(self.state.fingerprint, item_state))
 
-    def _record_baseline(self, collection: Collection, name: str, current: Observation) -> None:
+    def _record_baseline(self, collection: Collection, name: str, current: ItemFingerprints) -> None:
         self.state.put(collection.key, name, Baseline(current.source, current.target) if current.source else None)
 
     async def _compare_values(self, collection: Collection, name: str, source: Body | None) -> tuple[Status, str]:

@@ -87,7 +87,7 @@ class ReadOnlyServer:
             response = await self._session.request("GET", path, query=query, token=self.token)
             body = response.json()
         except NotFound as error:
-            if error.is_raw:  # a proxy without a backend responds with 404 for every path
+            if error.is_raw:  # not Vault's JSON: a proxy without a backend responds with 404 for every path
                 raise ItemFailed(f"{self.label}: {error}, {_NOT_VAULT_HINT}") from error
             # Any other message means that a mount or namespace is missing, which must not count as a deletion.
             if all(not message or "policy does not exist" in message for message in error.errors):

@@ -104,7 +104,7 @@ class SettingCollection(Collection):
             raise
         if document is None:
             return None
-        if server is self.context.source and self._needs_secret(document) and not self._spec.is_manual:
+        if server is self.context.source and self._needs_secret(document) and not self._spec.must_write_manually:
             self.report_omission(name, f"{self._spec.secret}: not returned by the source, so set it on the target")
         return dict(self._spec.omitted_defaults) | document
 
@@ -155,7 +155,7 @@ class SettingCollection(Collection):
 
     def check_importable(self, _name: str, source: Body, target: Body | None) -> None:
         """Reject a setting that needs a secret the source withholds, or whose write would erase the target's secret."""
-        if self._spec.is_manual and (self._needs_secret(source) or self._needs_secret(target or {})):
+        if self._spec.must_write_manually and (self._needs_secret(source) or self._needs_secret(target or {})):
             raise NotImportable(f"the source does not return {self._spec.secret}: write this configuration yourself")
 
     def is_default(self, _name: str, target: Body) -> bool:

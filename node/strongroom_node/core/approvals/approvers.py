@@ -78,5 +78,6 @@ class Approvers:
         if not entity.is_active:
             return None
         for namespace_id in namespace_ids[participant_depth + 1 : target_depth + 1]:
+            # A guest is an entity of an ancestor namespace. This adds its groups in each descendant.
             entity = self._stores[namespace_id].resolve_guest(entity)
         return entity.context

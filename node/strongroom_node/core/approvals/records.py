@@ -38,7 +38,10 @@ class Participant(msgspec.Struct, frozen=True):
 
 
 class PendingRequest(msgspec.Struct, frozen=True):
-    """A request that waits for approval, without its data. `key` and `accessor` are those of its wrapping token."""
+    """A request that waits for approval, without its data.
+
+    `key` and `accessor` are the salted ID and the accessor of its wrapping token.
+    """
 
     key: str
     accessor: str

@@ -52,8 +52,8 @@ NOT_APPROVED: Final = "request needs further approval"
 _EVENT_TEXT_BYTES_MAX: Final = 512
 """The size to which each free-text field of an event is truncated, so that all four fit into the event."""
 
-_REQUIRED_FORMAT: Final = 4
-"""The format that all nodes must support, because older nodes cannot unwrap a pending request."""
+_REQUIRED_STORAGE_FORMAT: Final = 4
+"""The storage format that all nodes must support, because older nodes cannot unwrap a pending request."""
 
 
 @dataclass(slots=True)
@@ -69,8 +69,8 @@ class ApprovalState:
 class ApprovalStep:
     """Defers and runs one namespace's controlled requests: those that need a control group's approval.
 
-    `run_request` sends a request through the whole pipeline. `find_home_step` returns the `ApprovalStep` of the
-    namespace that issued a token, or None for a token of this namespace.
+    `run_request` sends a request through the whole pipeline. `find_issuing_namespace_step` returns the
+    `ApprovalStep` of the namespace that issued a token, or None for a token of this namespace.
     """
 
     def __init__(
@@ -80,14 +80,14 @@ class ApprovalStep:
         events: ScopedEventSender,
         now: Callable[[], float],
         run_request: Callable[[Request], Awaitable[Response | None]],
-        find_home_step: Callable[[str], "ApprovalStep | None"],
+        find_issuing_namespace_step: Callable[[str], "ApprovalStep | None"],
     ) -> None:
         self.store = store
         self._acl_resolver = acl_resolver
         self._events = events
         self._now = now
         self._run_request = run_request
-        self._find_home_step = find_home_step
+        self._find_issuing_namespace_step = find_issuing_namespace_step
 
     @property
     def approvers(self) -> Approvers:
@@ -127,14 +127,14 @@ class ApprovalStep:
             raise PermissionDenied(
                 "permission denied: the request needs approval, which node-local and streaming paths do not support"
             )
-        if not self.store.view.is_format_readable(_REQUIRED_FORMAT):
+        if not self.store.view.is_format_readable(_REQUIRED_STORAGE_FORMAT):
             raise PermissionDenied(
-                f"permission denied: the request needs approval; this requires storage format {_REQUIRED_FORMAT}, "
-                "which not all nodes of this cluster support yet"
+                f"permission denied: the request needs approval; this requires storage format "
+                f"{_REQUIRED_STORAGE_FORMAT}, which not all nodes of this cluster support yet"
             )
-        if request.inline_entry is not None:  # its token does not outlive the request
+        if request.inline_entry is not None:  # the token of an inline login does not outlive the request
             raise BadRequest("a request with inline authentication cannot wait for approval; log in first")
-        if request.written:  # the active node stored the request, then failed before returning its token
+        if request.written:  # the active node stored the request, then failed before returning the wrapping token
             raise Unavailable("the response to a request that needs approval cannot be rebuilt")
         request.approval = ApprovalState(decision, _get_approved_request(request))
 
@@ -220,12 +220,12 @@ class ApprovalStep:
 
     def is_pending(self, token: str) -> bool:
         """Return whether a token of any namespace is the wrapping token of a request pending approval."""
-        return (self._find_home_step(token) or self).store.find_by_token(token) is not None
+        return (self._find_issuing_namespace_step(token) or self).store.find_by_token(token) is not None
 
     async def execute(self, unwrap_request: Request, token: str) -> Response | None:
         """Run the approved request of a wrapping token, and return its encoded response. Raises RequestError."""
-        if (home_step := self._find_home_step(token)) is not None:
-            return await home_step.execute(unwrap_request, token)
+        if (issuing_namespace_step := self._find_issuing_namespace_step(token)) is not None:
+            return await issuing_namespace_step.execute(unwrap_request, token)
         pending = self.store.find_by_token(token)
         if pending is None:
             raise BadRequest(INVALID_TOKEN)

@@ -140,7 +140,10 @@ class ApprovalStore:
         tx.delete(_build_index_key(pending))
 
     def _prune_and_require_capacity(self, tx: Transaction, client: str) -> None:
-        """Remove obsolete entries of the index, and raise TooManyRequests if there is still no room for a request."""
+        """Remove obsolete entries of the index, and raise TooManyRequests if there is still no room for a request.
+
+        `client` is the hash that identifies the requester.
+        """
         index_names = tx.list_page(_INDEX_PREFIX, limit=PENDING_MAX)
         client_index_names = {name for name in index_names if f".{client}." in name}
         candidates = (

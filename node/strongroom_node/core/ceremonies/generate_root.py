@@ -47,7 +47,7 @@ class GenerateRoot:
             "nonce": "" if attempt is None else attempt.nonce,
             "started": attempt is not None,
             "progress": 0 if attempt is None else len(attempt.shares),
-            "required": self._key_store.read_share_plan().threshold,
+            "required": self._key_store.read_share_config().threshold,
             "complete": False,
             "encoded_token": "",
             "encoded_root_token": "",
@@ -110,22 +110,22 @@ class GenerateRoot:
             attempt = self._attempt
             if attempt is None:
                 raise CeremonyRejected("no root generation in progress")
-            share_plan = self._key_store.read_share_plan()
-            if share_plan == NO_KEY_SHARES:
+            share_config = self._key_store.read_share_config()
+            if share_config == NO_KEY_SHARES:
                 raise CeremonyRejected("no recovery key found")
-            shares = attempt.submit_share(nonce, share, share_plan.threshold, is_authenticated=is_authorized)
+            shares = attempt.submit_share(nonce, share, share_config.threshold, is_authenticated=is_authorized)
         if shares is None:
             return self._build_response(attempt, len(attempt.shares), "")
         with translate_errors("failed to compute root key: "):
-            key = combine_shares(shares, share_plan.threshold)
+            key = combine_shares(shares, share_config.threshold)
         with translate_errors("root generation aborted: "):
             await self._key_store.authenticate_with_verifier(key)
-        response = self._build_response(attempt, share_plan.threshold, await self._create_encoded_token(attempt))
+        response = self._build_response(attempt, share_config.threshold, await self._create_encoded_token(attempt))
         self.reset()
         return response
 
     def _build_response(self, attempt: RootGeneration, progress: int, encoded_token: str) -> dict[str, Any]:
-        threshold = self._key_store.read_share_plan().threshold
+        threshold = self._key_store.read_share_config().threshold
         return {
             "nonce": attempt.nonce,
             "started": True,

@@ -12,7 +12,7 @@ from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.pgp import PGPRecipient, encrypt_shares, parse_recipient, parse_recipients
 from strongroom_node.core.ceremonies.root_key_store import NO_KEY_SHARES, RootKeyStore
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_storage.seal.shares import SharePlan, split_key
+from strongroom_storage.seal.shares import ShareConfig, split_key
 
 _RECOVERY_FIELDS: Final = {
     "secret_shares": "recovery_shares",
@@ -39,7 +39,7 @@ _REINITIALIZE_ADVICE: Final = (
 class InitRequest:
     """A validated init request. `plan` has the share count and threshold of the unseal key or the recovery key."""
 
-    plan: SharePlan
+    plan: ShareConfig
     recipients: tuple[PGPRecipient, ...] = ()
     root_recipient: PGPRecipient | None = None
     warnings: tuple[str, ...] = ()
@@ -79,10 +79,12 @@ async def validate_init(body: InitBody, key_store: RootKeyStore) -> InitRequest:
     if key_store.is_initialized:
         raise BadRequest("Vault is already initialized")
     if seal.stores_keys:
-        plan = SharePlan(body.recovery_shares, body.recovery_threshold)
+        plan = ShareConfig(body.recovery_shares, body.recovery_threshold)
         init_request = replace(await _validate_plan("recovery", plan, body.recovery_pgp_keys), warnings=warnings)
     else:
-        init_request = await _validate_plan("seal", SharePlan(body.secret_shares, body.secret_threshold), body.pgp_keys)
+        init_request = await _validate_plan(
+            "seal", ShareConfig(body.secret_shares, body.secret_threshold), body.pgp_keys
+        )
     if not body.root_token_pgp_key:
         return init_request
     with translate_errors():
@@ -138,7 +140,7 @@ def build_key_fields(name: str, shares: Sequence[bytes]) -> dict[str, Any]:
     }
 
 
-async def _validate_plan(key_kind: str, plan: SharePlan, pgp_keys: Sequence[str]) -> InitRequest:
+async def _validate_plan(key_kind: str, plan: ShareConfig, pgp_keys: Sequence[str]) -> InitRequest:
     with translate_errors(f"invalid {key_kind} configuration: "):
         if key_kind != "recovery" or plan != NO_KEY_SHARES or pgp_keys:
             plan.check()

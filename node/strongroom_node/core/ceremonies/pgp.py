@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from strongroom_storage.seal.errors import SharePlanInvalid
+from strongroom_storage.seal.errors import ShareConfigInvalid
 
 KEY_CHARACTERS_MAX: Final = 64 * 1024
 """The limit for a base64 public key. A dozen signatures and a photo fit; a larger key can be exported without them."""
@@ -27,7 +27,7 @@ class PGPRecipient:
 
 
 def parse_recipient(text: str) -> PGPRecipient:
-    """Parse a base64 public key. Raises SharePlanInvalid.
+    """Parse a base64 public key. Raises ShareConfigInvalid.
 
     It encrypts a test message, so that an expired, revoked or signing-only key is rejected before a ceremony starts and
     not after the shares have been generated.
@@ -35,27 +35,27 @@ def parse_recipient(text: str) -> PGPRecipient:
     import pysequoia  # noqa: PLC0415  -- see PGPRecipient.encrypt
 
     if len(text) > KEY_CHARACTERS_MAX:
-        raise SharePlanInvalid(f"error decoding given PGP key: longer than {KEY_CHARACTERS_MAX} characters")
+        raise ShareConfigInvalid(f"error decoding given PGP key: longer than {KEY_CHARACTERS_MAX} characters")
     try:
         raw = base64.b64decode(text.replace("\r", "").replace("\n", ""), validate=True)
     except ValueError:
-        raise SharePlanInvalid("error decoding given PGP key: illegal base64 data") from None
+        raise ShareConfigInvalid("error decoding given PGP key: illegal base64 data") from None
     try:
         certificate = pysequoia.Cert.from_bytes(raw)
         recipient = PGPRecipient(str(certificate.fingerprint), certificate)
         recipient.encrypt(b"")
     except (RuntimeError, ValueError, TypeError) as error:
-        raise SharePlanInvalid(f"error parsing given PGP key: {_extract_first_line(error)}") from None
+        raise ShareConfigInvalid(f"error parsing given PGP key: {_extract_first_line(error)}") from None
     return recipient
 
 
 async def parse_recipients(keys: Sequence[str], shares: int) -> tuple[PGPRecipient, ...]:
-    """Parse one recipient per share, or none at all. Raises SharePlanInvalid.
+    """Parse one recipient per share, or none at all. Raises ShareConfigInvalid.
 
     An unauthenticated client may send 255 keys, so this yields to other requests after each one.
     """
     if keys and len(keys) != shares:
-        raise SharePlanInvalid("count mismatch between number of provided PGP keys and number of shares")
+        raise ShareConfigInvalid("count mismatch between number of provided PGP keys and number of shares")
     recipients = []
     for key in keys:
         recipients.append(parse_recipient(key))

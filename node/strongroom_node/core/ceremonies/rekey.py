@@ -12,9 +12,9 @@ from strongroom_node.core.ceremonies.root_key_store import NO_KEY_SHARES, SEAL_C
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_storage import codec
 from strongroom_storage.crypto.entropy import random_uuid
-from strongroom_storage.seal.errors import CeremonyRejected, ShareInvalid, SharePlanInvalid
+from strongroom_storage.seal.errors import CeremonyRejected, ShareConfigInvalid, ShareInvalid
 from strongroom_storage.seal.progress import RekeyParameters, RekeyProgress, RootGeneration, group_by_fingerprint
-from strongroom_storage.seal.shares import SharePlan, check_share_length_bounds, combine_shares, split_key
+from strongroom_storage.seal.shares import ShareConfig, check_share_length_bounds, combine_shares, split_key
 
 BACKUP_PREFIX: Final = "core/backup/"
 """PGP-encrypted shares, stored behind the barrier in case the response of a rekey is lost."""
@@ -27,8 +27,8 @@ Raises Unavailable, in which case nothing is replaced.
 """
 
 
-async def build_no_records(_root_key: bytes) -> Mapping[str, bytes | None]:
-    """Return no extra records; the default `OnRootKeyChange` callback."""
+async def ignore_root_key_change(_root_key: bytes) -> Mapping[str, bytes | None]:
+    """Do nothing and return no extra records. This is the default `OnRootKeyChange` callback."""
     return {}
 
 
@@ -63,7 +63,7 @@ class Rekey:
             "t": parameters.plan.threshold,
             "n": parameters.plan.shares,
             "progress": 0 if progress is None else len(progress.shares),
-            "required": self._key_store.read_share_plan().threshold,
+            "required": self._key_store.read_share_config().threshold,
             "pgp_fingerprints": list(parameters.pgp_fingerprints) or None,
             "backup": parameters.has_backup,
             "verification_required": parameters.requires_verification,
@@ -95,7 +95,7 @@ class Rekey:
         return (
             self._is_recovery
             and self._key_store.seal.stores_keys
-            and self._key_store.read_share_plan() == NO_KEY_SHARES
+            and self._key_store.read_share_config() == NO_KEY_SHARES
         )
 
     async def create_first_recovery_keys(self, body: RekeyBody) -> dict[str, Any]:
@@ -213,16 +213,16 @@ class Rekey:
         with translate_errors():
             check_share_length_bounds(share)
             progress = self._require_started("recovery rekey" if self._is_recovery else "barrier rekey")
-            share_plan = self._key_store.read_share_plan()
-            if share_plan == NO_KEY_SHARES:
+            share_config = self._key_store.read_share_config()
+            if share_config == NO_KEY_SHARES:
                 raise CeremonyRejected("no recovery key found")
             operation_name = "rekey" if self._is_recovery else "generation"
             shares = progress.submit_share(
-                nonce, share, share_plan.threshold, operation_name, is_authenticated=is_authorized
+                nonce, share, share_config.threshold, operation_name, is_authenticated=is_authorized
             )
         if shares is None:
             return self.get_status()
-        await self._authenticate(shares, share_plan.threshold)
+        await self._authenticate(shares, share_config.threshold)
         return await self._generate_new_key(progress)
 
     async def _submit_verification_share(self, share: bytes, nonce: str, *, is_authorized: bool) -> dict[str, Any]:
@@ -246,17 +246,17 @@ class Rekey:
         return {"nonce": nonce, "complete": True}
 
     async def _validate_request(self, body: RekeyBody) -> RekeyParameters:
-        plan = SharePlan(body.secret_shares, body.secret_threshold)
+        plan = ShareConfig(body.secret_shares, body.secret_threshold)
         with translate_errors():
             if self._key_store.seal.stores_keys and not self._is_recovery:
                 # the new root key goes only to the seal, so there are no shares
-                plan = SharePlan(1, 1)
+                plan = ShareConfig(1, 1)
                 if body.pgp_keys:
-                    raise SharePlanInvalid("PGP key encryption not supported when using stored keys")
+                    raise ShareConfigInvalid("PGP key encryption not supported when using stored keys")
                 if body.backup:
-                    raise SharePlanInvalid("key backup not supported when using stored keys")
+                    raise ShareConfigInvalid("key backup not supported when using stored keys")
                 if body.require_verification:
-                    raise SharePlanInvalid(
+                    raise ShareConfigInvalid(
                         "requiring verification not supported when rekeying the barrier key with recovery keys"
                     )
         name = "recovery" if self._is_recovery else "rekey seal"
@@ -301,7 +301,7 @@ class Rekey:
         self.reset()
         return response
 
-    async def _commit_new_key(self, new_key: bytes, plan: SharePlan) -> None:
+    async def _commit_new_key(self, new_key: bytes, plan: ShareConfig) -> None:
         """Put the new key into effect in one commit, after which only the new shares work."""
         key_store = self._key_store
         if key_store.active_seal is not key_store.seal:  # the new keys would be wrapped by the wrong seal
@@ -313,11 +313,11 @@ class Rekey:
                 records = await key_store.build_recovery_records(
                     key_store.seal, new_key, plan, key_store.barrier.keys.root_key()
                 )
-                await key_store.barrier.put_plain(records)
+                await key_store.barrier.put_plain(records)  # stored without barrier encryption
                 return
             root_key = key_store.generate_key()
             records = await key_store.build_root_records(root_key, None if key_store.seal.stores_keys else new_key)
-            records[SEAL_CONFIG_PATH] = key_store.encode_share_plan(plan, key_store.seal.kind)
+            records[SEAL_CONFIG_PATH] = key_store.encode_share_config(plan, key_store.seal.kind)
             records |= await key_store.rebuild_recovery_verifier(root_key)
             await key_store.barrier.keyring.rekey(root_key, records, await self._on_root_key_change(root_key))
 

@@ -24,7 +24,7 @@ from strongroom_storage.entry import BODY_OFFSET, FLAGS_OFFSET, FLAGS_PLAIN
 from strongroom_storage.errors import CodecInvalid, StoreCorrupt
 from strongroom_storage.seal.errors import SealConfigInvalid, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
-from strongroom_storage.seal.shares import KEY_BYTES, SharePlan
+from strongroom_storage.seal.shares import KEY_BYTES, ShareConfig
 
 T = TypeVar("T")
 
@@ -42,7 +42,7 @@ _ROOT_PURPOSE: Final = b"root\x00"
 _RECOVERY_PURPOSE: Final = b"recovery\x00"
 _JOIN_PURPOSE: Final = b"join\x00"
 _PROBE_PURPOSE: Final = b"probe\x00"
-NO_KEY_SHARES: Final = SharePlan(0, 0)
+NO_KEY_SHARES: Final = ShareConfig(0, 0)
 """The share count and threshold when no key shares exist, as in a cluster initialized without recovery keys."""
 
 
@@ -78,7 +78,9 @@ class RootKeyStore:
         self.seal = seal
         self.old_seal = old_seal
         self.entropy = entropy
-        self._old_seal_record: bytes | None = None  # a stored root key that is known to be wrapped by `old_seal`
+        self._root_key_blob_of_old_seal: bytes | None = (
+            None  # a stored root key that is known to be wrapped by `old_seal`
+        )
         self._lock = asyncio.Lock()
         self._step_tasks: set[asyncio.Future[Any]] = set()
 
@@ -114,12 +116,12 @@ class RootKeyStore:
             try:
                 await self._unwrap_record(ROOT_KEY_PATH, _ROOT_PURPOSE, self.seal)
             except UnwrapFailed:
-                self._old_seal_record = wrapped_root  # valid until the stored root key changes
+                self._root_key_blob_of_old_seal = wrapped_root  # valid until the stored root key changes
         return self.active_seal
 
-    def read_share_plan(self) -> SharePlan:
+    def read_share_config(self) -> ShareConfig:
         """Return the share count and threshold of the unseal keys or, with auto-unseal, of the recovery keys."""
-        return self._read_plan(RECOVERY_CONFIG_PATH if self.active_seal.stores_keys else SEAL_CONFIG_PATH)
+        return self._read_share_config(RECOVERY_CONFIG_PATH if self.active_seal.stores_keys else SEAL_CONFIG_PATH)
 
     def check_seal_type(self) -> None:
         """Raise SealConfigInvalid if the store's seal type matches no configured seal."""
@@ -134,16 +136,16 @@ class RootKeyStore:
         """Generate a 32-byte key."""
         return self.entropy(KEY_BYTES)
 
-    async def initialize(self, root_key: bytes, combined_key: bytes, plan: SharePlan) -> None:
+    async def initialize(self, root_key: bytes, combined_key: bytes, share_config: ShareConfig) -> None:
         """Store the first keyring and the seal's records in one commit. The shares combine to `combined_key`."""
         if self.seal.stores_keys:
             records = await self.build_root_records(root_key, None)
-            records[SEAL_CONFIG_PATH] = self.encode_share_plan(SharePlan(1, 1), self.seal.kind)
-            if plan != NO_KEY_SHARES:
-                records |= await self.build_recovery_records(self.seal, combined_key, plan, root_key)
+            records[SEAL_CONFIG_PATH] = self.encode_share_config(ShareConfig(1, 1), self.seal.kind)
+            if share_config != NO_KEY_SHARES:
+                records |= await self.build_recovery_records(self.seal, combined_key, share_config, root_key)
         else:
             records = await self.build_root_records(root_key, combined_key)
-            records[SEAL_CONFIG_PATH] = self.encode_share_plan(plan, self.seal.kind)
+            records[SEAL_CONFIG_PATH] = self.encode_share_config(share_config, self.seal.kind)
         await self.barrier.keyring.initialize(root_key, records)
 
     async def build_root_records(self, root_key: bytes, unseal_key: bytes | None) -> dict[str, bytes]:
@@ -151,13 +153,13 @@ class RootKeyStore:
         return await _wrap_root_and_join_keys(_apply_unseal_key(self.seal, unseal_key), root_key)
 
     async def build_recovery_records(
-        self, seal: Seal, recovery_key: bytes, plan: SharePlan, root_key: bytes
+        self, seal: Seal, recovery_key: bytes, share_config: ShareConfig, root_key: bytes
     ) -> dict[str, bytes]:
         """Build the records of the recovery key: the key wrapped by `seal`, its share counts, and its verifier."""
         blob = await _wrap_and_verify(seal, _RECOVERY_PURPOSE + recovery_key)
         return {
             RECOVERY_KEY_PATH: blob,
-            RECOVERY_CONFIG_PATH: self.encode_share_plan(plan, "shamir"),
+            RECOVERY_CONFIG_PATH: self.encode_share_config(share_config, "shamir"),
             RECOVERY_VERIFIER_PATH: build_verifier(root_key, blob, recovery_key),
         }
 
@@ -167,14 +169,14 @@ class RootKeyStore:
         Key holders keep their shares: `combined_key`, which the shares combine to, becomes the recovery key of an
         auto-unseal seal or the unseal key of a Shamir seal.
         """
-        plan = self.read_share_plan()
+        share_config = self.read_share_config()
         records: dict[str, bytes | None] = {
             **await _wrap_root_and_join_keys(_apply_unseal_key(seal, combined_key), root_key)
         }
         if seal.stores_keys:
-            records[SEAL_CONFIG_PATH] = self.encode_share_plan(SharePlan(1, 1), seal.kind)
-            return records | await self.build_recovery_records(seal, combined_key, plan, root_key)
-        records[SEAL_CONFIG_PATH] = self.encode_share_plan(plan, seal.kind)
+            records[SEAL_CONFIG_PATH] = self.encode_share_config(ShareConfig(1, 1), seal.kind)
+            return records | await self.build_recovery_records(seal, combined_key, share_config, root_key)
+        records[SEAL_CONFIG_PATH] = self.encode_share_config(share_config, seal.kind)
         return records | dict.fromkeys((RECOVERY_KEY_PATH, RECOVERY_CONFIG_PATH, RECOVERY_VERIFIER_PATH))
 
     async def rebuild_recovery_verifier(self, root_key: bytes, blob: bytes | None = None) -> dict[str, bytes]:
@@ -205,11 +207,11 @@ class RootKeyStore:
 
     def use_seal(self, seal: Seal) -> None:
         """Replace the configured seal by one that has wrapped the stored keys."""
-        self.seal, self.old_seal, self._old_seal_record = seal, None, None
+        self.seal, self.old_seal, self._root_key_blob_of_old_seal = seal, None, None
 
-    def encode_share_plan(self, plan: SharePlan, kind: str) -> bytes:
-        """Encode a share plan for storage. Tampering with it gains nothing: too few shares yield a wrong key."""
-        return codec.pack({"type": kind, "shares": plan.shares, "threshold": plan.threshold})
+    def encode_share_config(self, share_config: ShareConfig, kind: str) -> bytes:
+        """Encode the share count and threshold. Tampering gains nothing: too few shares yield a wrong key."""
+        return codec.pack({"type": kind, "shares": share_config.shares, "threshold": share_config.threshold})
 
     async def unwrap_root_key(self, unseal_key: bytes | None = None) -> bytes:
         """Unwrap the root key with `active_seal`. Raises UnwrapFailed, SealUnavailable, SealRefused or StoreCorrupt."""
@@ -219,12 +221,12 @@ class RootKeyStore:
         """Unwrap the join key of a cluster that uses the same seal. Raises UnwrapFailed or SealUnavailable."""
         return SecretBytes(await _unwrap_key(blob, _JOIN_PURPOSE, _apply_unseal_key(self.seal, unseal_key)))
 
-    def build_join_record(self) -> tuple[str, SharePlan, bytes]:
-        """Return the seal type, the share plan and the wrapped join key, for a joining node."""
+    def build_join_seal_info(self) -> tuple[str, ShareConfig, bytes]:
+        """Return the seal type, the share count and threshold, and the wrapped join key, for a joining node."""
         blob = self.barrier.get_plain(JOIN_KEY_PATH)
         if blob is None:
             raise StoreCorrupt(f"{JOIN_KEY_PATH} is missing: rekey, or restore a snapshot")
-        return self.active_seal.kind, self.read_share_plan(), blob
+        return self.active_seal.kind, self.read_share_config(), blob
 
     @property
     def seal_record_keys(self) -> tuple[bytes, ...]:
@@ -350,7 +352,10 @@ class RootKeyStore:
         return ShamirSeal() if stored_type == ShamirSeal.kind else None
 
     def _is_wrapped_by_old_seal(self) -> bool:
-        return self._old_seal_record is not None and self._old_seal_record == self.barrier.get_plain(ROOT_KEY_PATH)
+        return (
+            self._root_key_blob_of_old_seal is not None
+            and self._root_key_blob_of_old_seal == self.barrier.get_plain(ROOT_KEY_PATH)
+        )
 
     async def _unwrap_record(self, path: str, purpose: bytes, seal: Seal) -> bytes:
         blob = self.barrier.get_plain(path)
@@ -358,7 +363,7 @@ class RootKeyStore:
             raise StoreCorrupt(f"{path} is missing: restore a snapshot")
         return await _unwrap_key(blob, purpose, seal)
 
-    def _read_plan(self, path: str) -> SharePlan:
+    def _read_share_config(self, path: str) -> ShareConfig:
         config = self._read_config(path)
         if not config:
             return NO_KEY_SHARES
@@ -366,7 +371,7 @@ class RootKeyStore:
         threshold = config.get("threshold")
         if not isinstance(shares, int) or not isinstance(threshold, int):
             raise StoreCorrupt(f"{path} is not readable: restore a snapshot")
-        return SharePlan(shares, threshold)
+        return ShareConfig(shares, threshold)
 
     def _read_config(self, path: str) -> dict[str, object]:
         record = self.barrier.get_plain(path)

@@ -79,7 +79,7 @@ class SealChange:
             "started": attempt is not None,
             "nonce": "" if attempt is None else attempt.nonce,
             "progress": 0 if attempt is None else len(attempt.shares),
-            "required": self._key_store.read_share_plan().threshold,
+            "required": self._key_store.read_share_config().threshold,
             "complete": False,
             "seal_type": self._key_store.seal.kind,
             "new_seal_type": "" if staged_seal is None else staged_seal.kind,
@@ -115,7 +115,7 @@ class SealChange:
             raise BadRequest("a seal change is already in progress")
         if seal is None:
             raise BadRequest(_NOTHING_STAGED_MESSAGE)
-        if self._key_store.read_share_plan() == NO_KEY_SHARES:
+        if self._key_store.read_share_config() == NO_KEY_SHARES:
             raise BadRequest(
                 "the cluster was initialized without recovery keys, which are required to authorize a seal change"
             )
@@ -134,7 +134,7 @@ class SealChange:
             raise BadRequest(_NOT_STARTED_MESSAGE)
         if nonce != attempt.nonce:
             raise BadRequest("incorrect nonce supplied for this seal change")
-        threshold = self._key_store.read_share_plan().threshold
+        threshold = self._key_store.read_share_config().threshold
         with translate_errors("invalid key: "):
             check_share_length(share, threshold)
         if attempt.shares.has(share):

@@ -16,7 +16,7 @@ from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.generate_root import GenerateRoot
 from strongroom_node.core.ceremonies.init import generate_keys, validate_init
 from strongroom_node.core.ceremonies.migration import SealMigration
-from strongroom_node.core.ceremonies.rekey import OnRootKeyChange, Rekey, build_no_records
+from strongroom_node.core.ceremonies.rekey import OnRootKeyChange, Rekey, ignore_root_key_change
 from strongroom_node.core.ceremonies.root_key_store import NodeInfo, RootKeyStore
 from strongroom_node.core.ceremonies.seal_change import SealChange
 from strongroom_node.core.ceremonies.seal_health import SealHealthMonitor
@@ -63,7 +63,7 @@ class SealManager:
         on_sealing: Callable[[], Awaitable[None]] = _do_nothing,
         revoke_root_token: Callable[[str], Awaitable[None]] = _do_nothing,
         before_init: Callable[[], Awaitable[None]] = _do_nothing,
-        on_root_key_change: OnRootKeyChange = build_no_records,
+        on_root_key_change: OnRootKeyChange = ignore_root_key_change,
         get_node_info: Callable[[], NodeInfo] = _build_empty_node_info,
         old_seal: Seal | None = None,
         peers: Callable[[], Mapping[str, Peer]] = dict,
@@ -84,6 +84,7 @@ class SealManager:
         """
         self.key_store = RootKeyStore(barrier, seal, old_seal)
         self.access = CeremonyAccess()
+        """Which ceremonies are allowed without a token (`enable_unauthenticated_access`)."""
         self._barrier = barrier
         self._create_root_token = create_root_token
         self._on_unsealed = on_unsealed
@@ -105,9 +106,10 @@ class SealManager:
         self.health_monitor = SealHealthMonitor(seal, self.maintain_seal, clock)
         self.auto_unsealer = AutoUnsealer(self.key_store, self._auto_unseal, clock)
         self.rekey = Rekey(self.key_store, on_root_key_change, is_recovery=False)
-        self.rekey_recovery = Rekey(self.key_store, build_no_records, is_recovery=True)
+        self.rekey_recovery = Rekey(self.key_store, ignore_root_key_change, is_recovery=True)
         self.generate_root = GenerateRoot(self.key_store, create_root_token, revoke_root_token)
         self.staged = StagedSeal(self.key_store, self._use_seal)
+        """The new seal from a reloaded configuration, if any, until the node switches to it."""
         self.seal_change = SealChange(self.key_store, self.staged, peers)
 
     @property
@@ -248,7 +250,7 @@ class SealManager:
             status |= {"cluster_name": node_info.cluster_name, "cluster_id": node_info.cluster_id}
         if node_info.is_removed:
             status["removed_from_cluster"] = True
-        if node_info.is_on_hold:
+        if node_info.is_on_hold:  # the cluster imported a Vault cluster's data, and is not activated yet
             status["on_hold"] = True
         status["recovery_seal"] = self.uses_auto_unseal
         if self.uses_auto_unseal:

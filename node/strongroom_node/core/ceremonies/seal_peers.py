@@ -12,7 +12,7 @@ from strongroom_cluster.forwarding.outcome import (
 )
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore, check_probe
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
-from strongroom_node.ha.forwarder import KIND
+from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import StorageError
 
@@ -48,7 +48,7 @@ async def send_to_peers(peers: Mapping[str, Peer], kind: str, seal_type: str, pr
         peer = peers[node_id]
         name = f"{node_id} at {peer.api_address}" if peer.api_address else node_id
         try:
-            response = await peer.send({KIND: kind, _SEAL_TYPE_FIELD: seal_type}, probe, PEER_TIMEOUT_SECONDS)
+            response = await peer.send({KIND_FIELD: kind, _SEAL_TYPE_FIELD: seal_type}, probe, PEER_TIMEOUT_SECONDS)
         except (ForwardRejected, ForwardOutcomeUnknown):
             response = ForwardedResponse({}, b"")
         if _RESULT_FIELD not in response.header:
@@ -64,7 +64,7 @@ async def handle_peer_request(
 ) -> ForwardedResponse:
     """Handle a request of `REQUEST_KINDS`. `catch_up` waits until this node has applied all acknowledged writes."""
     try:
-        if request.header[KIND] == CHECK_SEAL_REQUEST:
+        if request.header[KIND_FIELD] == CHECK_SEAL_REQUEST:
             reason = await _find_seal_problem(request, key_store, staged)
         else:
             await catch_up()

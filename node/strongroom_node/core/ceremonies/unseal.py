@@ -13,7 +13,7 @@ from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.seal.errors import ShareInvalid
 from strongroom_storage.seal.progress import UnsealProgress
-from strongroom_storage.seal.shares import SharePlan, check_share_length, check_share_length_bounds, combine_shares
+from strongroom_storage.seal.shares import ShareConfig, check_share_length, check_share_length_bounds, combine_shares
 
 
 class InvitedNode(Protocol):
@@ -25,7 +25,7 @@ class InvitedNode(Protocol):
         ...
 
     @property
-    def plan(self) -> SharePlan:
+    def share_config(self) -> ShareConfig:
         """Return the cluster's share count and threshold."""
         ...
 
@@ -46,7 +46,7 @@ class InvitedNode(Protocol):
 class ShareUnsealer:
     """Collects the key shares submitted to this node until they unwrap the root key.
 
-    `submit_share` and `accept_invitation` are ceremony steps: call them with the ceremony lock held.
+    Call `submit_share` and `accept_invitation` with the ceremony lock held, which serializes key share operations.
     """
 
     def __init__(self, key_store: RootKeyStore, migration: SealMigration) -> None:
@@ -62,7 +62,7 @@ class ShareUnsealer:
 
     def get_status(self) -> dict[str, Any]:
         """Return the threshold, share count, progress and nonce for the seal status."""
-        plan = self._get_share_plan()
+        plan = self._get_share_config()
         progress = self._progress
         return {"t": plan.threshold, "n": plan.shares, "progress": progress.count, "nonce": progress.nonce}
 
@@ -74,7 +74,7 @@ class ShareUnsealer:
         with translate_errors("invalid key: "):
             check_share_length_bounds(share)
         is_migration = await self._migration.check_migrate_option(migrate=migrate)
-        threshold = self._get_share_plan().threshold
+        threshold = self._get_share_config().threshold
         if threshold < 1:
             raise BadRequest("no recovery key found")
         with translate_errors("invalid key: "):
@@ -138,11 +138,11 @@ class ShareUnsealer:
         await invited_node.join(await self._key_store.unwrap_join_key(invited_node.wrapped_join_key, unseal_key))
         self._invited_node = None
 
-    def _get_share_plan(self) -> SharePlan:
+    def _get_share_config(self) -> ShareConfig:
         """Return the share count and threshold. An invited node that is uninitialized uses those of its cluster."""
         invited_node = self._invited_node
         return (
-            self._key_store.read_share_plan()
+            self._key_store.read_share_config()
             if self._key_store.is_initialized or invited_node is None
-            else invited_node.plan
+            else invited_node.share_config
         )

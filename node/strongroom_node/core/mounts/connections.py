@@ -43,6 +43,7 @@ class ExternalSystem:
 
     `state` is "unused", "ok", "slow", `STATE_REJECTED` or `STATE_UNREACHABLE`.
     `state_changed_at` is when the state was entered, in Unix seconds. `error` gives the reason for a failure state.
+    `is_tenant` means that the mount is outside the root namespace. All such mounts share one set of metric labels.
     """
 
     def __init__(

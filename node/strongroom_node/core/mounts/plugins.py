@@ -6,7 +6,7 @@ from importlib.metadata import EntryPoint
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.mounts.system_view import EngineServices, MountSystemView
 from strongroom_node.engines import registry as engine_registry
-from strongroom_node.plugin_host.backend.declaration import declare_backend
+from strongroom_node.plugin_host.backend.declaration import build_external_engine_type
 from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext
 from strongroom_node.sdk.errors import BadRequest
@@ -62,7 +62,9 @@ class PluginCatalog:
         """Return a mount's type. For an external plugin, this succeeds even if the plugin is not in the catalog."""
         if not mount.is_external:
             return self.find_type(mount.type, is_auth=mount.is_auth)
-        return declare_backend(mount.type, is_auth=mount.is_auth, host=self.external.host, find_binary=self.find_binary)
+        return build_external_engine_type(
+            mount.type, is_auth=mount.is_auth, host=self.external.host, find_binary=self.find_binary
+        )
 
     def find_binary(self, mount: Mount) -> PluginBinary:
         """Return the binary that an external mount runs. Raises BadRequest."""
@@ -105,7 +107,7 @@ class PluginCatalog:
         if engine_type.built_in_mount_only and self._services.mounts.get(mount.path) is None:
             raise BadRequest(f'mount type of "{mount.type}" is not mountable')
         if engine_type.prepare is not None:
-            engine_type.prepare(mount)
+            engine_type.prepare(mount)  # validates the mount's options
 
     def create_engine(self, mount: Mount) -> tuple[EngineType, Engine]:
         """Return a mount's type and a new engine instance for it."""

@@ -185,7 +185,7 @@ class Router:
                 continue
             yield route
 
-    async def open_routes(self) -> None:
+    async def load_all_engines(self) -> None:
         """Create the engines of all mounts. Unlike `iter_routes`, yield to the event loop after each new engine."""
         open_count = len(self._routes)
         async for _ in pace(self.iter_routes(), cost=0.2):

@@ -48,7 +48,7 @@ class EngineServices:
     intents: IntentStore
     tasks: TaskStore
     sync: SyncStore
-    connections: ExternalSystems
+    external_systems: ExternalSystems
     acl_resolver: ACLResolver
     namespace: Namespace
     hold: TakeoverHold
@@ -135,7 +135,11 @@ class MountSystemView:
         second_revocation_seconds: float = 0.0,
         due_seconds: float = DUE_SECONDS,
     ) -> Intent:
-        """Prepare an intent: the write-ahead record of a leased secret that is about to be created."""
+        """Prepare an intent: the write-ahead record of a leased secret that is about to be created.
+
+        `system` names the external system that will hold the secret. The intent is revoked if it has not become a
+        lease after `due_seconds`.
+        """
         mounts, mount = self._services.mounts, self._mount
         require_mounted = partial(mounts.require_mounted, mount, request.path)
         pending_creation = PendingCreation(wait_seconds, second_revocation_seconds)
@@ -160,7 +164,7 @@ class MountSystemView:
 
     def get_health_tracker(self, system: str = "") -> HealthTracker:
         """Return the health tracker of an external system."""
-        return self._services.connections.get_system(self._mount, system)
+        return self._services.external_systems.get_system(self._mount, system)
 
     async def require_active(self) -> None:
         """Raise NotActive unless this node is confirmed as the active node, or ClusterOnHold."""
@@ -172,7 +176,7 @@ class MountSystemView:
 
     async def retry_revocations(self, system: str = "") -> None:
         """Probe an external system at the next request, and retry the revocation of its irrevocable leases now."""
-        self._services.connections.get_system(self._mount, system).retry()
+        self._services.external_systems.get_system(self._mount, system).retry()
         await self._services.intents.retry_irrevocable_leases(self._mount.accessor, system)
 
     def schedule(self, tx: Transaction, kind: str, name: str, at: float, system: str = "") -> None:

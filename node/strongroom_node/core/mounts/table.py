@@ -60,12 +60,14 @@ class MountTable:
     `default_limits` are the server's default lease limits, which a mount may override.
     """
 
-    def __init__(self, scope: Scope, default_limits: TTLLimits, child_names: StorageView | None = None) -> None:
+    def __init__(
+        self, scope: Scope, default_limits: TTLLimits, child_namespace_names: StorageView | None = None
+    ) -> None:
         """Create the table without reading anything, because the barrier may be sealed.
 
-        `child_names` has a key for each child namespace. No mount's path may start with such a name.
+        `child_namespace_names` has a key for each child namespace. No mount's path may start with such a name.
         """
-        self._child_namespace_names = child_names
+        self._child_namespace_names = child_namespace_names
         self._scope = scope
         self._view = scope.view("core/")
         self.default_limits = default_limits

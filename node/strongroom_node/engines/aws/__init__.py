@@ -1,9 +1,9 @@
 """The AWS secrets engine: leased IAM users and STS sessions."""
 
 from strongroom_node.engines.aws import config, credentials, roles, static_roles
-from strongroom_node.engines.aws.engine import ROOT, AWSSecretsEngine
-from strongroom_node.engines.aws.sessions import SESSION
-from strongroom_node.engines.aws.users import USER
+from strongroom_node.engines.aws.engine import ROOT_CONFIG, AWSSecretsEngine
+from strongroom_node.engines.aws.sessions import SESSION_SECRET_TYPE
+from strongroom_node.engines.aws.users import USER_SECRET_TYPE
 from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.rotation import root as root_rotation
@@ -13,9 +13,10 @@ ENGINE = EngineType(
     summary="Generates dynamic AWS credentials.",
     create=AWSSecretsEngine,
     paths=(*config.PATHS, *aws_rotation.PATHS, *roles.PATHS, *credentials.PATHS, *static_roles.PATHS),
-    secrets=(USER, SESSION),
+    secrets=(USER_SECRET_TYPE, SESSION_SECRET_TYPE),
     tasks=(root_rotation.TASK, static_roles.TASK),
-    connections=lambda engine: () if ROOT.get(engine.view) is None else ("",),
+    # A configured mount has one external system, AWS, whose name is "".
+    connections=lambda engine: () if ROOT_CONFIG.get(engine.view) is None else ("",),
     help="With the credentials in config/root, the engine creates an IAM user for each lease and deletes "
     "it when the lease expires, or requests temporary credentials from STS. A role selects the "
     "credential type and its permissions.",

@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.engines.aws.engine import (
     IAM,
     LEASE,
-    ROOT,
+    ROOT_CONFIG,
     STS,
     USERNAME_TEMPLATE,
     AWSLeaseConfig,
@@ -49,7 +49,7 @@ def update_root(before: RootConfig | None, request: Request) -> RootConfig:
 
 
 async def _write_root(engine: AWSSecretsEngine, request: Request) -> Response | None:
-    await ROOT.change(engine, request, update_root)
+    await ROOT_CONFIG.change(engine, request, update_root)
     await engine.system.retry_revocations()
     return None
 
@@ -91,7 +91,7 @@ _ROOT_FIELDS: Final = {
 }
 
 PATHS = (
-    *ROOT.paths(
+    *ROOT_CONFIG.paths(
         "config/root",
         fields={**_ROOT_FIELDS, **ENTERPRISE_FIELDS},
         describe=_describe_root,

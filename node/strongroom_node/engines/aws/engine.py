@@ -103,7 +103,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     session_tags: dict[str, str] = {}
 
 
-ROOT: Final = Records("config/root", RootConfig)
+ROOT_CONFIG: Final = Records("config/root", RootConfig)
 LEASE: Final = Records("config/lease", AWSLeaseConfig)
 ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
 
@@ -111,7 +111,7 @@ ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
 class AWSSecretsEngine(RootKeyEngine):
     """An AWS mount. It holds no connection, because calls are rare and come from only one node."""
 
-    root_records = ROOT
+    root_records = ROOT_CONFIG
 
     def __init__(self, context: MountContext) -> None:
         """Initialize the mount without calling AWS."""
@@ -121,7 +121,7 @@ class AWSSecretsEngine(RootKeyEngine):
 
     def get_root_config(self) -> RootConfig:
         """Return the root configuration, or the defaults if none is stored."""
-        return ROOT.get(self.view) or RootConfig()
+        return ROOT_CONFIG.get(self.view) or RootConfig()
 
     async def call_iam(self, operation: str, action: str, **parameters: str) -> ET.Element:
         """Call IAM with the root configuration; see `call_aws`."""

@@ -32,7 +32,7 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
     ttl = min(ttl, role.max_sts_ttl or ttl)
     if ttl < DURATION_SECONDS_MIN:
         raise BadRequest(f"AWS requires a session duration of at least {DURATION_SECONDS_MIN} seconds")
-    intent = engine.system.prepare_intent(request, Secret(SESSION.name, ttl=ttl, renewable=False))
+    intent = engine.system.prepare_intent(request, Secret(SESSION_SECRET_TYPE.name, ttl=ttl, renewable=False))
     duration_seconds = str(max(DURATION_SECONDS_MIN, int(intent.ttl)))
     try:
         if role.credential_type == ASSUMED_ROLE:
@@ -45,12 +45,13 @@ async def create_session(engine: AWSSecretsEngine, request: Request, name: str, 
         sts_response = await engine.call_sts(OPERATION_CREATE, action, DurationSeconds=duration_seconds, **parameters)
     except AWSErrorResponse as error:
         raise translate_rejection(error) from None
-    keys, arn = parse_temporary_credentials(sts_response), sts_response.findtext(".//{*}Arn", "")
+    credentials = parse_temporary_credentials(sts_response)
+    arn = sts_response.findtext(".//{*}Arn", "")
     response_data: dict[str, Any] = {
-        "access_key": keys.access_key,
-        "secret_key": keys.secret_key,
-        "security_token": keys.session_token,
-        "session_token": keys.session_token,
+        "access_key": credentials.access_key,
+        "secret_key": credentials.secret_key,
+        "security_token": credentials.session_token,
+        "session_token": credentials.session_token,
         "ttl": int(intent.ttl),
     }
     response = await intent.issue_lease(response_data | ({"arn": arn} if arn else {}))
@@ -131,4 +132,4 @@ async def _ignore_revocation(_engine: AWSSecretsEngine, _request: Request) -> Re
     return None
 
 
-SESSION: Final = SecretType("sessions", _ignore_revocation)
+SESSION_SECRET_TYPE: Final = SecretType("sessions", _ignore_revocation)

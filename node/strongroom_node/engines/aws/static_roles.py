@@ -115,7 +115,7 @@ async def _write_role(engine: AWSSecretsEngine, request: Request) -> Response | 
 async def _delete_record(engine: AWSSecretsEngine, name: str) -> None:
     with engine.view.transaction() as tx:
         STATIC_ROLES.put(tx, name, STATIC_ROLES.get(tx, name), None)
-        engine.system.schedule(tx, TASK.name, name, 0)
+        engine.system.schedule(tx, TASK.name, name, 0)  # 0 cancels the rotation task
     await tx.commit()
 
 
@@ -136,10 +136,10 @@ async def _rotate_key_if_due(engine: AWSSecretsEngine, name: str) -> float | Non
 async def _replace_key(engine: AWSSecretsEngine, name: str, role: StaticIAMRole) -> None:
     """Delete surplus keys, create a new key, and schedule the next rotation."""
     try:
-        members = await engine.call_iam_paginated("rotate", "ListAccessKeys", UserName=role.username)
+        key_elements = await engine.call_iam_paginated("rotate", "ListAccessKeys", UserName=role.username)
     except AWSErrorResponse as error:
         raise translate_rejection(error) from None
-    keys = [(key.findtext("{*}CreateDate", ""), key.findtext("{*}AccessKeyId", "")) for key in members]
+    keys = [(key.findtext("{*}CreateDate", ""), key.findtext("{*}AccessKeyId", "")) for key in key_elements]
     if engine.get_root_config().access_key in {key for _, key in keys}:
         raise BadRequest(
             f"{role.username} owns the credentials in config/root: use config/rotate-root to rotate its keys"

@@ -59,7 +59,7 @@ async def create_user(engine: AWSSecretsEngine, request: Request, name: str, rol
     lease_config = LEASE.get(engine.view) or AWSLeaseConfig()
     created_at = engine.system.now()
     secret = Secret(
-        USER.name,
+        USER_SECRET_TYPE.name,
         ttl=lease_config.lease,
         max_ttl=lease_config.lease_max,
         internal={"username": user, CREATED_AT_KEY: created_at},
@@ -207,7 +207,7 @@ async def _revoke(engine: AWSSecretsEngine, request: Request) -> Response | None
 
 async def _renew(engine: AWSSecretsEngine, _request: Request) -> Response:
     lease_config = LEASE.get(engine.view) or AWSLeaseConfig()
-    return Response(secret=Secret(USER.name, ttl=lease_config.lease, max_ttl=lease_config.lease_max))
+    return Response(secret=Secret(USER_SECRET_TYPE.name, ttl=lease_config.lease, max_ttl=lease_config.lease_max))
 
 
-USER: Final = SecretType("access_keys", _revoke, renew=_renew, account_field="username")
+USER_SECRET_TYPE: Final = SecretType("access_keys", _revoke, renew=_renew, account_field="username")

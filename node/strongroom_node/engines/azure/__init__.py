@@ -12,6 +12,7 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *azure_rotation.PATHS, *roles.PATHS, *credentials.PATHS),
     secrets=(credentials.SERVICE_PRINCIPAL, credentials.PASSWORD),
     tasks=(*azure_rotation.TASKS, cleanup.TASK),
+    # A configured mount has one connection, whose name is empty.
     connections=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
     tear_down=roles.tear_down,
     help="For each lease, the engine creates a service principal with a role's Azure roles and groups, "

@@ -43,13 +43,13 @@ class DeletionResult(NamedTuple):
     is_complete: bool
 
 
-def plan_application(client: AzureClient, role: Role, now: float) -> Application:
+def build_application_record(client: AzureClient, role: Role, now: float) -> Application:
     """Choose the name of a new application, and the IDs of its role assignments."""
     name = f"vault-{uuid.uuid4()}"
-    return plan_grants(Application(name=name, tenant_id=client.credentials.tenant_id, changed_at=now), role)
+    return add_grant_ids(Application(name=name, tenant_id=client.credentials.tenant_id, changed_at=now), role)
 
 
-def plan_grants(application: Application, role: Role) -> Application:
+def add_grant_ids(application: Application, role: Role) -> Application:
     """Return the application's record with a role's assignment IDs and group IDs added. Makes no call to Azure."""
     assignment_ids = (
         *application.assignment_ids,

@@ -80,7 +80,7 @@ async def clean_up(engine: AzureSecretsEngine, name: str) -> None:
 
 
 async def _remove_surplus_grants(engine: AzureSecretsEngine, application: Application, role: Role) -> None:
-    planned = applications.plan_grants(replace(application, assignment_ids=(), group_ids=()), role)
+    planned = applications.add_grant_ids(replace(application, assignment_ids=(), group_ids=()), role)
     planned_ids = {grant_id.lower() for grant_id in (*planned.assignment_ids, *planned.group_ids)}  # scopes ignore case
     planned = replace(planned, granted_ids=(*planned.assignment_ids, *planned.group_ids))
     surplus_grants = replace(

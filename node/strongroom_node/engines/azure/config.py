@@ -28,9 +28,10 @@ async def _read_config(engine: AzureSecretsEngine, _request: Request) -> Respons
 async def _write_config(engine: AzureSecretsEngine, request: Request) -> Response | None:
     """Update the configuration, and warn about each field that an environment variable overrides."""
     config = await engine.write_config(request, Config())
+    environment_variables = engine.variables
     warnings = [
         f"{name} has no effect, because {variable} is set in the server's environment"
-        for name, variable in engine.variables.items()
+        for name, variable in environment_variables.items()
         if getattr(config, name) not in {"", engine.get_setting(config, name)}
     ]
     return Response(warnings=warnings) if warnings else None

@@ -75,7 +75,7 @@ async def _create_credentials(engine: AzureSecretsEngine, request: Request) -> R
         created_at=now,
         max_ttl=_compute_max_ttl(role, engine.system.max_lease_ttl()),
         password_name=f"vault-{uuid.uuid4()}",
-        application=None if role.application_object_id else applications.plan_application(client, role, now),
+        application=None if role.application_object_id else applications.build_application_record(client, role, now),
         object_id=role.application_object_id,
     )
     secret_type = PASSWORD if lease.application is None else SERVICE_PRINCIPAL
@@ -110,13 +110,13 @@ async def _create_objects(
                 async with engine.get_password_lock(object_id):
                     return await creation.send(add)
 
-            is_pending = (
+            is_retryable = (
                 applications.is_propagation_delay_or_conflict if role.persist_app else azure_passwords.is_conflict
             )
             if application is not None:
-                is_pending = applications.is_ownership_replicating
+                is_retryable = applications.is_ownership_replicating
             try:
-                password = await azure_passwords.retry_add_password(client, add_password, is_pending=is_pending)
+                password = await azure_passwords.retry_add_password(client, add_password, is_pending=is_retryable)
             except CloudError as error:
                 if "size of the object has exceeded" not in error.reason:
                     raise

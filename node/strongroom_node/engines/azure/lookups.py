@@ -1,4 +1,4 @@
-"""Resolve the names and IDs in a role with Azure, when the role is written."""
+"""Look up a role's application, Azure roles and groups in Azure when the role is written."""
 
 from collections.abc import Awaitable
 from typing import Any

@@ -59,23 +59,23 @@ async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response 
 async def _provision_application(engine: AzureSecretsEngine, name: str, before: Role | None, role: Role) -> Application:
     """Create or update a role's application. New grants are added before old ones are removed, so access has no gap."""
 
-    async def send(call: Callable[[], Awaitable[T]], /) -> T:
+    async def call_if_active(call: Callable[[], Awaitable[T]], /) -> T:
         await engine.system.require_active()
         return await call()
 
     client, now = engine.get_client(), engine.system.now()
     stored = APPLICATIONS.get(engine.view, role.application_name) if role.application_name else None
     if stored is None:
-        application = replace(applications.plan_application(client, role, now), role=name)
+        application = replace(applications.build_application_record(client, role, now), role=name)
     else:
-        application = replace(applications.plan_grants(stored, role), changed_at=now)
+        application = replace(applications.add_grant_ids(stored, role), changed_at=now)
     await cleanup.commit_scheduled_cleanup(engine, application)
     with engine.system.get_health_tracker().track_call(OPERATION_CREATE):
         if stored is None:
-            application = await applications.create_application(client, send, application, role)
+            application = await applications.create_application(client, call_if_active, application, role)
         elif before is None or (before.tags, before.sign_in_audience) != (role.tags, role.sign_in_audience):
-            await applications.update_application(client, send, application, role)
-        application = await applications.add_grants(client, send, application, role)
+            await applications.update_application(client, call_if_active, application, role)
+        application = await applications.add_grants(client, call_if_active, application, role)
     return replace(application, changed_at=engine.system.now())
 
 

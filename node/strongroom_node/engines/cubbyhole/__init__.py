@@ -67,7 +67,8 @@ def secret_exists(engine: CubbyholeEngine, request: Request) -> bool:
     path, token_entry = _get_path(request), request.auth
     if not path or token_entry is None or token_entry.type != "service":
         return True
-    return engine.view.index_of(engine.build_storage_path(request, path)) > 0
+    modify_index = engine.view.index_of(engine.build_storage_path(request, path))
+    return modify_index > 0
 
 
 def _get_path(request: Request) -> str:

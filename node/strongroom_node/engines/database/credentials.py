@@ -55,7 +55,7 @@ SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """Delay before a second revocation, for servers that may complete a change after it should have timed out."""
 
 _OWNERSHIP_MARK_KEY: Final = "mark"
-"""The key in a lease's internal data for the user's ownership mark, a text that names the mount and the lease.
+"""The key in a lease's internal data for the user's ownership mark, a string that identifies the mount and the lease.
 
 The key is set only if the username is not random, and is removed once the user has been created.
 """
@@ -162,7 +162,7 @@ async def _create_user(
 ) -> None:
     """Create the user. Its statements are built and run, uncommitted, while the intent is being stored."""
     try:
-        async with creation, database.open_change() as execute:
+        async with creation, database.open_write_session() as execute:
             change = await build()
             await execute(PREPARE_USER_OPERATION, lambda session: session.prepare_user(change, mark))
             await creation.send(lambda: execute(OPERATION_CREATE, lambda session: session.create_user(change, mark)))
@@ -230,7 +230,7 @@ async def _extend_expiry(engine: DatabaseEngine, request: Request, expire_time: 
     if statements:
         values = {"name": data["username"], "expiration": format_expiration(expire_time)}
         change = await engine.render_statements(database, statements, values)
-        async with database.open_change() as execute:
+        async with database.open_write_session() as execute:
             await execute("renew", lambda session: session.run(change))
 
 
@@ -272,7 +272,7 @@ async def _revoke_users(engine: DatabaseEngine, requests: Sequence[Request]) -> 
 async def _remove_batch(
     engine: DatabaseEngine, connection: str, database: Database, batch: Sequence[tuple[dict[str, Any], UserRemoval]]
 ) -> None:
-    async with database.open_change(REVOCATION_TIMEOUT_SECONDS) as execute:
+    async with database.open_write_session(REVOCATION_TIMEOUT_SECONDS) as execute:
         for user, _ in batch:
             username = user["username"]
             is_unrevoked = engine.view.get(build_user_key(connection, username)) is not None

@@ -79,7 +79,9 @@ class Database:
         return self._server
 
     @asynccontextmanager
-    async def open_change(self, timeout_seconds: float = REQUEST_TIMEOUT_SECONDS) -> AsyncIterator[OperationRunner]:
+    async def open_write_session(
+        self, timeout_seconds: float = REQUEST_TIMEOUT_SECONDS
+    ) -> AsyncIterator[OperationRunner]:
         """Begin a change, and yield a callable that runs operations on its session.
 
         The database aborts the change if the session is idle for a few seconds.

@@ -54,7 +54,8 @@ class DatabaseEngine(Engine):
     def mark_prefix(self) -> str:
         """Return the prefix of this mount's ownership marks.
 
-        An ownership mark is a text that is stored with a database user. It consists of this prefix and the lease ID.
+        An ownership mark tags a database user with the lease that created it, for example in a PostgreSQL role's
+        comment. It consists of this prefix and the lease ID.
         """
         return f"strongroom {self.mount.accessor} lease "
 

@@ -26,15 +26,19 @@ ENGINE_SETTINGS: Final = (
 _NON_PLUGIN_FIELDS: Final = frozenset({*ENGINE_SETTINGS, "name", "plugin_version", "rotation_policy"})
 
 
-def select_external_version(engine: DatabaseEngine, before: Config | None, request: Request) -> str | None:
+def select_external_version(engine: DatabaseEngine, existing_config: Config | None, request: Request) -> str | None:
     """Return the version of the external plugin that a connection uses after this request; None if it is built in.
 
     A connection keeps its plugin until a request names another plugin or version; catalog changes have no effect.
     """
-    plugin_name = request.get("plugin_name", before.plugin_name if before else "")
+    plugin_name = request.get("plugin_name", existing_config.plugin_name if existing_config else "")
     requested = request.get("plugin_version", "")
-    if before is not None and before.plugin_name == plugin_name and requested in {"", before.external_version}:
-        return before.external_version if before.is_external else None
+    if (
+        existing_config is not None
+        and existing_config.plugin_name == plugin_name
+        and requested in {"", existing_config.external_version}
+    ):
+        return existing_config.external_version if existing_config.is_external else None
     has_builtin = plugin_name in registry.list_names()
     return engine.system.external_plugins.select_version("database", plugin_name, requested, has_builtin=has_builtin)
 
@@ -44,9 +48,9 @@ def extract_engine_settings(config: Config) -> Config:
     return Config(**{name: getattr(config, name) for name in ENGINE_SETTINGS})
 
 
-def update_external_connection(before: Config | None, request: Request, version: str) -> Config:
+def update_external_connection(existing_config: Config | None, request: Request, version: str) -> Config:
     """Apply a request to a connection. Raises BadRequest."""
-    config = before or Config()
+    config = existing_config or Config()
     if not config.is_external or request.get("plugin_name", config.plugin_name) != config.plugin_name:
         config = extract_engine_settings(config)
     changes: dict[str, Any] = {
@@ -67,6 +71,7 @@ def update_external_connection(before: Config | None, request: Request, version:
             "hide_root is set: provide the password again, "
             "because the stored password is never sent to a different host"
         )
+    # Setting `rotation_period` clears `rotation_schedule`, and vice versa.
     return select_period_or_schedule(updated, request)
 
 

@@ -24,18 +24,18 @@ class _PluginRotation:
     def __init__(
         self,
         engine: DatabaseEngine,
-        connection: str,
+        connection_name: str,
         statements: Sequence[str],
         credential_type: str,
         credential: str,
         store: StorePasswords,
     ) -> None:
         self._engine = engine
-        self._connection = connection
+        self._connection_name = connection_name
         self._statements = messages.Statements(list(statements))
         self._credential_type = credential_type
         self._credential = credential
-        self._store = store
+        self._store_passwords = store
         self._was_password_set = False
         self._rejection_reason = ""
 
@@ -49,7 +49,7 @@ class _PluginRotation:
         return self._credential
 
     async def store(self, before: Passwords, after: Passwords) -> None:
-        await self._store(before, after)
+        await self._store_passwords(before, after)
 
     async def set_password(self, username: str, password: str) -> None:
         request = messages.UpdateUser(username, credential_type=CREDENTIAL_TYPES.index(self._credential_type))
@@ -58,7 +58,7 @@ class _PluginRotation:
         else:
             request.public_key = messages.CredentialChange(derive_public_key(password), self._statements)
         await self._engine.system.require_active()
-        database = self._engine.get_external_database(self._connection)
+        database = self._engine.get_external_database(self._connection_name)
         try:
             await database.call("rotate", "UpdateUser", request, Empty, [password])
         except PluginRejected as error:
@@ -103,7 +103,7 @@ class _RootRotation(_PluginRotation):
 
     async def _can_log_in(self, password: str | None) -> bool:
         try:
-            await self._engine.get_external_database(self._connection).initialize_temporary_instance(
+            await self._engine.get_external_database(self._connection_name).initialize_temporary_instance(
                 verify=True, password=password
             )
         except PluginRejected:

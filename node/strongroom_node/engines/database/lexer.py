@@ -28,7 +28,7 @@ class Quoting:
 
     body: re.Pattern[str]
     """Matches up to the closing quote."""
-    has_escapes: bool
+    has_backslash_escapes: bool
     """Whether a backslash in a value must be doubled."""
 
 
@@ -50,7 +50,7 @@ def _define_quoting(opening_quote: str, *, backslash_escapes_quote: bool = False
     if opening_quote == "E'":
         parts.append(r"'[ \t\f]*+(?:--[^\n\r]*+)?[\n\r](?:\s|--[^\n\r]*+)*'")  # continued on the next line
     body = re.compile(f"(?:{'|'.join(parts)})*", re.DOTALL)  # possessive groups are broken before Python 3.11.5
-    return opening_quote, Quoting(body, has_escapes=backslash_escapes_quote or opening_quote.startswith("U&"))
+    return opening_quote, Quoting(body, has_backslash_escapes=backslash_escapes_quote or opening_quote.startswith("U&"))
 
 
 _PLACEHOLDER: Final = re.compile(r"(?P<placeholder>\{\{ *+\.?[A-Za-z_][\w.-]*+ *+\}\})")
@@ -100,7 +100,7 @@ class Placeholder:
     name: str
     quote: str
     """The enclosing quote character; `$` in a dollar-quoted literal, which has no escapes; empty outside quotes."""
-    has_escapes: bool
+    has_backslash_escapes: bool
     is_password: bool
     """Whether the placeholder starts the string of a PASSWORD or IDENTIFIED BY clause."""
     is_role_password: bool
@@ -170,7 +170,7 @@ class _Scanner:
                 self._record_context(" ")
                 return end
             case "placeholder":
-                self._add_content(token[0], "", has_escapes=False)
+                self._add_content(token[0], "", has_backslash_escapes=False)
             case _ if self._depth:
                 self._fragments.append(";")
                 self._tail = ""
@@ -196,7 +196,7 @@ class _Scanner:
         if not self._text.startswith(quote, end):
             return self._consume_unterminated(token)
         self._add_code(token[0])
-        self._add_content(self._text[token.end() : end], quote, has_escapes=quoting.has_escapes)
+        self._add_content(self._text[token.end() : end], quote, has_backslash_escapes=quoting.has_backslash_escapes)
         self._add_code(quote)
         return end + 1
 
@@ -213,7 +213,7 @@ class _Scanner:
         else:
             self._fragments = []
             self._record_context(tag)
-            self._add_content(body, "$", has_escapes=False)
+            self._add_content(body, "$", has_backslash_escapes=False)
         outer_fragments.append(DollarQuoted(tag, tuple(self._fragments)))
         self._fragments = outer_fragments
         self._record_context(tag)
@@ -229,10 +229,10 @@ class _Scanner:
         if not self._depth:
             raise StatementInvalid(f"unterminated quoted text starting with {token[0]}")
         # The code may be in another language, in which this character is not a quote.
-        self._add_content(self._text[token.start() :], token[0][-1], has_escapes=False)
+        self._add_content(self._text[token.start() :], token[0][-1], has_backslash_escapes=False)
         return len(self._text)
 
-    def _add_content(self, content: str, quote: str, *, has_escapes: bool) -> None:
+    def _add_content(self, content: str, quote: str, *, has_backslash_escapes: bool) -> None:
         """Add the content of a string, with its placeholders."""
         position = 0
         for match in _PLACEHOLDER.finditer(content):
@@ -241,7 +241,9 @@ class _Scanner:
             is_password = self._tail.endswith(("'", '"', "$")) and bool(_PASSWORD_CLAUSE.search(self._tail))
             is_entire_string = content[position : position + 1] in {"", "'"}
             is_role_password = is_password and is_entire_string and bool(_ROLE_STATEMENT.search(self._tail))
-            self._fragments.append(Placeholder(match[0][2:-2], quote, has_escapes, is_password, is_role_password))
+            self._fragments.append(
+                Placeholder(match[0][2:-2], quote, has_backslash_escapes, is_password, is_role_password)
+            )
             self._record_context("?")
         self._add_code(content[position:])
 

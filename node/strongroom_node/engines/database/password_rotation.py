@@ -115,12 +115,12 @@ class PasswordRotation:
         return bool(self._old_account.password) and not await self._database.find_login_error(self._old_account)
 
     async def _run_statements(self, username: str, password: str) -> None:
-        change = await self._engine.render_statements(
+        rendered_statements = await self._engine.render_statements(
             self._database, self._statements, {"name": username, "password": password}
         )
-        async with self._database.open_change() as execute:
+        async with self._database.open_write_session() as execute:
             await self._engine.system.require_active()
-            warning = await execute("rotate", lambda session: session.run(change))
+            warning = await execute("rotate", lambda session: session.run(rendered_statements))
         self.warning = warning or ""
 
 

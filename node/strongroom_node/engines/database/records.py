@@ -27,6 +27,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     connection_url: str = ""
     """The URL as provided, with the password replaced by `{{password}}`."""
     root: Passwords = Passwords.for_account(Account(username=""))
+    """The root user's credentials and their rotation state."""
     allowed_roles: tuple[str, ...] = ()
     password_policy: str = ""
     root_rotation_statements: tuple[str, ...] = ()
@@ -41,11 +42,14 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     max_idle_connections: int = 0
     max_connection_lifetime: float = 0.0
     end_sessions: bool = False
+    """Whether revocation terminates all of a user's sessions."""
     reassign_to: str = ""
+    """The database role that takes ownership of revoked users' objects."""
     rotation_period: float = 0.0
     rotation_schedule: str = ""
     rotation_window: float = 0.0
     hide_root: bool = False
+    """Whether the root password may not be read from `root-creds`."""
     tls_server_name: str = ""
     tls_skip_verify: bool = False
     replaced_password_hash: bytes = msgspec.field(name="written", default=b"")
@@ -65,6 +69,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     details: dict[str, Any] | None = None
     """The settings of an external plugin, without the root password; None for a built-in plugin."""
     external_version: str = ""
+    """The `plugin_version` of an external plugin."""
     write_concern: str = ""
 
     @property

@@ -4,7 +4,7 @@ from functools import partial
 from typing import Final
 
 from strongroom_node.engines.database.engine import DatabaseEngine
-from strongroom_node.engines.database.events import emit_events, report_failure
+from strongroom_node.engines.database.events import emit_events, send_events_on_failure
 from strongroom_node.engines.database.external_rotation import rotate_root
 from strongroom_node.engines.database.password_rotation import PasswordRotation
 from strongroom_node.engines.database.records import CONFIGS
@@ -31,7 +31,7 @@ SCHEDULER: Final = RotationScheduler(
 
 async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -> str:
     """Rotate the root password of a connection. Return a warning, or an empty string if there is none."""
-    async with SCHEDULER.get_lock(engine, name), report_failure(engine, name, "rotate-root-fail"):
+    async with SCHEDULER.get_lock(engine, name), send_events_on_failure(engine, name, "rotate-root-fail"):
         config = CONFIGS.get(engine.view, name)
         if config is None:
             return ""

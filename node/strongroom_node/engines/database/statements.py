@@ -103,7 +103,7 @@ class Statement:
     def _escape(self, value: str, placeholder: Placeholder) -> str:
         if placeholder.quote == "$":
             return value
-        if placeholder.has_escapes:
+        if placeholder.has_backslash_escapes:
             value = value.replace("\\", "\\\\")
         if placeholder.quote:
             return value.replace(placeholder.quote, placeholder.quote * 2)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import ConnectionNotConfigured, DatabaseEngine
-from strongroom_node.engines.database.events import emit_events, report_failure
+from strongroom_node.engines.database.events import emit_events, send_events_on_failure
 from strongroom_node.engines.database.external_rotation import rotate_static_role
 from strongroom_node.engines.database.password_rotation import PasswordRotation, RotationOutcomeUnknown
 from strongroom_node.engines.database.records import CONFIGS, ROLES, STATIC_ROLES, Config, StaticRole
@@ -76,20 +76,23 @@ SCHEDULER: Final = RotationScheduler(
 _log = structlog.get_logger("database")
 
 
-def _build_role(engine: DatabaseEngine, before: StaticRole | None, request: Request, now: float) -> StaticRole:
-    role = apply_request_fields(before or StaticRole(), request)
+def _build_role(engine: DatabaseEngine, existing_role: StaticRole | None, request: Request, now: float) -> StaticRole:
+    role = apply_request_fields(existing_role or StaticRole(), request)
     if not role.db_name:
         raise BadRequest("database name is a required field")
     if not role.username:
         raise BadRequest("username is a required field to create a static account")
-    if before is not None and (role.username, role.second_username) != (before.username, before.second_username):
+    if existing_role is not None and (role.username, role.second_username) != (
+        existing_role.username,
+        existing_role.second_username,
+    ):
         raise BadRequest("cannot update static account username")
     role = select_period_or_schedule(role, request)
     role.rotation_times.validate(now, is_required=True)
     if role.credential_type == "client_certificate":
         raise BadRequest('unsupported credential_type: "client_certificate"')
     validate_credential_type(role.credential_type, role.credential_config, CONFIGS.get(engine.view, role.db_name))
-    if before is not None and before.credential_type != role.credential_type:
+    if existing_role is not None and existing_role.credential_type != role.credential_type:
         raise BadRequest("cannot update the credential_type of a static role: delete the role and create it again")
     if role.credential_type != "password" and request.get("password"):
         raise BadRequest(f"password cannot be set for the credential_type {role.credential_type}")
@@ -110,8 +113,8 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         await engine.preload_statements(config.plugin_name, role.rotation_statements)
     name, now = STATIC_ROLES.key(request), engine.system.now()
     with engine.view.transaction() as tx:
-        before = STATIC_ROLES.get(tx, name)  # includes a password that a rotation may just have stored
-        role = _build_role(engine, before, request, now)
+        existing_role = STATIC_ROLES.get(tx, name)  # includes a password that a rotation may just have stored
+        role = _build_role(engine, existing_role, request, now)
         if ROLES.get(tx, name) is not None:
             raise BadRequest("Role and Static Role names must be unique")
         config = engine.get_config(role.db_name)
@@ -120,12 +123,14 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         statements = () if database is None else parse_statements(role.rotation_statements, database.plugin.dialect)
         warnings = list(list_statement_warnings("rotation_statements", statements))
         warnings.append(check_password_policy(engine.system, role.credential_config.get("password_policy", "")))
-        is_new = before is None or before.db_name != role.db_name
-        may_skip_rotation = before is None or request.get("password")  # Terraform resends the flag without a password
+        is_new = existing_role is None or existing_role.db_name != role.db_name
+        may_skip_rotation = existing_role is None or request.get(
+            "password"
+        )  # Terraform resends the flag without a password
         skip_import_rotation = request.get("skip_import_rotation", config.skip_static_role_import_rotation)
         needs_initial_rotation = is_new and not (may_skip_rotation and skip_import_rotation)
         if needs_initial_rotation:
-            engine.system.require_no_hold()  # after a takeover, the database must not change until activation
+            engine.system.require_no_hold()  # a cluster migrated from Vault must be activated first
         if is_new:
             account = Account(
                 username=role.username, password="" if needs_initial_rotation else request.get("password", "")
@@ -138,7 +143,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
                 ),
             )
         SCHEDULER.put(engine, tx, name, role)
-        emit_events(engine, tx, name, "static-role-create" if before is None else "static-role-update")
+        emit_events(engine, tx, name, "static-role-create" if existing_role is None else "static-role-update")
     await tx.commit()
     if needs_initial_rotation:
         try:
@@ -146,7 +151,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         except RotationOutcomeUnknown:
             raise
         except BadRequest as error:
-            await _replace_existing(engine, name, before)  # the database is unchanged
+            await _replace_existing(engine, name, existing_role)  # the database is unchanged
             raise BadRequest(format_multierror("; ".join(error.messages))) from None
     if is_new and role.second_username and database is not None:
         warnings.append(await _build_membership_warning(database, role))
@@ -158,7 +163,7 @@ async def _build_membership_warning(database: Database, role: StaticRole) -> str
     """Return a warning if the two alternating users have different role memberships. Ignore query errors."""
     names = role.username, role.second_username
     try:
-        async with database.open_change() as execute:
+        async with database.open_write_session() as execute:  # `execute` runs operations on one database session
             memberships = await execute("list", lambda session: session.list_memberships(names))
     except RequestError:
         return ""  # the role is stored, so the request has succeeded
@@ -197,21 +202,21 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
     """
     async with (
         SCHEDULER.get_lock(engine, name),
-        report_failure(engine, name, "static-creds-create-fail", "rotate-fail"),
+        send_events_on_failure(engine, name, "static-creds-create-fail", "rotate-fail"),
     ):
         role = STATIC_ROLES.get(engine.view, name)
         if role is None:
             return ""
-        store = partial(SCHEDULER.store_step, engine, name, is_task=is_task)
+        store_passwords = partial(SCHEDULER.store_step, engine, name, is_task=is_task)
         config = engine.get_config(role.db_name)
         _require_role_allowed_and_not_root(name, role, config)
         require_credential_type(role.credential_type, config)
         engine.suspended_roles.pop(name, None)
         if config.is_external:
-            await rotate_static_role(engine, role, store)
+            await rotate_static_role(engine, role, store_passwords)
             return ""
         database = engine.get_database(role.db_name)
-        rotation = PasswordRotation(engine, database, role.rotation_statements, role.credential_config, store)
+        rotation = PasswordRotation(engine, database, role.rotation_statements, role.credential_config, store_passwords)
         await rotation.run(role.passwords)
         if rotation.warning:
             _log.warning(
@@ -285,7 +290,7 @@ PATHS = (
         delete=_delete,
         has_create=True,
         watchable=True,
-        works_on_hold=True,
+        works_on_hold=True,  # also served while a cluster that was migrated from Vault awaits activation
         help="Manage static roles, whose passwords are rotated automatically.",
         list_help="List static roles.",
         columns=("db_name", "username", "rotation_period"),

@@ -28,7 +28,7 @@ async def _find_unleased_users(engine: DatabaseEngine, connection: str, database
     template, now = database.config.username_template, engine.system.now()
     sample_usernames = [generate_username(template, database.plugin, sample, sample, now).name for sample in "abcdefgh"]
     name_prefix = commonprefix(sample_usernames)  # noqa: RUF071  -- these are not paths
-    async with database.open_change() as execute:
+    async with database.open_write_session() as execute:  # `execute` runs operations on one database session
         marks = await execute(
             "list", lambda session: session.list_marked_users(engine.mark_prefix, name_prefix, USERS_MAX)
         )
@@ -67,7 +67,7 @@ async def _remove_unleased_user(engine: DatabaseEngine, request: Request) -> Res
             ends_sessions=config.end_sessions,
             mark_prefix=engine.mark_prefix,
         )
-        async with database.open_change() as execute:
+        async with database.open_write_session() as execute:
             await execute(OPERATION_REVOKE, lambda session: session.delete_users([removal]))
     elif not _has_orphaned_entry(engine, connection, name):
         raise BadRequest(f"{name} was not created by this mount, or still has a lease")

@@ -7,7 +7,7 @@ from strongroom_node.engines.database.plugins.port import DatabasePlugin
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplate
 
-FIELDS: Final = ("DisplayName", "RoleName")
+TEMPLATE_VARIABLES: Final = ("DisplayName", "RoleName")
 
 _UNSAFE_CHARACTER_REPLACEMENTS: Final = str.maketrans(dict.fromkeys("\"'`\\$;", "_"))
 """Replaces the characters that could end a quoted string or a statement.
@@ -23,7 +23,7 @@ def sanitize_display_name(display_name: str) -> str:
 
 @lru_cache(maxsize=64)
 def _compile_template(text: str) -> UsernameTemplate:
-    return UsernameTemplate(text, FIELDS)
+    return UsernameTemplate(text, TEMPLATE_VARIABLES)
 
 
 class GeneratedUsername(NamedTuple):
@@ -37,7 +37,7 @@ def generate_username(
     template: str, plugin: DatabasePlugin, display_name: str, role: str, now: float
 ) -> GeneratedUsername:
     """Generate a username from a template, or from the plugin's default if it is empty. Raises BadRequest."""
-    values = dict(zip(FIELDS, (sanitize_display_name(display_name), role), strict=True))
+    values = dict(zip(TEMPLATE_VARIABLES, (sanitize_display_name(display_name), role), strict=True))
     try:
         compiled_template = _compile_template(template or plugin.username_template)
         name, second_name = compiled_template.fill(values, now), compiled_template.fill(values, now)

@@ -135,7 +135,7 @@ class _CleanupRun:
             self._account_state = AccountState.REPLACED
 
     async def _update_inventory(self, edit: Callable[[AccountInventory], AccountInventory]) -> None:
-        await self._engine.store_inventory(self._inventory.name, edit)
+        await self._engine.commit_inventory_edit(self._inventory.name, edit)
 
     async def _remove_roles(self, name: str, roles: tuple[str, ...]) -> None:
         inventory, resource, rest = self._inventory, parse_resource(name), self._gcp.rest
@@ -277,7 +277,7 @@ async def clean_up_mount(engine: GCPSecretsEngine) -> None:
         async with engine.lock(email):
             if (inventory := INVENTORIES.get(engine.view, email)) is None:
                 continue
-            await engine.store_inventory(inventory.name, partial(replace, record_keys=()))
+            await engine.commit_inventory_edit(inventory.name, partial(replace, record_keys=()))
             reason = unreachable_reason or "a new object is not yet visible in GCP"
             try:
                 if not unreachable_reason and await clean_up(engine, email):

@@ -67,7 +67,7 @@ class GCPSecretsEngine(GCPMount):
     async def retry_while_propagating(
         self, account: ManagedAccount, call: Callable[[], Awaitable[T]], *, is_pending: Callable[[CloudError], bool]
     ) -> T:
-        """Retry a call while the account or its token key may still be propagating within GCP."""
+        """Retry a call while the account, or its key for generating access tokens, may still be propagating in GCP."""
         timeout_seconds = min(
             account.changed_at + REQUEST_DURATION_SECONDS_MAX - self.system.now(), CONSISTENCY_TIMEOUT_SECONDS
         )
@@ -90,7 +90,7 @@ class GCPSecretsEngine(GCPMount):
             tx, account.email, before, edit(before or AccountInventory(project=account.project, email=account.email))
         )
 
-    async def store_inventory(
+    async def commit_inventory_edit(
         self, account: AccountName, edit: Callable[[AccountInventory], AccountInventory | None]
     ) -> None:
         """Run `edit_inventory` in its own transaction. The commit also confirms that this node is still active."""

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.gcp import bindings
 from strongroom_node.engines.gcp.engine import GCPSecretsEngine
-from strongroom_node.engines.gcp.records import ACCESS_TOKEN, ACCOUNT_KEY, ManagedAccount
+from strongroom_node.engines.gcp.records import ACCESS_TOKEN, SERVICE_ACCOUNT_KEY, ManagedAccount
 from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
 from strongroom_node.sdk.cloud.gcp.client import EMAIL
 from strongroom_node.sdk.cloud.gcp.iam import ServiceAccount
@@ -31,7 +31,7 @@ SCOPES_FIELD: Final = StringList("OAuth scopes of the access tokens.", max_items
 MANAGED_ACCOUNT_FIELDS: Final[dict[str, Field]] = {
     "secret_type": Text(
         "Type of secret to generate. Default: access_token. It cannot be changed.",
-        choices=(ACCESS_TOKEN, ACCOUNT_KEY),
+        choices=(ACCESS_TOKEN, SERVICE_ACCOUNT_KEY),
         common=True,
     ),
     "bindings": Text(
@@ -50,9 +50,9 @@ MANAGED_ACCOUNT_RESPONSE_FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def read_scopes(request: Request, before: tuple[str, ...]) -> tuple[str, ...]:
+def read_scopes(request: Request, stored_scopes: tuple[str, ...]) -> tuple[str, ...]:
     """Return the request's scopes, or else the stored ones. Raises BadRequest if there are none."""
-    scopes = tuple(request.get("token_scopes", before))
+    scopes = tuple(request.get("token_scopes", stored_scopes))
     if not scopes:
         raise BadRequest("token_scopes must be provided for access tokens")
     if not all(_SCOPE.fullmatch(scope) for scope in scopes):
@@ -60,14 +60,14 @@ def read_scopes(request: Request, before: tuple[str, ...]) -> tuple[str, ...]:
     return scopes
 
 
-def read_email(request: Request, before: str) -> str:
+def read_email(request: Request, stored_email: str) -> str:
     """Return the request's `service_account_email`, or else the stored one, which cannot change. Raises BadRequest."""
-    email = str(request.get("service_account_email", "") or before)
-    if before and email.lower() != before.lower():
+    email = str(request.get("service_account_email", "") or stored_email)
+    if stored_email and email.lower() != stored_email.lower():
         raise BadRequest("cannot update service_account_email")
     if not EMAIL.fullmatch(email):
         raise BadRequest("service_account_email is required, and must be a service account's email")
-    return before or email
+    return stored_email or email
 
 
 async def fetch_existing_account(engine: GCPSecretsEngine, email: str, stored_project: str) -> ServiceAccount:
@@ -96,8 +96,8 @@ async def apply_managed_account_fields(
     An account that is being created is passed with an empty `secret_type`.
     """
     secret_type = request.get("secret_type", "") or account.secret_type or ACCESS_TOKEN
-    if secret_type not in {ACCESS_TOKEN, ACCOUNT_KEY}:
-        raise BadRequest(f'invalid "secret_type" value: use {ACCESS_TOKEN} or {ACCOUNT_KEY}')
+    if secret_type not in {ACCESS_TOKEN, SERVICE_ACCOUNT_KEY}:
+        raise BadRequest(f'invalid "secret_type" value: use {ACCESS_TOKEN} or {SERVICE_ACCOUNT_KEY}')
     if account.secret_type not in {"", secret_type}:
         raise BadRequest("cannot change secret_type after creation")
     scopes = read_scopes(request, account.token_scopes) if secret_type == ACCESS_TOKEN else ()

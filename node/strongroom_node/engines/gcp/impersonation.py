@@ -38,14 +38,14 @@ class _GeneratedToken(msgspec.Struct, rename="camel"):
 async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response | None:
     name = IMPERSONATED_ACCOUNTS.key(request)
     async with engine.lock(IMPERSONATED_ACCOUNTS.prefix + name):
-        before = IMPERSONATED_ACCOUNTS.get(engine.view, name) or ImpersonatedAccount(project="", email="")
-        email, scopes = read_email(request, before.email), read_scopes(request, before.token_scopes)
-        if (ttl := request.get("ttl", before.ttl)) > TTL_SECONDS_MAX:
+        previous = IMPERSONATED_ACCOUNTS.get(engine.view, name) or ImpersonatedAccount(project="", email="")
+        email, scopes = read_email(request, previous.email), read_scopes(request, previous.token_scopes)
+        if (ttl := request.get("ttl", previous.ttl)) > TTL_SECONDS_MAX:
             raise BadRequest("ttl cannot exceed 12 hours, which is GCP's limit")
         with engine.track_request(OPERATION_CREATE):
-            existing = await fetch_existing_account(engine, email, before.project)
+            existing = await fetch_existing_account(engine, email, previous.project)
         account = ImpersonatedAccount(project=existing.project_id, email=existing.email, token_scopes=scopes, ttl=ttl)
-        await IMPERSONATED_ACCOUNTS.change(engine, request, lambda _before, _request: account)
+        await IMPERSONATED_ACCOUNTS.change(engine, request, lambda _previous, _request: account)
     return None
 
 
@@ -95,7 +95,7 @@ PATHS = (
         response_fields={"service_account_project": Text("Project of the service account.")},
         write=_write_account,
         has_create=True,
-        works_on_hold=True,
+        works_on_hold=True,  # allowed while a cluster migrated from Vault awaits activation
         help="Manage impersonated accounts, which issue access tokens without a key.",
         list_help="List impersonated accounts.",
     ),

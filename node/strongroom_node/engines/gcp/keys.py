@@ -25,7 +25,13 @@ from strongroom_node.engines.gcp.engine import (
     GCPSecretsEngine,
 )
 from strongroom_node.engines.gcp.fields import require_account
-from strongroom_node.engines.gcp.records import ACCOUNT_KEY, ROLESETS, STATIC_ACCOUNTS, AccountInventory, ManagedAccount
+from strongroom_node.engines.gcp.records import (
+    ROLESETS,
+    SERVICE_ACCOUNT_KEY,
+    STATIC_ACCOUNTS,
+    AccountInventory,
+    ManagedAccount,
+)
 from strongroom_node.sdk.cloud.gcp import iam as gcp_iam
 from strongroom_node.sdk.cloud.gcp.iam import KEY_ALGORITHM, KEY_TYPE, KEYS_MAX, AccountName, KeyResource
 from strongroom_node.sdk.cloud.rest import CloudError, CloudThrottled
@@ -104,10 +110,10 @@ async def _issue_key(records: Records[ManagedAccount], engine: GCPSecretsEngine,
     for field, choices in _CHOICES.items():
         if (request.get(field) or choices[0]) not in choices:
             raise BadRequest(f"{field} must be one of {', '.join(choices)}")
-    account = require_account(records, engine, request, ACCOUNT_KEY)
+    account = require_account(records, engine, request, SERVICE_ACCOUNT_KEY)
     with engine.track_request(OPERATION_CREATE):
         async with engine.lock(account.email):  # cleanup must not see the key before its lease is stored
-            if require_account(records, engine, request, ACCOUNT_KEY) != account:
+            if require_account(records, engine, request, SERVICE_ACCOUNT_KEY) != account:
                 raise Unavailable("the account was changed concurrently; retry the request")
             return await _create_leased_key(engine, request, records.prefix + records.key(request), account)
 
@@ -195,7 +201,7 @@ async def _renew_key(engine: GCPSecretsEngine, request: Request) -> Response:
     return Response(secret=Secret(KEY_SECRET_TYPE.name, ttl=config.ttl, max_ttl=config.max_ttl))
 
 
-KEY_SECRET_TYPE: Final = SecretType(ACCOUNT_KEY, _revoke_key, renew=_renew_key, account_field="email")
+KEY_SECRET_TYPE: Final = SecretType(SERVICE_ACCOUNT_KEY, _revoke_key, renew=_renew_key, account_field="email")
 
 
 def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:
@@ -221,7 +227,7 @@ def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:
         },
         help="Create a service account key, which is deleted when its lease expires.",
         title="Generate a key",
-        offered_if=({"secret_type": (ACCOUNT_KEY,)},),
+        offered_if=({"secret_type": (SERVICE_ACCOUNT_KEY,)},),
         unlisted=not pattern.startswith(prefix),
     )
 

@@ -126,6 +126,7 @@ def _build_policy_url(resource: Resource, method: str) -> str:
 async def fetch_policy(gcp: GCPClient, resource: Resource) -> Policy:
     """Read a resource's policy. Raises CloudError."""
     resource_type, version_parameter = resource.type, resource.type.version_parameter
+    # `version_parameter` either selects one of these request bodies, or names the query parameter for the version.
     bodies = {"body": {"options": {"requestedPolicyVersion": POLICY_VERSION}}, "empty-body": {}, "none": None}
     document = await gcp.call(
         resource_type.method,

@@ -81,13 +81,13 @@ class AccountChange:
         }
         body = {"accountId": name.email.partition("@")[0], "serviceAccount": properties}
         url = build_api_url(IAM, "projects", name.project, "serviceAccounts")
-        await self._engine.store_inventory(name, partial(replace, creation_tag=tag))
+        await self._engine.commit_inventory_edit(name, partial(replace, creation_tag=tag))
         try:
             response = await self._gcp.call("POST", url, operation="create a service account", json=body)
         except REJECTIONS:
-            await self._engine.store_inventory(name, partial(replace, creation_tag=""))
+            await self._engine.commit_inventory_edit(name, partial(replace, creation_tag=""))
             raise
-        await self._engine.store_inventory(
+        await self._engine.commit_inventory_edit(
             name, partial(replace, unique_id=convert_response(response, ServiceAccount).unique_id)
         )
 
@@ -99,7 +99,7 @@ class AccountChange:
                 inventory = replace(inventory, grants={}, creation_tag="")
             return replace(inventory, unique_id=existing.unique_id)
 
-        await self._engine.store_inventory(self.account.name, edit)
+        await self._engine.commit_inventory_edit(self.account.name, edit)
 
     async def grant_roles(self) -> None:
         """Add the roles of the record's bindings that the account lacks."""
@@ -117,7 +117,7 @@ class AccountChange:
         if not (missing := set(roles) - policy.list_roles({member})):
             return
         before = engine.get_inventory(account).grants
-        await engine.store_inventory(
+        await engine.commit_inventory_edit(
             account, partial(replace, grants=merge_bindings([*before.items(), (name, missing)]))
         )
         try:
@@ -129,7 +129,7 @@ class AccountChange:
             if not (
                 resource.type.service == "storage" and isinstance(error, CloudError) and policies.is_conflict(error)
             ):
-                await engine.store_inventory(account, partial(replace, grants=before))
+                await engine.commit_inventory_edit(account, partial(replace, grants=before))
             raise
 
     async def create_token_key(self) -> None:
@@ -153,13 +153,13 @@ class AccountChange:
                 inventory, key_creation_attempt_times=tuple(attempts), key_ids=(*inventory.key_ids, *key_ids)
             )
 
-        await engine.store_inventory(account, partial(add_key_attempt, requested_at=now))
+        await engine.commit_inventory_edit(account, partial(add_key_attempt, requested_at=now))
         try:
             key = await create_key(engine, account)
         except REJECTIONS:
-            await engine.store_inventory(account, clear_attempt)
+            await engine.commit_inventory_edit(account, clear_attempt)
             raise
-        await engine.store_inventory(account, lambda inventory: clear_attempt(inventory, key.id))
+        await engine.commit_inventory_edit(account, lambda inventory: clear_attempt(inventory, key.id))
         return key
 
     async def commit(self) -> None:
@@ -197,7 +197,7 @@ async def change_account(
         change.warnings += await try_cleanup(engine, account.email)
 
 
-async def release_account(engine: GCPSecretsEngine, email: str) -> list[str]:
+async def clean_up_unused_account(engine: GCPSecretsEngine, email: str) -> list[str]:
     """Clean up an account that a record has stopped using, and return any warnings."""
     async with engine.lock(email):
         return await try_cleanup(engine, email)
@@ -214,7 +214,7 @@ async def delete_record(
                 records.put(tx, name, account, None)
                 schedule_cleanup(engine, tx, account.email, REQUEST_DURATION_SECONDS_MAX)
         await tx.commit()
-        return None if account is None else build_response(await release_account(engine, account.email))
+        return None if account is None else build_response(await clean_up_unused_account(engine, account.email))
 
 
 async def rotate_token_key(

@@ -10,7 +10,8 @@ from strongroom_node.sdk.cloud.gcp.mount import GCPConfig
 from strongroom_node.sdk.records import ROLES_MAX, Records
 
 ACCESS_TOKEN: Final = "access_token"
-ACCOUNT_KEY: Final = "service_account_key"
+SERVICE_ACCOUNT_KEY: Final = "service_account_key"
+"""`ACCESS_TOKEN` and this constant are the two values of `secret_type`."""
 
 IMPORTED_TAG: Final = "imported"
 """The `creation_tag` of a roleset's service account that was migrated from Vault. Only its email identifies it."""

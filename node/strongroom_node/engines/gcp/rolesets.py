@@ -19,7 +19,12 @@ from strongroom_node.engines.gcp.fields import (
     describe_managed_account,
     require_account,
 )
-from strongroom_node.engines.gcp.provisioning import change_account, delete_record, release_account, rotate_token_key
+from strongroom_node.engines.gcp.provisioning import (
+    change_account,
+    clean_up_unused_account,
+    delete_record,
+    rotate_token_key,
+)
 from strongroom_node.engines.gcp.records import ROLESETS, ManagedAccount
 from strongroom_node.sdk.cloud.gcp.iam import ACCOUNT_DOMAIN
 from strongroom_node.sdk.connections import OPERATION_CREATE
@@ -82,7 +87,7 @@ async def _replace_account(engine: GCPSecretsEngine, name: str, roleset: Managed
             await change.create_account()
             await change.grant_roles()
             await change.create_token_key()
-    return change.warnings + (await release_account(engine, roleset.email) if roleset.email else [])
+    return change.warnings + (await clean_up_unused_account(engine, roleset.email) if roleset.email else [])
 
 
 def _describe_roleset(roleset: ManagedAccount) -> dict[str, Any]:

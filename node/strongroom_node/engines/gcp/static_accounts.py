@@ -29,15 +29,15 @@ async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response
     name = STATIC_ACCOUNTS.key(request)
     async with engine.lock(STATIC_ACCOUNTS.prefix + name):
         blank_account = ManagedAccount(secret_type="", project="", email="", changed_at=engine.system.now())
-        before = STATIC_ACCOUNTS.get(engine.view, name) or blank_account
-        email = read_email(request, before.email)
-        account, warnings = await apply_managed_account_fields(engine, request, before)
+        stored_account = STATIC_ACCOUNTS.get(engine.view, name) or blank_account
+        email = read_email(request, stored_account.email)
+        account, warnings = await apply_managed_account_fields(engine, request, stored_account)
         with engine.track_request(OPERATION_CREATE):
             deadline = engine.gcp.rest.compute_deadline()
-            existing = await fetch_existing_account(engine, email, before.project)
-            account = replace(account, project=existing.project_id, email=existing.email)
+            service_account = await fetch_existing_account(engine, email, stored_account.project)
+            account = replace(account, project=service_account.project_id, email=service_account.email)
             async with change_account(engine, STATIC_ACCOUNTS, name, account, deadline) as change:
-                await change.adopt_account(existing)
+                await change.adopt_account(service_account)
                 await change.grant_roles()
                 if account.token_key is None:
                     await change.create_token_key()

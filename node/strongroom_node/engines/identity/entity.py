@@ -1,4 +1,4 @@
-"""Paths of entities."""
+"""The `identity/entity` endpoints: create, read, update, delete and list entities."""
 
 from collections.abc import Callable
 from typing import Any, Final
@@ -148,7 +148,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     """List entity IDs, with the name and aliases of each entity."""
     ids = engine.store.view.list_page(keys.ENTITY, *request.page)
     info = {}
-    async for entity_id in pace(ids):
+    async for entity_id in pace(ids):  # periodically yields to the event loop
         entity = engine.store.read_entity_uncached(entity_id)
         if entity is not None:
             aliases = [summarize_alias(engine, alias) for alias in entity.aliases]

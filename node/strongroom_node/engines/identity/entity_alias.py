@@ -121,7 +121,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
         "name",
     )
     info = {}
-    async for alias_id in pace(ids):
+    async for alias_id in pace(ids):  # yields to the event loop periodically
         owner_id = engine.store.view.get(keys.ALIAS + alias_id)
         alias = (
             None if owner_id is None else _find_alias(engine.store.read_entity_uncached(owner_id.decode()), alias_id)
@@ -147,7 +147,7 @@ _FIELDS: Final[dict[str, Field]] = {
 
 
 def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
-    is_deprecated = prefix == "alias"
+    is_deprecated = prefix == "alias"  # these paths are `unlisted`: the web UI does not link to them
     return (
         Path(
             prefix,

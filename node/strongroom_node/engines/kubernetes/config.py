@@ -37,6 +37,7 @@ def update_config(before: Config | None, request: Request) -> Config:
     token = config.service_account_jwt.strip()
     if not (token.isascii() and token.isprintable()):
         raise BadRequest("service_account_jwt must be one line of ASCII characters")
+    # `jwt_host` records the host for which the JWT was provided, so that the JWT is not sent to another host.
     return replace(config, jwt_host=config.kubernetes_host) if request.has("service_account_jwt") else config
 
 

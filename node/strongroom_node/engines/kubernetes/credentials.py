@@ -21,7 +21,7 @@ from strongroom_node.engines.kubernetes.objects import (
     Manifest,
     build_account_path,
     generate_name,
-    is_namespace,
+    is_valid_namespace_name,
     plan_objects,
 )
 from strongroom_node.engines.kubernetes.roles import AUDIENCES_MAX, TOKEN_TTL_SECONDS_MIN
@@ -59,6 +59,7 @@ async def _issue_token(engine: KubernetesSecretsEngine, request: Request) -> Res
     secret = Secret(
         TOKEN.name, ttl=request.get("ttl") or role.token_default_ttl, max_ttl=role.token_max_ttl, renewable=False
     )
+    # The intent is a write-ahead record, from which the objects are revoked if no lease is issued.
     intent = engine.system.prepare_intent(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
@@ -103,7 +104,7 @@ async def _select_namespace(engine: KubernetesSecretsEngine, client: KubernetesC
         if len(allowed) != 1 or "*" in allowed or selector:
             raise BadRequest("'kubernetes_namespace' is required unless the role has a single namespace specified")
         return allowed[0]
-    if not is_namespace(name):
+    if not is_valid_namespace_name(name):
         raise BadRequest("kubernetes_namespace is not a valid namespace name")
     if name in allowed or "*" in allowed:
         return name

@@ -62,12 +62,12 @@ class NameInvalid(BadRequest):
     """A valid template generates a name that Kubernetes rejects."""
 
 
-def is_namespace(name: str) -> bool:
+def is_valid_namespace_name(name: str) -> bool:
     """Return whether a name is a valid namespace, and so is one literal segment of a URL path."""
     return len(name) <= NAMESPACE_CHARACTERS_MAX and _DNS_LABEL.fullmatch(name) is not None
 
 
-def is_object_name(name: str) -> bool:
+def is_valid_object_name(name: str) -> bool:
     """Return whether a name is valid for a service account, and so is one literal segment of a URL path."""
     return len(name) <= NAME_CHARACTERS_MAX and all(map(_DNS_LABEL.fullmatch, name.split(".")))
 
@@ -80,7 +80,7 @@ def generate_name(role: Role, display_name: str, now: float) -> str:
         name = UsernameTemplate(role.name_template or NAME_TEMPLATE, values).fill(values, now)
     except TemplateInvalid as error:
         raise BadRequest(f"invalid name_template: {str(error).replace('username template', 'template')}") from None
-    if not is_object_name(name):
+    if not is_valid_object_name(name):
         raise NameInvalid(
             f"name_template generates {name[:NAME_CHARACTERS_MAX]!r}, but a Kubernetes name must consist of at most "
             f"{NAME_CHARACTERS_MAX} lower-case letters and digits, with - and . between them"

@@ -10,8 +10,8 @@ from strongroom_node.engines.kubernetes.objects import (
     RULES_CHARACTERS_MAX,
     NameInvalid,
     generate_name,
-    is_namespace,
-    is_object_name,
+    is_valid_namespace_name,
+    is_valid_object_name,
     parse_rules,
 )
 from strongroom_node.sdk.errors import BadRequest
@@ -79,13 +79,13 @@ def update_role(before: Role | None, request: Request, now: float) -> Role:
         raise BadRequest(
             "one (at least) of allowed_kubernetes_namespaces or allowed_kubernetes_namespace_selector must be set"
         )
-    if invalid := [name for name in namespaces if name != "*" and not is_namespace(name)]:
+    if invalid := [name for name in namespaces if name != "*" and not is_valid_namespace_name(name)]:
         raise BadRequest(f'allowed_kubernetes_namespaces has {invalid[0][:64]!r}, which is neither a namespace nor "*"')
     if sum(map(bool, (role.service_account_name, role.kubernetes_role_name, role.generated_role_rules))) != 1:
         raise BadRequest(
             "one (and only one) of service_account_name, kubernetes_role_name or generated_role_rules must be set"
         )
-    if role.service_account_name and not is_object_name(role.service_account_name):
+    if role.service_account_name and not is_valid_object_name(role.service_account_name):
         raise BadRequest("service_account_name is not a valid Kubernetes name")
     if 0 < role.token_max_ttl < role.token_default_ttl:
         raise BadRequest("token_default_ttl cannot be greater than token_max_ttl")

@@ -3,7 +3,7 @@
 from typing import Final
 
 from strongroom_node.engines.kv import record
-from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED, is_versioned
+from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED_PREFIX, is_versioned
 from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.sdk.mount import Mount
 from strongroom_storage.errors import InputRefused
@@ -12,7 +12,7 @@ from strongroom_storage.view import StorageView
 VERSIONED_PREFIXES: Final = ("data", "metadata", "delete", "undelete", "destroy", "subkeys")
 """The first path segments under which KV v2 serves a secret."""
 
-SECRET_KEY_PREFIXES: Final = (METADATA, UNVERSIONED)
+SECRET_KEY_PREFIXES: Final = (METADATA, UNVERSIONED_PREFIX)
 """The storage prefixes that have one key for each secret."""
 
 
@@ -31,9 +31,9 @@ def list_secret_names(view: StorageView, folder: str, after: str, limit: int) ->
 
     During an upgrade to version 2, a mount has secrets in both layouts.
     """
-    relative = after[len(folder) :]
-    names = view.walk(METADATA + folder, relative, limit)
-    if unversioned := view.walk(UNVERSIONED + folder, relative, limit):
+    relative_cursor = after[len(folder) :]
+    names = view.walk(METADATA + folder, relative_cursor, limit)
+    if unversioned := view.walk(UNVERSIONED_PREFIX + folder, relative_cursor, limit):
         names = sorted({*names, *unversioned})[:limit]
     return [folder + name for name in names] if folder else names
 

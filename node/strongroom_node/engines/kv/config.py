@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.kv import record
-from strongroom_node.engines.kv.engine import CONFIG, KVEngine
+from strongroom_node.engines.kv.engine import CONFIG_STORAGE_KEY, KVEngine
 from strongroom_node.engines.kv.events import emit_change
 from strongroom_node.engines.kv.metadata import parse_max_versions
 from strongroom_node.engines.kv.store import load_config
@@ -43,8 +43,8 @@ async def write_config(engine: KVEngine, request: Request) -> Response | None:
         before = load_config(tx)
         after = msgspec.structs.replace(before, **changes)
         if after != before:
-            tx.put(CONFIG, record.encode(after))
-            emit_change(engine, tx, "kv-v2/config-write", "config", "config")
+            tx.put(CONFIG_STORAGE_KEY, record.encode(after))
+            emit_change(engine, tx, "kv-v2/config-write", path="config", data_path="config")
     await tx.commit()
     return None
 

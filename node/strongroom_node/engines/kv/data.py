@@ -102,14 +102,16 @@ def add_and_trim_versions(
 ) -> SecretMetadata:
     """Write a new version, and delete the versions that exceed `max_versions`.
 
-    Only undo passes `origin`. It is the number and creation time of the version that first had the restored data.
+    Only `undo.py` passes `origin`: the number and creation time of the version that first had the restored data.
     """
     now = engine.now()
-    after, trimmed_versions = record.add_version(config, secret or new_secret(now), now, author, origin)
-    erased_keys = [build_data_key(after, version_number) for version_number in trimmed_versions]
-    bodies = ((after.current_version, body),)
-    store_secret(engine, tx, path, after, bodies=bodies, erased_keys=erased_keys, config=config, operation=operation)
-    return after
+    updated_secret, trimmed_versions = record.add_version(config, secret or new_secret(now), now, author, origin)
+    erased_keys = [build_data_key(updated_secret, version_number) for version_number in trimmed_versions]
+    bodies = ((updated_secret.current_version, body),)
+    store_secret(
+        engine, tx, path, updated_secret, bodies=bodies, erased_keys=erased_keys, config=config, operation=operation
+    )
+    return updated_secret
 
 
 def _describe_latest_version(secret: SecretMetadata) -> dict[str, Any]:
@@ -129,7 +131,10 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
 
 async def patch(engine: KVEngine, request: Request) -> Response | None:
     """Add a version by applying a merge patch to the latest one. Raises NotFound if there is nothing to patch."""
-    path, change, cas, now = require_write_path(request), extract_v2_body(request), parse_cas(request), engine.now()
+    path = require_write_path(request)
+    patch_body = extract_v2_body(request)
+    cas = parse_cas(request)
+    now = engine.now()
     with engine.view.transaction() as tx:
         config, secret = load_config(tx), load_secret(tx, path)
         if secret is None or not secret.versions:
@@ -137,10 +142,10 @@ async def patch(engine: KVEngine, request: Request) -> Response | None:
         if secret.versions[-1].is_deleted_or_destroyed(now):
             return build_not_found_response(data=_describe_latest_version(secret))
         check_cas(config, secret, cas)
-        before = tx.get(build_data_key(secret, secret.current_version))
-        if before is None:
+        current_body = tx.get(build_data_key(secret, secret.current_version))
+        if current_body is None:
             raise NotFound
-        body = validate_secret_json(merge_patch(before, change))
+        body = validate_secret_json(merge_patch(current_body, patch_body))
         author = identify_author(request)
         secret = add_and_trim_versions(engine, tx, path, config, secret, body, author, operation="data-patch")
     await tx.commit()
@@ -155,16 +160,16 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     with engine.view.transaction() as tx:
         secret = load_secret(tx, path)
         if secret is not None:
-            changed = record.delete_versions(secret, {secret.current_version}, now, identify_author(request))
-            if changed is not secret:
-                store_secret(engine, tx, path, changed, operation="data-delete")
+            updated_secret = record.delete_versions(secret, {secret.current_version}, now, identify_author(request))
+            if updated_secret is not secret:
+                store_secret(engine, tx, path, updated_secret, operation="data-delete")
     await tx.commit()
     return None
 
 
 async def rebuild_response(engine: KVEngine, request: Request) -> Response | None:
     """Rebuild the response to a committed write from the current state of the version it added. Raises NotFound."""
-    await rebuild_empty_response(engine, request)
+    await rebuild_empty_response(engine, request)  # raises NotFound if the written keys belong to another write
     if request.operation not in WRITES:
         return None
     secret = engine.get_secret(request.fields["path"])

@@ -15,10 +15,10 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_base62
 
-CONFIG: Final = "config"
+CONFIG_STORAGE_KEY: Final = "config"
 METADATA: Final = "metadata/"
 VERSIONS: Final = "versions/"
-UNVERSIONED: Final = "unversioned/"
+UNVERSIONED_PREFIX: Final = "unversioned/"
 """Prefix of KV v1 secrets. It is at least as long as `METADATA`, so no key becomes too long in an upgrade to v2."""
 
 _CONFIG_DEFAULT: Final = Config()
@@ -54,7 +54,7 @@ class KVEngine(Engine):
 
     def get_config(self) -> Config:
         """Return the mount's configuration."""
-        return self.view.get_cached(CONFIG, record.decode_config) or _CONFIG_DEFAULT
+        return self.view.get_cached(CONFIG_STORAGE_KEY, record.decode_config) or _CONFIG_DEFAULT
 
     def get_secret(self, path: str) -> SecretMetadata | None:
         """Return a secret's record, or None."""
@@ -98,12 +98,12 @@ def secret_exists(engine: KVEngine, request: Request) -> bool:
     if not path or path.endswith("/"):
         return False
     return engine.get_secret(path) is not None or (
-        not engine.is_upgraded and engine.view.index_of(UNVERSIONED + path) > 0
+        not engine.is_upgraded and engine.view.index_of(UNVERSIONED_PREFIX + path) > 0
     )
 
 
 def list_written_keys(engine: KVEngine, request: Request) -> list[str]:
-    """Return the mount-relative keys that the request wrote on another node; see `Path.rebuild_response`."""
+    """Return the mount-relative storage keys that the request wrote on another node; see `Path.rebuild_response`."""
     prefix = engine.view.prefix
     return [key.removeprefix(prefix) for key in request.written if key.startswith(prefix)]
 
@@ -111,7 +111,7 @@ def list_written_keys(engine: KVEngine, request: Request) -> list[str]:
 async def rebuild_empty_response(engine: KVEngine, request: Request) -> Response | None:
     """Rebuild the empty response to a committed KV v2 write. Raises NotFound if the keys belong to another write."""
     keys, path = list_written_keys(engine, request), request.fields["path"]
-    if METADATA + path not in keys or UNVERSIONED + path in keys:  # an upgrade writes both
+    if METADATA + path not in keys or UNVERSIONED_PREFIX + path in keys:  # an upgrade writes both
         raise NotFound
     return None
 
@@ -123,7 +123,7 @@ def build_v2_record_key(_engine: KVEngine, captures: Mapping[str, str]) -> str |
 
 def build_v1_record_key(_engine: KVEngine, captures: Mapping[str, str]) -> str | None:
     """Return the storage key of a KV v1 secret."""
-    return _build_record_key(UNVERSIONED, captures["path"])
+    return _build_record_key(UNVERSIONED_PREFIX, captures["path"])
 
 
 def _build_record_key(prefix: str, path: str) -> str | None:

@@ -13,18 +13,18 @@ from strongroom_node.engines.kv.store import list_data_keys, load_secret, store_
 from strongroom_node.engines.kv.upgrade import finish_upgrade
 from strongroom_node.sdk.errors import BadRequest
 
-MICROS_MAX: Final = 253_402_300_799_999_999
+TIMESTAMP_MICROSECONDS_MAX: Final = 253_402_300_799_999_999
 """The end of the year 9999, the last time that RFC 3339 can express."""
 
-_Micros = Annotated[int, msgspec.Meta(ge=0, le=MICROS_MAX)]
+_UnixMicroseconds = Annotated[int, msgspec.Meta(ge=0, le=TIMESTAMP_MICROSECONDS_MAX)]
 _VersionNumber = Annotated[int, msgspec.Meta(ge=0, le=1 << 53)]
 
 
 class ImportedVersion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One version. `data` is the text of its JSON object, or None if it is destroyed or already stored."""
 
-    created: _Micros
-    deletion_time: _Micros = msgspec.field(name="deleted", default=0)
+    created: _UnixMicroseconds
+    deletion_time: _UnixMicroseconds = msgspec.field(name="deleted", default=0)
     destroyed: bool = False
     data: str | None = None
 
@@ -36,8 +36,8 @@ class ImportedVersion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class ImportedHistory(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A secret's metadata, with consecutive `versions` up to the current one. Times and durations are microseconds."""
 
-    created: _Micros
-    updated: _Micros
+    created: _UnixMicroseconds
+    updated: _UnixMicroseconds
     current_version: _VersionNumber = msgspec.field(name="current", default=0)
     oldest_version: _VersionNumber = msgspec.field(name="oldest", default=0)
     versions: Annotated[tuple[ImportedVersion, ...], msgspec.Meta(max_length=VERSIONS_MAX)] = ()
@@ -97,6 +97,7 @@ def build_record(
         ),
         "custom_metadata": history.custom_metadata or None,
     }
+    # `at_path_since` is the time at which a move, a copy or an import put the secret at its path.
     return SecretMetadata(id=old_metadata.id, at_path_since=old_metadata.at_path_since, **fields), bodies
 
 

@@ -34,7 +34,7 @@ _CAS_OVERRIDDEN_WARNING: Final = (
     '"cas_required" set to false, but is mandated by backend config. This value will be ignored.'
 )
 FILTER_BATCH_KEYS: Final = 500
-"""Records that a listing with `exclude_deleted` decrypts before it yields to other requests: about 4 ms."""
+"""Number of records that a listing with `exclude_deleted` decrypts before it yields to other requests: about 4 ms."""
 
 _EXCLUDE_DELETED: Final = Bool("When listing, omit secrets whose current version is deleted.", query=True)
 
@@ -105,7 +105,7 @@ async def rebuild_response(engine: KVEngine, request: Request) -> Response | Non
 
     Raises NotFound if the storage keys that were written do not match this request.
     """
-    await rebuild_empty_response(engine, request)
+    await rebuild_empty_response(engine, request)  # called only for its check of the written keys
     return _build_write_response(_parse_changes(request), engine.get_config().cas_required)
 
 

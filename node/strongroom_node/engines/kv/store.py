@@ -7,7 +7,7 @@ from zlib import crc32
 from msgspec.structs import replace
 
 from strongroom_node.engines.kv import record
-from strongroom_node.engines.kv.engine import CONFIG, METADATA, KVEngine, build_data_key
+from strongroom_node.engines.kv.engine import CONFIG_STORAGE_KEY, METADATA, KVEngine, build_data_key
 from strongroom_node.engines.kv.events import emit_secret_change
 from strongroom_node.engines.kv.record import Config, SecretMetadata
 from strongroom_node.sdk.errors import Internal
@@ -24,7 +24,7 @@ _CONFIG_DEFAULT: Final = Config()
 
 def load_config(tx: Transaction) -> Config:
     """Read the mount's configuration within a transaction."""
-    return tx.get_cached(CONFIG, record.decode_config) or _CONFIG_DEFAULT
+    return tx.get_cached(CONFIG_STORAGE_KEY, record.decode_config) or _CONFIG_DEFAULT
 
 
 def load_secret(tx: Transaction, path: str) -> SecretMetadata | None:
@@ -74,7 +74,7 @@ def enable_sync_for_path(tx: Transaction, path: str) -> None:
     sync_filter = bytearray(config.sync_filter or SYNC_FILTER_BYTES)
     sync_filter[checksum % SYNC_FILTER_BYTES] |= 1 << (checksum >> 29)
     if sync_filter != config.sync_filter:
-        tx.put(CONFIG, record.encode(replace(config, sync_filter=bytes(sync_filter))))
+        tx.put(CONFIG_STORAGE_KEY, record.encode(replace(config, sync_filter=bytes(sync_filter))))
 
 
 def list_data_keys(secret: SecretMetadata) -> list[str]:

@@ -47,7 +47,8 @@ def remove_secret(engine: KVEngine, tx: Transaction, path: str, secret: SecretMe
 
 def restore_secret(engine: KVEngine, tx: Transaction, key: str, trashed: TrashedSecret) -> SecretMetadata:
     """Move the entry at `key` back to its path, which must be free, and return the secret's record."""
-    secret = record.add_deletion_periods(trashed.secret, [DeletionPeriod(0, trashed.removed_at, engine.now())])
+    period_in_trash = DeletionPeriod(0, trashed.removed_at, engine.now())  # version 0 stands for the whole secret
+    secret = record.add_deletion_periods(trashed.secret, [period_in_trash])
     tx.delete(key)
     store_secret(engine, tx, trashed.path, secret)
     return secret

@@ -1,4 +1,4 @@
-"""Plan and apply the undo of one KV v2 secret, from its record, the trash and a snapshot."""
+"""Plan and apply the point-in-time rollback (undo) of a KV v2 secret, from its record, the trash and a snapshot."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -28,7 +28,7 @@ from strongroom_storage.view import StorageView
 _OVERHEAD_BYTES: Final = 200
 """Upper bound for the bytes per record that `estimate_bytes` does not measure.
 
-They are the storage key, excluding the secret's name, and the fields that an undo adds, excluding the author.
+These bytes are the storage key, excluding the secret's name, and the fields that an undo adds, excluding the author.
 """
 
 

@@ -2,6 +2,8 @@
 
 There is no background task. Each request that finds the upgrade unfinished performs part of it. On a standby, the
 transaction raises NotActive and the request is forwarded to the active node.
+
+`UNVERSIONED_PREFIX` is the storage prefix of v1 secrets, and `METADATA` is the storage prefix of v2 metadata.
 """
 
 import time
@@ -11,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED, Handler, KVEngine, new_secret
+from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED_PREFIX, Handler, KVEngine, new_secret
 from strongroom_node.engines.kv.record import SecretVersion
 from strongroom_node.engines.kv.store import store_secret
 from strongroom_node.sdk.errors import BadRequest
@@ -50,7 +52,7 @@ async def finish_upgrade(engine: KVEngine, timeout_seconds: float = UPGRADE_TIME
     is_other_request_upgrading = engine.upgrade_lock.locked()
     async with engine.upgrade_lock:
         deadline = time.monotonic() + timeout_seconds
-        while not engine.is_upgraded and engine.view.walk(UNVERSIONED, limit=1):
+        while not engine.is_upgraded and engine.view.walk(UNVERSIONED_PREFIX, limit=1):
             if is_other_request_upgrading or time.monotonic() > deadline:
                 raise BadRequest(_UPGRADING_ERROR)
             with engine.view.transaction() as tx:
@@ -62,18 +64,18 @@ async def finish_upgrade(engine: KVEngine, timeout_seconds: float = UPGRADE_TIME
 
 def upgrade_batch(engine: KVEngine, tx: Transaction) -> int:
     """Upgrade the next batch of secrets in one transaction, and return their number."""
-    paths, now = tx.walk(UNVERSIONED, limit=BATCH_SECRETS_MAX), engine.now()
+    paths, now = tx.walk(UNVERSIONED_PREFIX, limit=BATCH_SECRETS_MAX), engine.now()
     upgraded_count = batch_bytes = 0
     for path in paths:
-        body = tx.get(UNVERSIONED + path)
-        tx.delete(UNVERSIONED + path)
+        body = tx.get(UNVERSIONED_PREFIX + path)
+        tx.delete(UNVERSIONED_PREFIX + path)
         upgraded_count += 1
         if body is None or tx.get(METADATA + path) is not None:
             continue
         secret = msgspec.structs.replace(
             new_secret(now), current_version=1, oldest_version=1, versions=(SecretVersion(now),)
         )
-        store_secret(engine, tx, path, secret, bodies=((1, body),), operation="")
+        store_secret(engine, tx, path, secret, bodies=((1, body),), operation="")  # "" emits no event
         batch_bytes += len(body)
         if batch_bytes > BATCH_BYTES_MAX:
             break

@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.engines.kv.body import decode_members, extract_v1_body
 from strongroom_node.engines.kv.engine import (
     LIST_FIELDS,
-    UNVERSIONED,
+    UNVERSIONED_PREFIX,
     KVEngine,
     build_v1_record_key,
     list_written_keys,
@@ -24,7 +24,7 @@ from strongroom_node.sdk.response import Response, listing
 
 async def read(engine: KVEngine, request: Request) -> Response | None:
     """Return the secret and its lease duration."""
-    stored = engine.view.get(UNVERSIONED + require_read_path(request))
+    stored = engine.view.get(UNVERSIONED_PREFIX + require_read_path(request))
     if stored is None:
         return None
     members = decode_members(stored)
@@ -52,7 +52,7 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
         raise BadRequest("missing data fields")
     body = extract_v1_body(request)
     with engine.view.transaction() as tx:
-        tx.put(UNVERSIONED + path, body)
+        tx.put(UNVERSIONED_PREFIX + path, body)
         if engine.system.events.is_enabled:
             emit_change(engine, tx, "kv-v1/write", path, path)
     await tx.commit()
@@ -64,7 +64,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
     path: str = request.fields["path"]
     if path and not path.endswith("/"):
         with engine.view.transaction() as tx:
-            tx.delete(UNVERSIONED + path)
+            tx.delete(UNVERSIONED_PREFIX + path)
             emit_change(engine, tx, "kv-v1/delete", path)
         await tx.commit()
     return None
@@ -72,25 +72,25 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
 
 async def rebuild_response(engine: KVEngine, request: Request) -> Response | None:
     """Rebuild the lost response to a committed write. Raises NotFound if that write was to another path."""
-    if list_written_keys(engine, request) != [UNVERSIONED + request.fields["path"]]:
+    if list_written_keys(engine, request) != [UNVERSIONED_PREFIX + request.fields["path"]]:
         raise NotFound
     return None
 
 
 async def list_keys(engine: KVEngine, request: Request) -> Response | None:
     """List the names one level below the path."""
-    return listing(engine.view.list_page(UNVERSIONED + request.fields["path"], *request.page))
+    return listing(engine.view.list_page(UNVERSIONED_PREFIX + request.fields["path"], *request.page))
 
 
 async def scan_keys(engine: KVEngine, request: Request) -> Response | None:
     """List all keys below the path, recursively."""
-    return listing(engine.view.walk(UNVERSIONED + request.fields["path"], *request.page))
+    return listing(engine.view.walk(UNVERSIONED_PREFIX + request.fields["path"], *request.page))
 
 
 def secret_exists(engine: KVEngine, request: Request) -> bool:
     """Return whether the secret exists, which makes a write an update."""
     path: str = request.fields["path"]
-    return bool(path) and not path.endswith("/") and engine.view.get(UNVERSIONED + path) is not None
+    return bool(path) and not path.endswith("/") and engine.view.get(UNVERSIONED_PREFIX + path) is not None
 
 
 PATHS = (
@@ -113,7 +113,7 @@ PATHS = (
         fields=LIST_FIELDS,
         list=list_keys,
         scan=scan_keys,
-        locate_listing=lambda _engine, captures: UNVERSIONED + captures["path"],
+        locate_listing=lambda _engine, captures: UNVERSIONED_PREFIX + captures["path"],
         help="List secrets.",
     ),
 )

@@ -10,7 +10,7 @@ from strongroom_node.engines.ldap import root
 from strongroom_node.engines.ldap.accounts import DN_CHARACTERS_MAX
 from strongroom_node.engines.ldap.engine import (
     CONNECTION_TIMEOUT_SECONDS_MAX,
-    PASSWORD_CHARACTERS,
+    PASSWORD_LENGTH_DEFAULT,
     REQUEST_TIMEOUT_SECONDS_MAX,
     LDAPSecretsEngine,
     is_bind_accepted,
@@ -28,7 +28,7 @@ from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.rotation.password_schedule import RotationTimes, select_period_or_schedule
 from strongroom_node.sdk.rotation.passwords import Account, Passwords
 
-USER_ATTRIBUTES: Final = {"openldap": "cn", "ad": "userPrincipalName", "racf": "racfid"}
+DEFAULT_USERATTR_BY_SCHEMA: Final = {"openldap": "cn", "ad": "userPrincipalName", "racf": "racfid"}
 """The schemas, with their default `userattr`."""
 
 PASSWORD_LENGTHS: Final = range(8, 257)
@@ -84,7 +84,7 @@ _ENGINE_FIELDS: Final[dict[str, Field]] = {
         "Type of credential for the racf schema: password or phrase.", options=("password", "phrase")
     ),
     "password_policy": Text("Password policy for all generated passwords.", values_from="/sys/policies/password"),
-    "length": Int(f"Length of passwords without a policy. Default: {PASSWORD_CHARACTERS}.", deprecated=True),
+    "length": Int(f"Length of passwords without a policy. Default: {PASSWORD_LENGTH_DEFAULT}.", deprecated=True),
     "skip_static_role_import_rotation": Bool("Whether new static roles skip the initial rotation."),
     "rotation_period": Duration("Time between rotations of `bindpass`."),
     "rotation_schedule": Text("Schedule of rotations of `bindpass`, as a cron expression in UTC."),
@@ -120,8 +120,8 @@ def update_config(before: Config | None, request: Request, now: float) -> Config
     """Return the configuration updated with the request's fields. Raises BadRequest."""
     config = select_period_or_schedule(apply_request_fields(before or Config(), request), request)
     config = replace(config, schema=config.schema or "openldap", credential_type=config.credential_type or "password")
-    if config.schema not in USER_ATTRIBUTES:
-        raise BadRequest(f"schema must be one of {', '.join(USER_ATTRIBUTES)}")
+    if config.schema not in DEFAULT_USERATTR_BY_SCHEMA:
+        raise BadRequest(f"schema must be one of {', '.join(DEFAULT_USERATTR_BY_SCHEMA)}")
     if config.credential_type != "password" and (config.schema, config.credential_type) != ("racf", "phrase"):
         raise BadRequest("credential_type must be password, or phrase for the schema racf")
     if config.length and config.length not in PASSWORD_LENGTHS:
@@ -131,7 +131,7 @@ def update_config(before: Config | None, request: Request, now: float) -> Config
     RotationTimes(config.rotation_period, config.rotation_schedule, config.rotation_window).validate(now)
     new_settings = settings.parse_settings(request, config.settings, _SETTINGS_FIELDS)
     if not new_settings.userattr or (before is None and not request.has("userattr")):
-        new_settings = replace(new_settings, userattr=USER_ATTRIBUTES[config.schema])
+        new_settings = replace(new_settings, userattr=DEFAULT_USERATTR_BY_SCHEMA[config.schema])
     if not _ATTRIBUTE.fullmatch(new_settings.userattr):
         raise BadRequest("userattr must be the name of an attribute, such as cn")
     if not new_settings.binddn or not (new_settings.bindpass or config.passwords.current_account.password):
@@ -162,10 +162,10 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
         return config, ""
     if not was_rotated or config.passwords == before.passwords:
         return config, ""
-    written_password = config.passwords.current_account.password
+    provided_password = config.passwords.current_account.password
     if is_same_account:
         with_stored_passwords = replace(config, passwords=before.passwords, fallback_password=before.fallback_password)
-        if not await is_bind_accepted(config, config.bind_name, written_password):
+        if not await is_bind_accepted(config, config.bind_name, provided_password):
             return (
                 with_stored_passwords,
                 "the directory rejected the provided bindpass, so the rotated password stays in use",
@@ -173,7 +173,7 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
         if await is_bind_accepted(
             config, config.bind_name, before.passwords.current_account.password, before.passwords.pending_password
         ):
-            return replace(with_stored_passwords, fallback_password=written_password), _BOTH_ACCEPTED_WARNING
+            return replace(with_stored_passwords, fallback_password=provided_password), _BOTH_ACCEPTED_WARNING
     # Keep the rotated password as a fallback, because it may still be needed. A different `binddn` may name the same
     # account, and a directory replica that rejected the rotated password may not have received it yet.
     return replace(
@@ -183,13 +183,13 @@ async def _protect_rotated_password(before: Config, config: Config) -> tuple[Con
 
 async def _check_password_for_new_server(before: Config, config: Config) -> None:
     """Raise BadRequest unless `bindpass` can replace the rotated password, which is never sent to new servers."""
-    written_password = config.passwords.current_account.password
-    if not await is_bind_accepted(config, config.bind_name, written_password):
+    provided_password = config.passwords.current_account.password
+    if not await is_bind_accepted(config, config.bind_name, provided_password):
         raise BadRequest(  # a hostile server could reject bindpass to obtain the rotated password
             "the directory rejected the provided bindpass, and the rotated password is never sent to a different "
             "server: set a new password in the directory and provide it together with url"
         )
-    other_passwords = [password for password in before.bind_passwords if password != written_password]
+    other_passwords = [password for password in before.bind_passwords if password != provided_password]
     with suppress(SystemUnreachable):  # the former servers may have been shut down
         if before.schema == "ad" and await is_bind_accepted(before, before.bind_name, *other_passwords):
             raise BadRequest(_ROTATED_PASSWORD_WORKS_MESSAGE)

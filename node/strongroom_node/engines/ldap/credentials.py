@@ -7,7 +7,7 @@ from strongroom_node.engines.ldap.accounts import search_entries
 from strongroom_node.engines.ldap.engine import REQUEST_TIMEOUT_SECONDS_MAX, LDAPRequestRejected, LDAPSecretsEngine
 from strongroom_node.engines.ldap.records import ROLES
 from strongroom_node.engines.ldap.revocation import apply_record, list_tracked_dns, read_entry_ids, undo_creation
-from strongroom_node.engines.ldap.templates import build_template_values, generate_username, plan_account
+from strongroom_node.engines.ldap.templates import build_template_values, generate_username, render_account_ldifs
 from strongroom_node.sdk.connections import OPERATION_CREATE
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
@@ -43,11 +43,12 @@ async def _create_account(engine: LDAPSecretsEngine, request: Request) -> Respon
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
     values = build_template_values(username, password, name, display_name, (now, intent.expire_time))
-    plan = await engine.system.run_blocking(plan_account, role, values)
+    plan = await engine.system.run_blocking(render_account_ldifs, role, values)
     added_dns = [record.dn for record in plan.creation.records if isinstance(record, AddRecord)]
     for dn in added_dns:
         if await search_entries(engine, dn):  # revoking an interrupted creation would delete the entry
             raise BadRequest(f'entry "{dn}" already exists; add (random 10) or (uuid) to username_template')
+    # The lease reserves the DNs that it adds, so that no other lease can create an entry with one of them.
     reservation = Reservation(intent.lease_id, list(dict.fromkeys(map(normalize_dn, added_dns))))
     tracked_dns = list_tracked_dns([*plan.deletion.records, *plan.rollback.records])
     entry_ids = await read_entry_ids(engine, [dn for dn in tracked_dns if normalize_dn(dn) not in reservation.names])

@@ -26,7 +26,9 @@ They are short because a client is waiting, and because a write to the directory
 becomes active after a failover.
 """
 
-PASSWORD_CHARACTERS: Final = 64
+CONCURRENT_CONNECTIONS_MAX: Final = IDLE_MAX
+"""Equal to the maximum number of idle connections in the pool, so that every connection can be reused."""
+PASSWORD_LENGTH_DEFAULT: Final = 64
 PASSWORD_ATTEMPTS_MAX: Final = 20
 """Maximum number of attempts to generate, from a password policy, a password that is valid in LDIF."""
 
@@ -46,7 +48,7 @@ class LDAPSecretsEngine(Engine):
     def __init__(self, context: MountContext) -> None:
         super().__init__(context)
         self._directory: Directory | None = None
-        self._connection_semaphore = asyncio.Semaphore(IDLE_MAX)
+        self._connection_semaphore = asyncio.Semaphore(CONCURRENT_CONNECTIONS_MAX)
         self._is_closed = False
 
     def get_config(self) -> Config:
@@ -60,7 +62,7 @@ class LDAPSecretsEngine(Engine):
         """Generate a password that needs no encoding in LDIF: printable, no space at either end. Raises BadRequest."""
         config = self.get_config()
         if not config.password_policy:
-            return random_base62(config.length or PASSWORD_CHARACTERS)
+            return random_base62(config.length or PASSWORD_LENGTH_DEFAULT)
         for _ in range(PASSWORD_ATTEMPTS_MAX):
             password = generate_policy_password(self.system, config.password_policy)
             if password.isprintable() and password == password.strip() and not password.startswith((":", "<")):

@@ -52,8 +52,8 @@ async def rotate_account(engine: LDAPSecretsEngine, key: str, *, check_out_id: s
             return
         if check_out_id or account.needs_rotation:
             dn = await find_managed_account(engine, account.passwords.current_account.username)
-            store = partial(SCHEDULER.store_step, engine, key, is_task=is_task)
-            await AccountRotation(engine, dn, store, expires_previous_password=True).run(account.passwords)
+            store_passwords = partial(SCHEDULER.store_step, engine, key, is_task=is_task)
+            await AccountRotation(engine, dn, store_passwords, expires_previous_password=True).run(account.passwords)
 
 
 def update_set(before: LibrarySet | None, request: Request) -> LibrarySet:
@@ -98,11 +98,11 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
             SCHEDULER.put(engine, tx, hash_name(username), account)
         LIBRARY_SETS.put(tx, name, before, library_set)
     await tx.commit()
-    await _set_first_passwords(engine, library_set)
+    await _set_initial_passwords(engine, library_set)
     return None
 
 
-async def _set_first_passwords(engine: LDAPSecretsEngine, library_set: LibrarySet) -> None:
+async def _set_initial_passwords(engine: LDAPSecretsEngine, library_set: LibrarySet) -> None:
     errors: list[str] = []
     for username in library_set.service_account_names:
         try:

@@ -74,7 +74,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return RotationTimes(self.rotation_period, self.rotation_schedule, self.rotation_window)
 
     def with_rotation_step(self, passwords: Passwords) -> Self:
-        """Return the configuration after one step of a root rotation."""
+        """Return a copy with the `passwords` from a root rotation step. A new current account clears the fallback."""
         fallback_password = (
             self.fallback_password if passwords.current_account == self.passwords.current_account else ""
         )
@@ -123,7 +123,7 @@ class StaticRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return RotationTimes(self.rotation_period, self.rotation_schedule, self.rotation_window)
 
     def with_rotation_step(self, passwords: Passwords) -> Self:
-        """Return the role after one step of a rotation."""
+        """Return a copy with the `passwords` from a rotation step. A replaced password becomes `last_password`."""
         is_replaced = passwords.current_account != self.passwords.current_account
         last_password = self.passwords.current_account.password if is_replaced else self.last_password
         return msgspec.structs.replace(self, passwords=passwords, last_password=last_password)

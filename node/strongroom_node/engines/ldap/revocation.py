@@ -86,7 +86,11 @@ async def undo_creation(
     entry_ids: EntryIDs,
     password: str = "",
 ) -> None:
-    """Apply every record of a deletion or rollback, even after errors. Raises BadRequest that lists all errors."""
+    """Apply every record of a deletion or rollback, even after errors. Raises BadRequest that lists all errors.
+
+    `reservation` lists the DNs that were reserved for this lease. A record is skipped if it mentions one that is no
+    longer reserved for this lease, because that entry may now belong to another lease.
+    """
     unreserved_dns = {dn for dn in reservation.names if not reservation.holds(engine, dn)}
     errors: list[str] = []
     for record in records:

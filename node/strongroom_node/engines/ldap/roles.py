@@ -10,7 +10,7 @@ from strongroom_node.engines.ldap.templates import (
     LDIF_CHARACTERS_MAX,
     build_template_values,
     generate_username,
-    plan_account,
+    render_account_ldifs,
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Name, Text
@@ -57,7 +57,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
     role = _update_role(ROLES.find(engine, request), request)
     username = generate_username(role, name, "token", now)
     await engine.system.run_blocking(
-        plan_account, role, build_template_values(username, "password", name, "token", (now, now))
+        render_account_ldifs, role, build_template_values(username, "password", name, "token", (now, now))
     )
     await ROLES.change(engine, request, _update_role)
     return None

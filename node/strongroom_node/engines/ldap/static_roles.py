@@ -31,36 +31,38 @@ from strongroom_node.sdk.tasks import TaskType
 SCHEDULER: Final = RotationScheduler("rotate-role", STATIC_ROLES, noun="role")
 
 
-def _update_role(before: StaticRole | None, request: Request, now: float) -> StaticRole:
-    role = apply_request_fields(before or StaticRole(), request, dn=request.get("dn") or (before.dn if before else ""))
+def _update_role(stored_role: StaticRole | None, request: Request, now: float) -> StaticRole:
+    role = apply_request_fields(
+        stored_role or StaticRole(), request, dn=request.get("dn") or (stored_role.dn if stored_role else "")
+    )
     if not role.username:
         raise BadRequest("username is a required field to manage a static account")
-    if before is not None and role.username != before.username:
+    if stored_role is not None and role.username != stored_role.username:
         raise BadRequest("cannot update static account username")
-    if before is not None and role.dn != before.dn:
+    if stored_role is not None and role.dn != stored_role.dn:
         raise BadRequest("cannot update static account distinguished name (dn)")
     role = select_period_or_schedule(role, request)
     role.rotation_times.validate(now, is_required=True)
     return role
 
 
-async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None:
+async def _write_role(engine: LDAPSecretsEngine, request: Request) -> Response | None:
     name, now = STATIC_ROLES.key(request), engine.system.now()
     with engine.view.transaction() as tx:
-        before = STATIC_ROLES.get(tx, name)
-        role = _update_role(before, request, now)
-        if before is not None:
+        stored_role = STATIC_ROLES.get(tx, name)
+        role = _update_role(stored_role, request, now)
+        if stored_role is not None:
             SCHEDULER.put(engine, tx, name, role)
     await tx.commit()
-    if before is None:
+    if stored_role is None:
         skips_rotation = request.get("skip_import_rotation", engine.get_config().skip_static_role_import_rotation)
-        await _create(engine, name, role, skips_rotation=skips_rotation)
+        await _create_role(engine, name, role, skips_rotation=skips_rotation)
     elif request.get("skip_import_rotation"):
         return build_warning_response("skip_import_rotation has no effect on updates")
     return None
 
 
-async def _create(engine: LDAPSecretsEngine, name: str, role: StaticRole, *, skips_rotation: bool) -> None:
+async def _create_role(engine: LDAPSecretsEngine, name: str, role: StaticRole, *, skips_rotation: bool) -> None:
     """Store a new role and set its first password. If the directory rejects the password, delete the role."""
     if not skips_rotation:
         engine.system.require_no_hold()
@@ -83,7 +85,7 @@ async def _create(engine: LDAPSecretsEngine, name: str, role: StaticRole, *, ski
             raise
 
 
-async def _delete(engine: LDAPSecretsEngine, request: Request) -> Response | None:
+async def _delete_role(engine: LDAPSecretsEngine, request: Request) -> Response | None:
     """Delete the role and stop its rotations. The account keeps its password."""
     name = STATIC_ROLES.key(request)
     async with SCHEDULER.get_lock(engine, name):  # so that no rotation runs after the deletion returns
@@ -91,7 +93,7 @@ async def _delete(engine: LDAPSecretsEngine, request: Request) -> Response | Non
     return None
 
 
-async def _rotate(engine: LDAPSecretsEngine, name: str, *, is_task: bool = False) -> None:
+async def _rotate_password(engine: LDAPSecretsEngine, name: str, *, is_task: bool = False) -> None:
     async with SCHEDULER.get_lock(engine, name):
         role = STATIC_ROLES.get(engine.view, name)
         if role is not None:
@@ -105,7 +107,7 @@ async def _rotate_now(engine: LDAPSecretsEngine, request: Request) -> Response |
     if STATIC_ROLES.get(engine.view, name) is None:
         raise BadRequest(f"role doesn't exist: {name}")
     engine.system.get_health_tracker().require_reachable()
-    await _rotate(engine, name)
+    await _rotate_password(engine, name)
     return None
 
 
@@ -121,7 +123,7 @@ def _describe_role(role: StaticRole) -> dict[str, Any]:
     return {"username": role.username, "dn": role.dn, **describe_rotation(role)}
 
 
-ROTATE: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(_rotate, is_task=True)))
+ROTATE: Final = TaskType(SCHEDULER.task, partial(SCHEDULER.run_task, partial(_rotate_password, is_task=True)))
 
 _NAME: Final = {"name": Name("Name of the static role.", values_from="static-role")}
 _ROLE_FIELDS: Final = {
@@ -157,8 +159,8 @@ PATHS = (
                 "disable_automated_rotation": Unsupported("delete the role, or set a long rotation_period"),
             },
             describe=_describe_role,
-            write=_write,
-            delete=_delete,
+            write=_write_role,
+            delete=_delete_role,
             has_create=True,
             watchable=True,
             response_fields=_LAST_ROTATION,

@@ -80,7 +80,7 @@ def build_template_values(
     return values | {"DisplayName": sanitize_display_name(display_name)}
 
 
-def plan_account(role: Role, values: dict[str, Any]) -> AccountPlan:
+def render_account_ldifs(role: Role, values: dict[str, Any]) -> AccountPlan:
     """Render and parse a role's LDIF templates. Raises BadRequest.
 
     Call this on a thread, because the largest templates take 50 ms.

@@ -61,7 +61,7 @@ async def _issue_token(engine: NomadEngine, request: Request) -> Response | None
     intent = engine.system.prepare_intent(
         request, secret, wait_seconds=IN_FLIGHT_SECONDS_MAX, second_revocation_seconds=SECOND_REVOCATION_DELAY_SECONDS
     )
-    async with Creation(intent) as creation:
+    async with Creation(intent) as creation:  # drops the intent after an error if no token can have been created
         token = await creation.send(partial(_create_token, engine, config, role, name))
     secret.internal["accessor_id"] = token.accessor_id
     return await intent.issue_lease({"secret_id": token.secret_id, "accessor_id": token.accessor_id})

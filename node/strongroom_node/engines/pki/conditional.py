@@ -35,11 +35,13 @@ def build_conditional_response(
     engine: PKIEngine, request: Request, version: object, build: Callable[[], EncodedResponse | Stream]
 ) -> Response:
     """Return the file from `build`, or 304 if the client's copy is current. Equal versions mean equal content."""
-    now, file_version = engine.now(), engine.file_versions.get(request.relative)
+    now = engine.now()
+    relative_path = request.relative
+    file_version = engine.file_versions.get(relative_path)
     if file_version is None or file_version.version != version:
         if len(engine.file_versions) >= CACHE_ENTRIES_MAX:
             engine.file_versions.clear()
-        file_version = engine.file_versions[request.relative] = FileVersion(version, now)
+        file_version = engine.file_versions[relative_path] = FileVersion(version, now)
     headers = (
         {LAST_MODIFIED_HEADER: formatdate(file_version.first_seen_at, usegmt=True)}
         if now - file_version.first_seen_at >= STABLE_AFTER_SECONDS

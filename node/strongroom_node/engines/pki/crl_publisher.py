@@ -3,8 +3,9 @@
 Each CA has one CRL. Issuers with the same subject and key count as one CA.
 
 A CRL's encoded entries are stored in append-only chunks called parts, grouped by the week in which their certificates
-expire. The head is a record with the rest of the CRL and the number of bytes that the CRL includes from each part. The
-old CRL therefore stays intact until the new head is written, and a rebuild writes few records.
+expire. The manifest, stored under the key `head`, holds the rest of the CRL and the number of bytes that the CRL
+includes from each part. The old CRL therefore stays intact until the new manifest is written, and a rebuild writes few
+records.
 
 A pending entry is a revocation that no complete CRL includes yet.
 """
@@ -73,17 +74,17 @@ class RevocationSigner(NamedTuple):
     signature_options: RSASignatureOptions
 
 
-def load_crl_head(engine: PKIEngine, ca_id: str) -> CRLManifest | None:
-    """Return the head of a CA's complete CRL: everything except its entries."""
-    return engine.view.get_cached(f"{CRL_PREFIX}{ca_id}/head", records.decode_head)
+def load_crl_manifest(engine: PKIEngine, ca_id: str) -> CRLManifest | None:
+    """Return the manifest of a CA's complete CRL: everything except its entries."""
+    return engine.view.get_cached(f"{CRL_PREFIX}{ca_id}/head", records.decode_crl_manifest)
 
 
 def load_delta_crl(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
     """Return a CA's stored delta CRL, if any."""
-    return engine.view.get_cached(f"{CRL_PREFIX}{ca_id}/delta", records.decode_delta)
+    return engine.view.get_cached(f"{CRL_PREFIX}{ca_id}/delta", records.decode_delta_crl)
 
 
-async def find_delta(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
+async def get_or_sign_delta_crl(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
     """Return a CA's delta CRL, or None if the CA has no CRL.
 
     Like Vault, we serve a signed, empty one while delta CRLs are disabled; `vault pki health-check` fails without it.
@@ -92,15 +93,15 @@ async def find_delta(engine: PKIEngine, ca_id: str) -> DeltaCRL | None:
     """
     if not ca_id:
         return None
-    delta, head = load_delta_crl(engine, ca_id), load_crl_head(engine, ca_id)
-    if delta is not None or head is None:
+    delta, manifest = load_delta_crl(engine, ca_id), load_crl_manifest(engine, ca_id)
+    if delta is not None or manifest is None:
         return delta
-    cached = engine.empty_deltas.get(ca_id)
-    if cached is None or cached[0] != head:
+    cached = engine.empty_delta_crls.get(ca_id)
+    if cached is None or cached[0] != manifest:
         revocation_signer = find_revocation_signer(engine, ca_id)
         if revocation_signer is None:
             return None
-        cached = engine.empty_deltas[ca_id] = head, await _sign_empty_delta(engine, revocation_signer, head)
+        cached = engine.empty_delta_crls[ca_id] = manifest, await _sign_empty_delta(engine, revocation_signer, manifest)
     return cached[1]
 
 
@@ -114,13 +115,13 @@ def put_pending_entry(tx: Transaction, ca_id: str, not_after: int, serial: str, 
     tx.put(build_pending_key(ca_id, not_after, serial), encoded)
 
 
-def iter_crl_chunks(engine: PKIEngine, ca_id: str, head: CRLManifest) -> Iterable[bytes]:
+def iter_crl_chunks(engine: PKIEngine, ca_id: str, manifest: CRLManifest) -> Iterable[bytes]:
     """Yield the bytes of a CRL, part by part."""
-    yield head.header
-    if not head.is_disabled:
-        for key, size in head.parts:
+    yield manifest.header
+    if not manifest.is_disabled:
+        for key, size in manifest.parts:
             yield _read_part(engine, ca_id, key)[:size]
-    yield head.trailer
+    yield manifest.trailer
 
 
 def _read_part(engine: PKIEngine, ca_id: str, key: str) -> bytes:
@@ -159,7 +160,7 @@ async def publish_missing_crls(engine: PKIEngine, *key_ids: str) -> list[str]:
     """Build the first CRL of each CA that has one of these keys and no CRL yet. Return warnings."""
     warnings: list[str] = []
     for ca_id, issuer in map_cas_to_issuers(engine).items():
-        is_missing = issuer.stored.key in key_ids and load_crl_head(engine, ca_id) is None
+        is_missing = issuer.stored.key in key_ids and load_crl_manifest(engine, ca_id) is None
         if is_missing and find_revocation_signer(engine, ca_id) is not None:
             error = await catch_external_key_error(engine, ca_id, publish_crl(engine, ca_id))
             warnings += (
@@ -185,8 +186,9 @@ async def catch_external_key_error(engine: PKIEngine, ca_id: str, rebuild: Await
 
 async def publish_if_pending(engine: PKIEngine, ca_id: str, key: str) -> None:
     """Rebuild the CRL if the entry at `key` is still pending. Concurrent callers share one rebuild."""
-    async with engine.publish_locks[ca_id]:
-        if engine.view.index_of(key):
+    async with engine.crl_publish_locks[ca_id]:
+        is_pending = engine.view.index_of(key) != 0
+        if is_pending:
             await publish_crl(engine, ca_id)
 
 
@@ -205,13 +207,13 @@ async def publish_crl(engine: PKIEngine, ca_id: str) -> None:
 async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: RevocationSigner) -> bool | None:
     """Attempt one rebuild. Return whether it included all pending entries, or None if a concurrent rebuild won."""
     prefix, config, now = f"{CRL_PREFIX}{ca_id}/", engine.get_crl_config(), engine.now()
-    previous_head = load_crl_head(engine, ca_id)
+    previous_manifest = load_crl_manifest(engine, ca_id)
     pending_entry_keys = [] if config.disable else engine.view.walk(prefix + "new", limit=PENDING_ENTRIES_MAX)
     selected_entry_keys = _select_entries_of_earliest_weeks(pending_entry_keys)
-    changed_parts, sizes = _append_entries(engine, ca_id, previous_head, selected_entry_keys)
-    expired_weeks = _find_expired_weeks(previous_head) - {name.partition("/")[0] for name in selected_entry_keys}
+    changed_parts, sizes = _append_entries(engine, ca_id, previous_manifest, selected_entry_keys)
+    expired_weeks = _find_expired_weeks(previous_manifest) - {name.partition("/")[0] for name in selected_entry_keys}
     parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in expired_weeks)
-    number = _compute_next_crl_number(engine, ca_id, previous_head)
+    number = _compute_next_crl_number(engine, ca_id, previous_manifest)
     next_update = now + int(parse_duration(config.expiry))
     skeleton = build_crl_skeleton(*revocation_signer, number, (now, next_update))
     entries_length = 0 if config.disable else sum(size for _, size in parts)
@@ -224,7 +226,7 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
     incremental_signer.update(skeleton.after_entries)
     signature = await engine.run_steps(revocation_signer.signer.key, incremental_signer.sign())
     header, trailer = encode_crl_envelope(skeleton, entries_length, signature)
-    head = CRLManifest(
+    manifest = CRLManifest(
         number=number,
         this_update=now,
         next_update=next_update,
@@ -234,9 +236,9 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
         is_disabled=config.disable,
     )
     needs_delta = config.enable_delta or revocation_signer.signer.is_external
-    delta = await _sign_empty_delta(engine, revocation_signer, head) if needs_delta else None
+    delta = await _sign_empty_delta(engine, revocation_signer, manifest) if needs_delta else None
     with engine.view.transaction() as tx:
-        if _is_superseded(tx, ca_id, previous_head, number):
+        if _is_superseded(tx, ca_id, previous_manifest, number):
             return None
         _require_crl_issuer(tx, revocation_signer, ca_id)
         for key, content in changed_parts.items():
@@ -245,7 +247,7 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
             tx.delete(f"{prefix}new/{key}")
         for key in sizes.keys() - dict(parts).keys():
             tx.delete(f"{prefix}part/{key}")
-        tx.put(prefix + "head", records.encode(head))
+        tx.put(prefix + "head", records.encode(manifest))
         if delta is not None:
             tx.put(prefix + "delta", records.encode(delta))
         else:
@@ -254,11 +256,11 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
     return len(selected_entry_keys) == len(pending_entry_keys) < PENDING_ENTRIES_MAX
 
 
-def _is_superseded(tx: Transaction, ca_id: str, head: CRLManifest | None, number: int) -> bool:
-    """Return whether a concurrent rebuild has replaced `head`, or has used `number` for a delta CRL."""
-    delta = tx.get_cached(f"{CRL_PREFIX}{ca_id}/delta", records.decode_delta)
+def _is_superseded(tx: Transaction, ca_id: str, manifest: CRLManifest | None, number: int) -> bool:
+    """Return whether a concurrent rebuild has replaced `manifest`, or has used `number` for a delta CRL."""
+    delta = tx.get_cached(f"{CRL_PREFIX}{ca_id}/delta", records.decode_delta_crl)
     is_number_used = delta is not None and delta.number >= number
-    return is_number_used or tx.get_cached(f"{CRL_PREFIX}{ca_id}/head", records.decode_head) != head
+    return is_number_used or tx.get_cached(f"{CRL_PREFIX}{ca_id}/head", records.decode_crl_manifest) != manifest
 
 
 def _require_crl_issuer(tx: Transaction, revocation_signer: RevocationSigner, ca_id: str) -> None:
@@ -280,29 +282,29 @@ def _select_entries_of_earliest_weeks(names: list[str]) -> list[str]:
     )
 
 
-def _compute_next_crl_number(engine: PKIEngine, ca_id: str, head: CRLManifest | None) -> int:
+def _compute_next_crl_number(engine: PKIEngine, ca_id: str, manifest: CRLManifest | None) -> int:
     """Return the next CRL number. Complete and delta CRLs share one sequence (RFC 5280, section 5.2.3)."""
     delta = load_delta_crl(engine, ca_id)
-    return 1 + max(0 if head is None else head.number, 0 if delta is None else delta.number)
+    return 1 + max(0 if manifest is None else manifest.number, 0 if delta is None else delta.number)
 
 
-def _find_expired_weeks(head: CRLManifest | None) -> set[str]:
+def _find_expired_weeks(manifest: CRLManifest | None) -> set[str]:
     """Return the expiry weeks that had already passed when the last CRL was built.
 
     An entry must remain until it has appeared on a CRL issued after its certificate expired (RFC 5280, section 3.3).
     If an expired week receives new entries, the caller therefore keeps that week's entries for one more CRL.
     """
-    if head is None or head.is_disabled:
+    if manifest is None or manifest.is_disabled:
         return set()
-    weeks = {key.partition("/")[0] for key, _ in head.parts}
-    return {week for week in weeks if (int(week, 16) + 1) * WEEK_SECONDS <= head.this_update}
+    weeks = {key.partition("/")[0] for key, _ in manifest.parts}
+    return {week for week in weeks if (int(week, 16) + 1) * WEEK_SECONDS <= manifest.this_update}
 
 
 def _append_entries(
-    engine: PKIEngine, ca_id: str, head: CRLManifest | None, pending_entry_keys: list[str]
+    engine: PKIEngine, ca_id: str, manifest: CRLManifest | None, pending_entry_keys: list[str]
 ) -> tuple[dict[str, bytes], dict[str, int]]:
     """Append pending entries to their parts, and return the changed parts and the sizes of all parts."""
-    sizes = {} if head is None else dict(head.parts)
+    sizes = {} if manifest is None else dict(manifest.parts)
     changed_parts: dict[str, bytearray] = {}
     last_part_numbers: dict[str, int] = {}
     for key in sizes:
@@ -321,8 +323,8 @@ def _append_entries(
     return {key: bytes(content) for key, content in changed_parts.items()}, sizes
 
 
-def import_crl(engine: PKIEngine, ca_id: str, head: CRLManifest, pending_keys: Iterable[str]) -> None:
-    """Store a CRL that Vault or OpenBao signed, during a takeover. The store must have no concurrent users.
+def import_crl(engine: PKIEngine, ca_id: str, manifest: CRLManifest, pending_keys: Iterable[str]) -> None:
+    """Store a CRL that Vault or OpenBao signed, during a migration. The store must have no concurrent users.
 
     `pending_keys` yields the storage keys of the CRL's entries, which are stored as pending entries. All of them are
     moved to the parts now. A rebuild handles only `PENDING_ENTRIES_MAX` pending entries, so the first rebuilt CRLs
@@ -331,9 +333,9 @@ def import_crl(engine: PKIEngine, ca_id: str, head: CRLManifest, pending_keys: I
     prefix, keys = f"{CRL_PREFIX}{ca_id}/", iter(pending_keys)
     while batch := list(islice(keys, PENDING_ENTRIES_MAX)):
         changed_parts, sizes = _append_entries(
-            engine, ca_id, head, [key.removeprefix(prefix + "new/") for key in batch]
+            engine, ca_id, manifest, [key.removeprefix(prefix + "new/") for key in batch]
         )
-        head = msgspec.structs.replace(head, parts=tuple(sorted(sizes.items())))
+        manifest = msgspec.structs.replace(manifest, parts=tuple(sorted(sizes.items())))
         for key, content in changed_parts.items():
             with engine.view.transaction() as tx:
                 tx.put(f"{prefix}part/{key}", content)
@@ -341,36 +343,36 @@ def import_crl(engine: PKIEngine, ca_id: str, head: CRLManifest, pending_keys: I
             for key in batch:
                 tx.delete(key)
     with engine.view.transaction() as tx:
-        tx.put(prefix + "head", records.encode(msgspec.structs.replace(head, is_disabled=True)))
+        tx.put(prefix + "head", records.encode(msgspec.structs.replace(manifest, is_disabled=True)))
 
 
 async def publish_delta_crl(engine: PKIEngine, ca_id: str) -> None:
     """Sign a delta CRL with the pending entries. If there are too many, rebuild the complete CRL instead."""
-    async with engine.publish_locks[ca_id]:  # concurrent delta CRLs would get the same number
+    async with engine.crl_publish_locks[ca_id]:  # concurrent delta CRLs would get the same number
         prefix, now = f"{CRL_PREFIX}{ca_id}/", engine.now()
-        head, revocation_signer = load_crl_head(engine, ca_id), find_revocation_signer(engine, ca_id)
+        manifest, revocation_signer = load_crl_manifest(engine, ca_id), find_revocation_signer(engine, ca_id)
         names = engine.view.walk(prefix + "new", limit=DELTA_ENTRIES_MAX)
-        if head is None or revocation_signer is None or len(names) >= DELTA_ENTRIES_MAX:
+        if manifest is None or revocation_signer is None or len(names) >= DELTA_ENTRIES_MAX:
             await publish_crl(engine, ca_id)
             return
-        number = _compute_next_crl_number(engine, ca_id, head)
+        number = _compute_next_crl_number(engine, ca_id, manifest)
         entries = tuple(engine.view.get(f"{prefix}new/{name}") or b"" for name in names)
         validity = now, now + int(parse_duration(engine.get_crl_config().expiry))
         delta = await engine.run_steps(
-            revocation_signer.signer.key, _sign_delta(revocation_signer, head.number, number, validity, entries)
+            revocation_signer.signer.key, _sign_delta(revocation_signer, manifest.number, number, validity, entries)
         )
         with engine.view.transaction() as tx:
-            if not _is_superseded(tx, ca_id, head, number):
+            if not _is_superseded(tx, ca_id, manifest, number):
                 _require_crl_issuer(tx, revocation_signer, ca_id)
                 tx.put(prefix + "delta", records.encode(delta))
         await tx.commit()
 
 
-async def _sign_empty_delta(engine: PKIEngine, revocation_signer: RevocationSigner, head: CRLManifest) -> DeltaCRL:
+async def _sign_empty_delta(engine: PKIEngine, revocation_signer: RevocationSigner, manifest: CRLManifest) -> DeltaCRL:
     """Sign the delta CRL that goes with a new complete CRL. Both have the same number (RFC 5280, section 5.2.3)."""
-    validity = head.this_update, head.next_update
+    validity = manifest.this_update, manifest.next_update
     return await engine.run_steps(
-        revocation_signer.signer.key, _sign_delta(revocation_signer, head.number, head.number, validity, ())
+        revocation_signer.signer.key, _sign_delta(revocation_signer, manifest.number, manifest.number, validity, ())
     )
 
 
@@ -399,21 +401,21 @@ async def refresh_crls(engine: PKIEngine) -> float:
         await asyncio.sleep(0)  # the signer lookup scans all issuers for each CA
         if find_revocation_signer(engine, ca_id) is None:
             continue
-        head, delta = load_crl_head(engine, ca_id), load_delta_crl(engine, ca_id)
+        manifest, delta = load_crl_manifest(engine, ca_id), load_delta_crl(engine, ca_id)
         defers_rebuilds = config.auto_rebuild or config.disable
         has_pending_entries = not defers_rebuilds and bool(engine.view.walk(f"{CRL_PREFIX}{ca_id}/new", limit=1))
-        if head is None or has_pending_entries or head.next_update - now < rebuild_lead_seconds:
+        if manifest is None or has_pending_entries or manifest.next_update - now < rebuild_lead_seconds:
             await _rebuild_or_log(engine, ca_id, publish_crl(engine, ca_id))
             due = now
         elif not config.enable_delta:
-            due = min(due, head.next_update - rebuild_lead_seconds)
+            due = min(due, manifest.next_update - rebuild_lead_seconds)
         elif delta is None or now - delta.this_update >= parse_duration(config.delta_rebuild_interval):
             await _rebuild_or_log(engine, ca_id, publish_delta_crl(engine, ca_id))
             due = now
         else:
             due = min(
                 due,
-                head.next_update - rebuild_lead_seconds,
+                manifest.next_update - rebuild_lead_seconds,
                 delta.this_update + parse_duration(config.delta_rebuild_interval),
             )
     return due

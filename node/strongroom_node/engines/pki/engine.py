@@ -50,6 +50,7 @@ URLS: Final = Records("config/urls", CertificateURLs)
 CLUSTER_CONFIG: Final = Records("config/cluster", ClusterURLs)
 CRL_CONFIG: Final = Records("config/crl", CRLConfig)
 KEY_DIRECTORY: Final = "config/keys"
+"""The storage key of a `NameDirectory`: an index that maps IDs to names and records the default ID."""
 ISSUER_DIRECTORY: Final = "config/issuers"
 
 ISSUERS_MAX: Final = 256
@@ -105,7 +106,7 @@ class LoadedIssuer:
         return x509.AuthorityKeyIdentifier(identifier, None, None)
 
     @cached_property
-    def responder(self) -> x509.Certificate:
+    def ocsp_stub_certificate(self) -> x509.Certificate:
         """Return a stub certificate with the issuer's public key, for the library's OCSP builders."""
         return self.certificate.build_ocsp_responder_stub()
 
@@ -136,7 +137,8 @@ class LoadedIssuer:
         digests = self._hashes.get(algorithm.name)
         if digests is None:
             # The library hashes the *issuer* name of its first argument, so only the key hash is usable.
-            request = ocsp.OCSPRequestBuilder().add_certificate(self.responder, self.responder, algorithm).build()
+            stub = self.ocsp_stub_certificate
+            request = ocsp.OCSPRequestBuilder().add_certificate(stub, stub, algorithm).build()
             name_hash = hashlib.new(algorithm.name, self.certificate.subject.public_bytes(), usedforsecurity=False)
             digests = self._hashes[algorithm.name] = name_hash.digest(), request.issuer_key_hash
         return digests
@@ -159,14 +161,14 @@ class PKIEngine(Engine):
     def __init__(self, context: MountContext) -> None:
         """Initialize the caches, and the locks that let concurrent revocations share one CRL rebuild."""
         super().__init__(context)
-        self.publish_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self.crl_publish_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         """One lock per CA, so that a slow HSM of one CA does not delay the revocations of another."""
-        self.ocsp_slots = asyncio.Semaphore(OCSP_SIGNATURES_MAX)
-        self.ocsp_waiters = 0
+        self.ocsp_signing_semaphore = asyncio.Semaphore(OCSP_SIGNATURES_MAX)
+        self.ocsp_waiter_count = 0
         self.batch_scheduler = BatchScheduler()
         self.ocsp_cache: dict[bytes, Any] = {}
         """Cached OCSP responses by request, each with the inputs that it was built from."""
-        self.empty_deltas: dict[str, tuple[CRLManifest, DeltaCRL]] = {}
+        self.empty_delta_crls: dict[str, tuple[CRLManifest, DeltaCRL]] = {}
         """For each CA without a stored delta CRL: its complete CRL, and the empty delta CRL signed for it."""
         self.file_versions: dict[str, Any] = {}
         """For If-Modified-Since: the version of each CA certificate or CRL by path, and when this node first saw it."""

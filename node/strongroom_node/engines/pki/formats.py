@@ -54,15 +54,15 @@ def build_certificate_data(
 
     With `pem_bundle`, the chain is also appended to `certificate`.
     """
-    leaf_pem = encode_pem("CERTIFICATE", issued.der)
+    leaf_certificate = encode_pem("CERTIFICATE", issued.der)
     if output_format == "der":
-        leaf_pem, issuing_ca, chain = (
-            strip_pem_armor(leaf_pem),
+        leaf_certificate, issuing_ca, chain = (
+            strip_pem_armor(leaf_certificate),
             strip_pem_armor(issuing_ca),
             [strip_pem_armor(text) for text in chain],
         )
     return {
-        "certificate": "\n".join([leaf_pem, *chain]) if output_format == "pem_bundle" else leaf_pem,
+        "certificate": "\n".join([leaf_certificate, *chain]) if output_format == "pem_bundle" else leaf_certificate,
         "issuing_ca": issuing_ca,
         **({"ca_chain": list(chain)} if chain else {}),
         "serial_number": format_serial(issued.serial),

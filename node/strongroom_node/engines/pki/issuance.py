@@ -95,6 +95,8 @@ def sign_certificate(
     transaction; otherwise a crash could leave a certificate without its lease.
 
     The subject and extensions of `verbatim_csr` are copied.
+
+    This is a generator (`Steps`), so that `batch.py` can run each step for several requests together.
     """
     template = build_leaf_template(role, approved, signing_issuer.urls, verbatim_csr)
     yield None

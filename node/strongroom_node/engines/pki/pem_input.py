@@ -1,4 +1,4 @@
-"""Read PEM from request fields, and explain the usual mistakes: a file name, or the wrong kind of file. Pure.
+"""Read PEM from request fields, and explain the usual mistakes: a file name, or the wrong kind of file. No I/O.
 
 No message repeats the value of a field, which may be a private key.
 """
@@ -45,7 +45,7 @@ def explain_missing_pem(text: str, field: str) -> str:
     return f"{field} has a PEM block that is truncated, or is not base64"
 
 
-def select_block(text: str, field: str, labels: Collection[str], error: str) -> Block:
+def require_pem_block(text: str, field: str, labels: Collection[str], error: str) -> Block:
     """Return the first PEM block with one of the labels. Raises BadRequest with Vault's text `error` and the cause.
 
     If no block matches and the first block's label is unknown, that block is returned: Vault does not check labels.

@@ -233,8 +233,8 @@ decode_key: Final = msgspec.msgpack.Decoder(CAKey).decode
 decode_issuer: Final = msgspec.msgpack.Decoder(Issuer).decode
 decode_certificate: Final = msgspec.msgpack.Decoder(StoredCertificate).decode
 decode_revocation: Final = msgspec.msgpack.Decoder(RevocationRecord).decode
-decode_head: Final = msgspec.msgpack.Decoder(CRLManifest).decode
-decode_delta: Final = msgspec.msgpack.Decoder(DeltaCRL).decode
+decode_crl_manifest: Final = msgspec.msgpack.Decoder(CRLManifest).decode
+decode_delta_crl: Final = msgspec.msgpack.Decoder(DeltaCRL).decode
 
 
 def describe_record(record: msgspec.Struct) -> dict[str, Any]:

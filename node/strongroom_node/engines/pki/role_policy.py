@@ -16,8 +16,8 @@ from strongroom_node.engines.pki.x509.name_syntax import (
     ParsedName,
     canonicalize_ip_address,
     is_hostname,
+    is_lenient_hostname,
     is_mailbox,
-    is_nonstandard_host,
     is_uri,
     is_wildcard_label,
     parse_ip_address,
@@ -242,7 +242,7 @@ def _convert_to_ascii(name: str) -> str:
 def _convert_to_dns_san(role: Role, name: str) -> str:
     """Return the DNS SAN for an item of `alt_names`. Raises IssuanceRejected."""
     host = _convert_to_ascii(name)
-    if is_hostname(host) or is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames):
+    if is_hostname(host) or is_lenient_hostname(host, allow_underscore=not role.enforce_hostnames):
         return host
     raise IssuanceRejected(
         f"subject alternate name {name} is not a valid DNS name and cannot be included as a SAN",
@@ -264,7 +264,7 @@ def _convert_common_name(role: Role, name: str, find_violation: Callable[[str], 
     if is_hostname(host):
         return host
     # `svc_backup` may be a user name, so it becomes a SAN only if the role allows that SAN.
-    is_san = is_nonstandard_host(host, allow_underscore=not role.enforce_hostnames) and not find_violation(host)
+    is_san = is_lenient_hostname(host, allow_underscore=not role.enforce_hostnames) and not find_violation(host)
     return host if is_san else ""
 
 

@@ -80,7 +80,7 @@ async def _write_connection(engine: RabbitMQEngine, request: Request) -> Respons
             await _verify_connection(engine, connection)
         except (SystemUnreachable, SystemRejected) as error:
             raise BadRequest(f"failed to validate the connection: {error.messages[0]}") from None
-    await CONNECTION.change(engine, request, lambda _before, _request: connection)
+    await CONNECTION.change(engine, request, lambda _existing, _request: connection)
     await engine.system.retry_revocations()
     return None
 
@@ -101,7 +101,7 @@ async def _verify_connection(engine: RabbitMQEngine, connection: ConnectionConfi
         raise SystemRejected(f"{connection.username} is not an administrator")
 
 
-def build_role(_before: Role | None, request: Request) -> Role:
+def build_role(_existing: Role | None, request: Request) -> Role:
     """Build a role from the request. Raises BadRequest."""
     tags = request.get("tags", "")
     if not tags and not request.get("vhosts"):
@@ -154,7 +154,7 @@ PATHS = (
             "username_template": Text("Template for generated usernames."),
         },
         update=_write_connection,
-        works_on_hold=True,
+        works_on_hold=True,  # allowed while changes to external systems are suspended after a takeover from Vault
         help="Configure the connection to RabbitMQ.",
         title="Configure the connection",
         button="Save",
@@ -166,7 +166,7 @@ PATHS = (
             "max_ttl": Duration("Maximum lease TTL, including renewals."),
         },
         describe=msgspec.structs.asdict,
-        build_record=lambda _before, request: apply_request_fields(RabbitMQLeaseConfig(), request),
+        build_record=lambda _existing, request: apply_request_fields(RabbitMQLeaseConfig(), request),
         help="Configure the lease TTLs of users.",
     ),
     *ROLES.paths(

@@ -7,7 +7,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from strongroom_node.engines.ssh import keypair
 from strongroom_node.engines.ssh.engine import SSHEngine
 from strongroom_node.engines.ssh.issuer_store import (
-    CA,
+    DEFAULT_ISSUER,
     OTHER_ISSUERS,
     Issuer,
     StoredCA,
@@ -80,7 +80,7 @@ async def _build_ca_with_external_key(engine: SSHEngine, reference: str) -> Stor
     return StoredCA(private=b"", public=keypair.encode_public_key(public) + "\n", external_key_ref=reference)
 
 
-async def configure(engine: SSHEngine, request: Request) -> Response | None:
+async def configure_ca(engine: SSHEngine, request: Request) -> Response | None:
     """Generate or import the default issuer, if there is none."""
     is_generated = _should_generate_key(request)
     _require_unconfigured(engine.view)
@@ -98,9 +98,9 @@ async def configure(engine: SSHEngine, request: Request) -> Response | None:
     return None if is_explicit_import else Response(data={"public_key": stored.public})
 
 
-async def delete(engine: SSHEngine, request: Request) -> Response | None:
+async def delete_ca(engine: SSHEngine, request: Request) -> Response | None:
     """Delete the default issuer. OpenBao deletes all issuers here, so the response says if some remain."""
-    await CA.delete(engine, request)
+    await DEFAULT_ISSUER.delete(engine, request)
     if not (remaining := engine.view.count(OTHER_ISSUERS.prefix)):
         return None
     response = Response()
@@ -119,7 +119,7 @@ def import_key_pair(private_text: str, public_text: str) -> PrivateKey:
     return private
 
 
-async def read(engine: SSHEngine, _request: Request) -> Response | None:
+async def read_ca(engine: SSHEngine, _request: Request) -> Response | None:
     """Return the CA's public key."""
     return Response(data={"public_key": require_ca(engine).stored.public})
 
@@ -164,7 +164,7 @@ KEY_FIELDS: Final[dict[str, Field]] = {
 }
 
 PATHS = (
-    *CA.paths(
+    *DEFAULT_ISSUER.paths(
         "config/ca",
         watchable=True,
         fields={
@@ -172,9 +172,9 @@ PATHS = (
             "read_snapshot_id": _UNSUPPORTED_SNAPSHOT_FIELD,
             "recover_snapshot_id": _UNSUPPORTED_SNAPSHOT_FIELD,
         },
-        read=read,
-        write=configure,
-        delete=delete,
+        read=read_ca,
+        write=configure_ca,
+        delete=delete_ca,
         help="Configure the CA key pair, which is the default issuer.",
         title="CA key",
     ),
@@ -182,7 +182,7 @@ PATHS = (
         "public_key",
         read=read_public_key_file,
         unauthenticated=True,
-        locate_record=CA.locate,
+        locate_record=DEFAULT_ISSUER.locate,
         help="Read the CA's public key.",
     ),
     Path(

@@ -38,7 +38,7 @@ class SSHCertificateTemplate:
     """The contents of a certificate. Times are Unix seconds."""
 
     type: str
-    public: PublicKey
+    public_key: PublicKey
     serial: int
     key_id: str
     principals: Sequence[str]
@@ -80,7 +80,7 @@ def _create_builder(template: SSHCertificateTemplate) -> SSHCertificateBuilder:
     builder = (
         SSHCertificateBuilder()
         .type(CERTIFICATE_TYPES[template.type])
-        .public_key(template.public)
+        .public_key(template.public_key)
         .serial(template.serial)
         .key_id(template.key_id.encode())
         .valid_after(template.valid_after)

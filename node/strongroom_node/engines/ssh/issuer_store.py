@@ -55,8 +55,8 @@ class StoredCA(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Stored CA {self.public.strip()}>"
 
 
-CA: Final = Records("authority", StoredCA)
-"""The default issuer."""
+DEFAULT_ISSUER: Final = Records("authority", StoredCA)
+"""The default issuer. It is a single record, so its `prefix` is its whole storage key."""
 OTHER_ISSUERS: Final = Records("issuer/", StoredCA)
 
 
@@ -64,7 +64,7 @@ class Issuer:
     """A decoded issuer, cached between requests."""
 
     def __init__(self, packed: bytes) -> None:
-        self.stored = CA.decode(packed)
+        self.stored = DEFAULT_ISSUER.decode(packed)
         self.id = self.stored.id
 
     @cached_property
@@ -93,7 +93,7 @@ def build_stored_ca(private: PrivateKey, public_text: str, *, name: str = "", in
 
 def get_default_issuer(source: StorageView | Transaction) -> Issuer | None:
     """Return the default issuer, or None."""
-    return source.get_cached(CA.prefix, Issuer)
+    return source.get_cached(DEFAULT_ISSUER.prefix, Issuer)
 
 
 def iterate_issuers(source: StorageView | Transaction) -> Iterator[Issuer]:
@@ -145,7 +145,8 @@ def require_issuer(source: StorageView | Transaction, reference: str) -> Issuer:
 def locate_issuer(source: StorageView | Transaction, issuer_id: str) -> str:
     """Return the storage key of the issuer with this ID."""
     default = get_default_issuer(source)
-    return CA.prefix if default is not None and default.id == issuer_id else OTHER_ISSUERS.prefix + issuer_id
+    is_default = default is not None and default.id == issuer_id
+    return DEFAULT_ISSUER.prefix if is_default else OTHER_ISSUERS.prefix + issuer_id
 
 
 def put_issuer(tx: Transaction, stored: StoredCA) -> None:
@@ -158,7 +159,7 @@ def put_default_issuer(tx: Transaction, stored: StoredCA) -> None:
     if previous := get_default_issuer(tx):
         OTHER_ISSUERS.put(tx, previous.id, None, previous.stored)
     OTHER_ISSUERS.put(tx, stored.id, None, None)
-    CA.put(tx, "", None, stored)
+    DEFAULT_ISSUER.put(tx, "", None, stored)
 
 
 def check_issuer_limit(tx: Transaction) -> None:

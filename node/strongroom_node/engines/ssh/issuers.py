@@ -9,7 +9,7 @@ import msgspec
 from strongroom_node.engines.ssh.ca import KEY_FIELDS, create_stored_ca, encode_public_key_file
 from strongroom_node.engines.ssh.engine import ROLES, SigningRole, SSHEngine
 from strongroom_node.engines.ssh.issuer_store import (
-    CA,
+    DEFAULT_ISSUER,
     DEFAULT_REFERENCE,
     StoredCA,
     check_issuer_limit,
@@ -140,7 +140,7 @@ async def delete_issuer(engine: SSHEngine, request: Request) -> Response | None:
         return None
     response = Response()
     references = [issuer.stored.name, issuer.id]
-    if key == CA.prefix:
+    if key == DEFAULT_ISSUER.prefix:  # the storage key of the default issuer
         response.warn(f"Issuer {issuer.id} was the default issuer. Select another one with config/issuers.")
         references.append(DEFAULT_REFERENCE)
     await _warn_about_dangling_issuer_refs(engine, response, *references)
@@ -233,7 +233,7 @@ PATHS = (
         fields={"default": Text("Name or ID of the default issuer.", values_from="issuers")},
         read=read_default,
         update=select_default,
-        locate_record=CA.locate,
+        locate_record=DEFAULT_ISSUER.locate,
         response_fields={"default": Text("ID of the default issuer.")},
         help="Read or select the default issuer.",
         title="Default issuer",

@@ -87,10 +87,10 @@ async def generate_otp(engine: SSHEngine, request: Request) -> Response | None:
         raise BadRequest("Error validating IP: IP does not belong to role")
     password = generate_uuid7(engine.system.now())
     otp_path = build_otp_path(password)
-    intent = engine.system.prepare_intent(
+    pending_lease = engine.system.prepare_intent(
         request, Secret(kind=OTP_SECRET_TYPE.name, renewable=False, internal={"record": otp_path})
     )
-    return await intent.issue_lease(
+    return await pending_lease.issue_lease(
         {"key": password, "key_type": "otp", "username": username, "ip": address, "port": role.port},
         lambda tx: put_otp(tx, otp_path, OTPRecord(username=username, ip=address, role_name=name)),
     )
@@ -138,7 +138,7 @@ async def lookup_roles(engine: SSHEngine, request: Request) -> Response | None:
     """List the roles that may generate OTPs for a host."""
     address, zero_address_roles = _parse_address(request), _get_zero_address_roles(engine)
     matching_roles = []
-    async for name in pace(ROLES.names(engine.view)):
+    async for name in pace(ROLES.names(engine.view)):  # `pace` periodically yields to the event loop
         role = engine.get_role(name)
         if isinstance(role, OTPRole):
             if _is_host_allowed(role, address, name in zero_address_roles):

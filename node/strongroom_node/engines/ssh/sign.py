@@ -80,7 +80,7 @@ async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRo
     response = Response()
     template = SSHCertificateTemplate(
         type=_select_cert_type(request, role),
-        public=public,
+        public_key=public,
         serial=serial,
         key_id=_build_key_id(request, role, public),
         principals=_select_principals(engine, request, role),

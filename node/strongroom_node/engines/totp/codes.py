@@ -15,12 +15,12 @@ async def generate_code(engine: TOTPEngine, request: Request) -> Response | None
     """Return the current code and its expiry."""
     totp = _require_key(engine.get_key(request.fields["name"]), request).totp
     now = engine.system.now()
-    counter = totp.counter(now)
+    time_step = totp.counter(now)
     return Response(
         data={
-            "code": totp.code(counter),
+            "code": totp.code(time_step),
             "generated": int(now),
-            "expire_time": (counter + 1) * totp.period,
+            "expire_time": (time_step + 1) * totp.period,
             "period": format_duration(totp.period),
         }
     )

@@ -22,7 +22,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-TEXT_BYTES_MAX: Final = 64 << 10
+PEM_BYTES_MAX: Final = 64 << 10
 CHAIN_LENGTH_MAX: Final = 16
 """Maximum certificates in a chain, which is stored in the version's record. No known verifier accepts more."""
 
@@ -62,20 +62,20 @@ def _select_hash(key_type: KeyType) -> hashes.SHA256 | hashes.SHA384 | hashes.SH
     return hashes.SHA384() if bits > 256 else hashes.SHA256()
 
 
-def _build_csr(private: PrivateKey, key_type: KeyType, template: x509.CertificateSigningRequest | None) -> str:
+def _build_csr(private_key: PrivateKey, key_type: KeyType, template: x509.CertificateSigningRequest | None) -> str:
     """Build and sign a CSR in PEM. Raise ValueError if the template's content cannot be copied."""
     builder = x509.CertificateSigningRequestBuilder(
         subject_name=x509.Name([]) if template is None else template.subject,
         extensions=[] if template is None else list(template.extensions),
     )
-    return builder.sign(private, _select_hash(key_type)).public_bytes(serialization.Encoding.PEM).decode()
+    return builder.sign(private_key, _select_hash(key_type)).public_bytes(serialization.Encoding.PEM).decode()
 
 
 def _parse_template(text: str) -> x509.CertificateSigningRequest | None:
     if not text:
         return None
-    if len(text) > TEXT_BYTES_MAX:
-        raise BadRequest(f"the csr is larger than {TEXT_BYTES_MAX} bytes")
+    if len(text) > PEM_BYTES_MAX:
+        raise BadRequest(f"the csr is larger than {PEM_BYTES_MAX} bytes")
     try:
         return x509.load_pem_x509_csr(text.encode())
     except PARSE_ERRORS:
@@ -87,18 +87,18 @@ async def create_csr(engine: TransitEngine, request: Request) -> Response | None
     key = _get_signing_key(engine, request)
     version = cast("SigningVersion", engine.get_version(key, _select_version(key, request)))
     template = _parse_template(request.get("csr", ""))
-    private = version.require_private_key()
+    private_key = version.require_private_key()
     try:
-        text = await engine.system.run_blocking(_build_csr, private, key.key_type, template)
+        csr_pem = await engine.system.run_blocking(_build_csr, private_key, key.key_type, template)
     except PARSE_ERRORS:
         raise BadRequest("could not create the csr: the template has content that cannot be copied") from None
-    return Response(data={"name": request.fields["name"], "type": key.type, "csr": text})
+    return Response(data={"name": request.fields["name"], "type": key.type, "csr": csr_pem})
 
 
 def parse_chain(text: str) -> list[x509.Certificate]:
     """Parse a PEM certificate chain that starts with the leaf. Raises BadRequest."""
-    if len(text) > TEXT_BYTES_MAX:
-        raise BadRequest(f"the certificate chain is larger than {TEXT_BYTES_MAX} bytes")
+    if len(text) > PEM_BYTES_MAX:
+        raise BadRequest(f"the certificate chain is larger than {PEM_BYTES_MAX} bytes")
     try:
         chain = x509.load_pem_x509_certificates(text.encode())
     except PARSE_ERRORS:
@@ -108,7 +108,7 @@ def parse_chain(text: str) -> list[x509.Certificate]:
     return chain
 
 
-def validate_chain(chain: list[x509.Certificate], stored: VersionRecord) -> tuple[bytes, ...]:
+def validate_chain(chain: list[x509.Certificate], version_record: VersionRecord) -> tuple[bytes, ...]:
     """Check that the leaf certifies the version's public key, and return the chain in DER. Raises BadRequest."""
     error_prefix = "failed to persist certificate chain: "
     if _is_ca(chain[0]):
@@ -116,10 +116,10 @@ def validate_chain(chain: list[x509.Certificate], stored: VersionRecord) -> tupl
     if len(chain) > 1 and not _is_ca(chain[-1]):
         raise BadRequest(f"{error_prefix}certificate in the last element is not a valid CA certificate")
     try:
-        leaf = encode_public_der(cast("PublicKey", load_subject_key(chain[0])))
+        leaf_public_key = encode_public_der(cast("PublicKey", load_subject_key(chain[0])))
     except PARSE_ERRORS:
-        leaf = b""
-    if leaf != stored.public:
+        leaf_public_key = b""
+    if leaf_public_key != version_record.public:
         raise BadRequest(f"{error_prefix}leaf certificate public key does not match the selected key version")
     return tuple(certificate.public_bytes(serialization.Encoding.DER) for certificate in chain)
 
@@ -141,9 +141,9 @@ async def set_certificate(engine: TransitEngine, request: Request) -> Response |
         if key is None:
             raise BadRequest(f"key with provided name '{name}' not found")
         version_number = _select_version(key, request)
-        stored = load_version_record(tx, key, version_number)
-        chain_der = validate_chain(chain, stored)
-        put_version(tx, key, version_number, msgspec.structs.replace(stored, chain=chain_der))
+        version_record = load_version_record(tx, key, version_number)
+        chain_der = validate_chain(chain, version_record)
+        put_version(tx, key, version_number, msgspec.structs.replace(version_record, chain=chain_der))
     await tx.commit()
     return Response(data={"name": name, "type": key.type, "certificate_chain": format_chain(chain_der)})
 

@@ -58,7 +58,7 @@ async def rotate(engine: TransitEngine, request: Request) -> Response | None:
     name = validate_name(request.fields["name"])
     key = engine.require_usable_key(name, "key not found")
     record.rotate_key(key, engine.now())  # a dry run, to fail before generating a key
-    version_record = await engine.generate_material(key.key_type, key.key_size, request.get("external_key_ref", ""))
+    version_record = await engine.generate_key_material(key.key_type, key.key_size, request.get("external_key_ref", ""))
     with engine.view.transaction() as tx:
         before = KEYS.get(tx, name)
         if before is None or before.id != key.id:

@@ -23,7 +23,7 @@ from strongroom_node.engines.transit.batch import (
     run_single_job,
 )
 from strongroom_node.engines.transit.crypto.asymmetric import PADDING_SCHEMES
-from strongroom_node.engines.transit.crypto.material import KeyVersion, Random
+from strongroom_node.engines.transit.crypto.material import KeyVersion, RandomBytesFunction
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.key_types import KEY_TYPE_DEFAULT, KEY_TYPES, KeyFamily, KeyType
 from strongroom_node.engines.transit.keys import KeySettings, get_or_create_key
@@ -60,7 +60,7 @@ class EncryptionTarget(msgspec.Struct, frozen=True):
     version: KeyVersion
     version_number: int = msgspec.field(name="number")
     prefix: bytes
-    random: Random
+    random: RandomBytesFunction
 
     def encrypt(self, plaintext: bytes, context: bytes, associated_data: bytes, padding: str | None) -> Result:
         """Encrypt a plaintext. Raises BadRequest for a key that cannot encrypt."""
@@ -70,7 +70,7 @@ class EncryptionTarget(msgspec.Struct, frozen=True):
 
 
 def resolve_encryption_version(
-    engine: TransitEngine, key: TransitKey, requested_version: int, random: Random = random_bytes
+    engine: TransitEngine, key: TransitKey, requested_version: int, random: RandomBytesFunction = random_bytes
 ) -> EncryptionTarget:
     """Resolve the requested encryption version; 0 means the latest. Raises BadRequest."""
     version_number = record.select_encryption_version(key, requested_version)
@@ -252,6 +252,7 @@ PATHS = (
         response_fields=responses.CIPHERTEXT,
         help="Encrypt a plaintext or a batch of them.",
         title="Encrypt",
+        # The web UI offers this action only for keys with these properties.
         offered_if=({"supports_encryption": True, "soft_deleted": False},),
     ),
     Path(

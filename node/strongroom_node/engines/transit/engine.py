@@ -75,7 +75,7 @@ class TransitEngine(Engine):
         """Read a version's record without caching it, so that a scan of many versions evicts nothing."""
         return _decode_version(self.view.get(f"{VERSIONS}{key.id}/{version_number}"))
 
-    async def generate_material(
+    async def generate_key_material(
         self, key_type: KeyType, key_size: int = 0, external_key_ref: str = ""
     ) -> VersionRecord:
         """Generate key material, off the event loop for RSA. Raises BadRequest.
@@ -90,8 +90,8 @@ class TransitEngine(Engine):
         if external_key_ref:
             raise BadRequest(f"cannot use external_key_ref on key of type {key_type.name}")
         if key_type.family is KeyFamily.RSA:
-            return await self.system.run_long(versions.generate_material, key_type, key_size)
-        return versions.generate_material(key_type, key_size)
+            return await self.system.run_long(versions.generate_key_material, key_type, key_size)
+        return versions.generate_key_material(key_type, key_size)
 
     def check_all_nodes_support_key_type(self, key_type: KeyType) -> None:
         """Raise BadRequest if an older node of the cluster could not load a key of this type."""

@@ -2,6 +2,8 @@
 
 A backup is untrusted input. Every value is validated before use, and the `cryptography` library rebuilds every key
 from its components and rejects inconsistent ones.
+
+As in Vault's `keysutil` package, a *policy* is a transit key's settings and versions, not an ACL policy.
 """
 
 import json
@@ -12,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from msgspec.structs import replace
 
 from strongroom_node.engines.transit import record, versions
-from strongroom_node.engines.transit.certificates import CHAIN_LENGTH_MAX, TEXT_BYTES_MAX
+from strongroom_node.engines.transit.certificates import CHAIN_LENGTH_MAX, PEM_BYTES_MAX
 from strongroom_node.engines.transit.crypto.asymmetric import (
     SEED_BYTES,
     encode_private_der,
@@ -107,9 +109,13 @@ _CONVERGENT_VERSION: Final = 3
 # --- writing
 
 
-def encode_backup(name: str, key: TransitKey, stored: list[VersionRecord], *, for_openbao: bool = False) -> bytes:
+def encode_backup(
+    name: str, key: TransitKey, version_records: list[VersionRecord], *, for_openbao: bool = False
+) -> bytes:
     """Serialize a key and all its versions, oldest first, as a backup for Vault or for OpenBao."""
-    entries = [_encode_version(key, key.first_version + index, version) for index, version in enumerate(stored)]
+    entries = [
+        _encode_version(key, key.first_version + index, version) for index, version in enumerate(version_records)
+    ]
     decryptable_versions = range(max(key.first_version, key.min_decryption_version), key.latest_version + 1)
     policy: dict[str, Any] = {
         "name": name,
@@ -162,33 +168,38 @@ def _encode_backup_info(info: BackupInfo | None) -> dict[str, Any] | None:
     return None if info is None else {"time": format_micros(info.time), "version": info.version}
 
 
-def _encode_version(key: TransitKey, version_number: int, stored: VersionRecord) -> dict[str, Any]:
+def _encode_version(key: TransitKey, version_number: int, version_record: VersionRecord) -> dict[str, Any]:
     created = key.get_creation_time(version_number)
     entry = {
         **_EMPTY_VERSION,
-        "hmac_key": encode_base64(stored.hmac_key),
+        "hmac_key": encode_base64(version_record.hmac_key),
         "time": format_micros(created),
         "creation_time": created // MICROSECONDS,
         "convergent_version": _CONVERGENT_VERSION if key.convergent else 0,
-        "public_key": format_public_key(stored),
-        "certificate_chain": [encode_base64(der) for der in stored.chain] or None,
+        "public_key": format_public_key(version_record),
+        "certificate_chain": [encode_base64(der) for der in version_record.chain] or None,
     }
     family = key.key_type.family
     if family is KeyFamily.EXTERNAL:
         # The pin identifies the external key, by its public key or by a ciphertext that only it decrypts. OpenBao
         # ignores these fields.
-        pin = {"pinned_public_key": encode_base64(stored.public), "key_check": encode_base64(stored.key_check)}
-        return entry | pin | {"public_key": "", "external_key_ref": stored.external_key_ref}
+        pin = {
+            "pinned_public_key": encode_base64(version_record.public),
+            "key_check": encode_base64(version_record.key_check),
+        }
+        return entry | pin | {"public_key": "", "external_key_ref": version_record.external_key_ref}
     if family is KeyFamily.ECDSA:
-        return entry | _encode_ec_numbers(stored)
+        return entry | _encode_ec_numbers(version_record)
     if family is KeyFamily.RSA:
-        return entry | _encode_rsa_numbers(stored)
-    return entry | {"key": encode_base64(get_raw_secret(stored)) if stored.secret else None}
+        return entry | _encode_rsa_numbers(version_record)
+    return entry | {"key": encode_base64(get_raw_secret(version_record)) if version_record.secret else None}
 
 
-def _encode_ec_numbers(stored: VersionRecord) -> dict[str, Any]:
-    public = cast("ec.EllipticCurvePublicKey", load_public_key(stored.public)).public_numbers()
-    private = cast("ec.EllipticCurvePrivateKey", load_private_key(stored.secret)) if stored.secret else None
+def _encode_ec_numbers(version_record: VersionRecord) -> dict[str, Any]:
+    public = cast("ec.EllipticCurvePublicKey", load_public_key(version_record.public)).public_numbers()
+    private = (
+        cast("ec.EllipticCurvePrivateKey", load_private_key(version_record.secret)) if version_record.secret else None
+    )
     return {
         "ec_x": public.x,
         "ec_y": public.y,
@@ -196,11 +207,11 @@ def _encode_ec_numbers(stored: VersionRecord) -> dict[str, Any]:
     }
 
 
-def _encode_rsa_numbers(stored: VersionRecord) -> dict[str, Any]:
-    public = cast("rsa.RSAPublicKey", load_public_key(stored.public)).public_numbers()
-    if not stored.secret:
+def _encode_rsa_numbers(version_record: VersionRecord) -> dict[str, Any]:
+    public = cast("rsa.RSAPublicKey", load_public_key(version_record.public)).public_numbers()
+    if not version_record.secret:
         return {"rsa_public_key": {"N": public.n, "E": public.e}, "public_key": ""}
-    private = cast("rsa.RSAPrivateKey", load_private_key(stored.secret)).private_numbers()
+    private = cast("rsa.RSAPrivateKey", load_private_key(version_record.secret)).private_numbers()
     numbers = {
         "N": public.n,
         "E": public.e,
@@ -244,8 +255,8 @@ def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
     _check_derivation(policy, key_type, entries, derived=derived, convergent=convergent)
     if policy.get("version_template"):
         raise BadRequest("backups with a version template are not supported")
-    stored = [_read_version(key_type, entry) for entry in entries]
-    if derived and not all(version.secret for version in stored):
+    version_records = [_read_version(key_type, entry) for entry in entries]
+    if derived and not all(version.secret for version in version_records):
         raise BadRequest("the backup has a derived key without its private key")
     key = TransitKey(
         id="",
@@ -262,7 +273,7 @@ def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
         auto_rotate_period=record.validate_rotation_period(
             _require_int(policy.get("auto_rotate_period", 0)) / _NANOSECONDS_PER_SECOND
         ),
-        key_size=len(stored[-1].secret) if key_type.family is KeyFamily.HMAC else 0,
+        key_size=len(version_records[-1].secret) if key_type.family is KeyFamily.HMAC else 0,
         backup_info=_parse_backup_info(policy.get("backup_info")),
         restore_info=_parse_backup_info(policy.get("restore_info")),
     )
@@ -275,7 +286,7 @@ def parse_policy(policy: dict[str, Any], archive: list[dict[str, Any]]) -> tuple
     if settings["min_decryption_version"] < 1:
         raise BadRequest("the backup's minimum decryption version is less than 1")
     name = policy.get("name")
-    return name if isinstance(name, str) else "", record.apply_settings(key, settings), stored
+    return name if isinstance(name, str) else "", record.apply_settings(key, settings), version_records
 
 
 def _read_type(policy: dict[str, Any]) -> KeyType:
@@ -327,7 +338,7 @@ def _read_version(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
     if not HMAC_KEY_BYTES_MIN <= len(hmac_key) <= HMAC_KEY_BYTES_MAX:
         raise BadRequest("the backup has an HMAC key of the wrong length")
     chain = tuple(decode_base64(text) for text in entry.get("certificate_chain") or ())
-    if len(chain) > CHAIN_LENGTH_MAX or sum(map(len, chain)) > TEXT_BYTES_MAX:
+    if len(chain) > CHAIN_LENGTH_MAX or sum(map(len, chain)) > PEM_BYTES_MAX:
         raise BadRequest("the backup has a certificate chain that is too long")
     return replace(material, hmac_key=hmac_key, chain=chain)
 
@@ -368,7 +379,7 @@ def _read_ed25519_key(entry: dict[str, Any]) -> VersionRecord:
 def _read_external_key(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
     reference = entry["external_key_ref"]
     public, key_check = (decode_base64(entry.get(name, "")) for name in ("pinned_public_key", "key_check"))
-    if not all(map(is_name, reference.partition(":")[::2])) or max(len(public), len(key_check)) > TEXT_BYTES_MAX:
+    if not all(map(is_name, reference.partition(":")[::2])) or max(len(public), len(key_check)) > PEM_BYTES_MAX:
         raise BadRequest("the backup has an invalid external key")
     if public:
         check_key_algorithm(public)

@@ -111,7 +111,7 @@ def list_type_warnings(request: Request, key_type: KeyType) -> list[str]:
 async def get_or_create_key(engine: TransitEngine, name: str, settings: KeySettings) -> TransitKey:
     """Create a key, or return the existing key of that name. On a standby, raise NotActive before generating it."""
     engine.require_active()
-    version_record = await engine.generate_material(settings.key_type, settings.key_size, settings.external_key_ref)
+    version_record = await engine.generate_key_material(settings.key_type, settings.key_size, settings.external_key_ref)
     with engine.view.transaction() as tx:
         key = KEYS.get(tx, name)
         if key is None:
@@ -175,16 +175,18 @@ def describe_key(engine: TransitEngine, name: str, key: TransitKey, context: byt
 def _describe_version(engine: TransitEngine, key: TransitKey, version_number: int, context: bytes) -> Any:
     if not key.key_type.signs:
         return key.get_creation_time(version_number) // MICROSECONDS
-    stored = engine.read_version_record(key, version_number)
+    version_record = engine.read_version_record(key, version_number)
     if key.key_type.is_external:
-        return stored.external_key_ref
-    public = format_public_key(stored)
+        return version_record.external_key_ref
+    public_key = format_public_key(version_record)
     if key.derived:
-        public = format_public_key(Ed25519Version(stored).for_context(key, context).stored) if context else ""
+        public_key = (
+            format_public_key(Ed25519Version(version_record).derive_for_context(key, context).stored) if context else ""
+        )
     return {
         "name": key.key_type.label,
-        "public_key": public,
-        "certificate_chain": format_chain(stored.chain),
+        "public_key": public_key,
+        "certificate_chain": format_chain(version_record.chain),
         "creation_time": format_micros(key.get_creation_time(version_number)),
     }
 

@@ -51,13 +51,13 @@ async def _rotate_key(engine: TransitEngine, due_at: int, name: str) -> None:
     try:
         if key is not None and key.compute_next_rotation() == due_at:
             record.rotate_key(key, engine.now())  # a dry run: at the version limit, fail before generating a key
-            version_record = await engine.generate_material(key.key_type, key.key_size)
+            version_record = await engine.generate_key_material(key.key_type, key.key_size)
         with engine.view.transaction() as tx:
-            before = KEYS.get(tx, name)
-            if before is None or before.compute_next_rotation() != due_at:
+            current_key = KEYS.get(tx, name)
+            if current_key is None or current_key.compute_next_rotation() != due_at:
                 tx.delete(build_rotation_index_key(due_at, name))
-            elif version_record is not None and version_record.type == before.type:
-                put_new_version(tx, name, before, record.rotate_key(before, engine.now()), version_record)
+            elif version_record is not None and version_record.type == current_key.type:
+                put_new_version(tx, name, current_key, record.rotate_key(current_key, engine.now()), version_record)
         await tx.commit()
     except RequestError as error:
         _log.error("key not rotated", mount=engine.mount.path, key=name, reason="; ".join(error.messages))

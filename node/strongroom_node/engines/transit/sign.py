@@ -83,7 +83,7 @@ def _sign_item(
     key: TransitKey, version: SigningVersion, version_number: int, options: SignatureOptions, item: SignItem
 ) -> Result:
     data, context = _decode_item(item)
-    signer = version.for_context(key, context)
+    signer = version.derive_for_context(key, context)
     signature = signer.sign(data, options)
     encode = encode_base64url if options.is_jws else encode_base64
     result: Result = {"signature": join_versioned(version_number, encode(signature)), "key_version": version_number}
@@ -100,7 +100,7 @@ def _verify_item(
         signature = decode_base64url(body) if options.is_jws else decode_base64(body)
     except Base64Invalid:
         raise BadRequest("invalid base64 signature value") from None
-    return {"valid": version.for_context(key, context).verify(data, signature, options)}
+    return {"valid": version.derive_for_context(key, context).verify(data, signature, options)}
 
 
 async def sign(engine: TransitEngine, request: Request) -> Response | None:
@@ -110,6 +110,7 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
     key_type = key.key_type
     if not key_type.signs:
         raise BadRequest(f"key type {key.type} does not support signing")
+    # `is_mu` means that the input is ML-DSA's precomputed message representative, mu (FIPS 204).
     if options.is_mu and key_type.family is not KeyFamily.MLDSA:
         raise BadRequest(MU_REQUIREMENTS_ERROR)
     version_number = record.select_signing_version(key, request.fields.get("key_version", 0))
@@ -326,6 +327,7 @@ PATHS = (
         response_fields=responses.SIGNATURE,
         help="Sign data.",
         title="Sign",
+        # The web UI offers this action only for keys with these values.
         offered_if=({"supports_signing": True, "soft_deleted": False},),
     ),
     Path(

@@ -32,7 +32,7 @@ _VERSION_CLASSES_BY_FAMILY: Final[dict[KeyFamily, type[KeyVersion]]] = {
 }
 
 
-def generate_material(key_type: KeyType, key_size: int) -> VersionRecord:
+def generate_key_material(key_type: KeyType, key_size: int) -> VersionRecord:
     """Generate key material. `key_size` applies to HMAC keys only.
 
     Generating an RSA key takes from 50 ms to several seconds, so do it off the event loop.

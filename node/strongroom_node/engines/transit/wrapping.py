@@ -193,7 +193,7 @@ async def read_wrapping_key(engine: TransitEngine, _request: Request) -> Respons
     version = get_wrapping_key(engine)
     if version is None:
         engine.require_active()
-        stored = await engine.generate_material(WRAPPING_KEY_TYPE)
+        stored = await engine.generate_key_material(WRAPPING_KEY_TYPE)
         with engine.view.transaction() as tx:
             packed = tx.get(WRAPPING_KEY) or versions.encode(stored)
             tx.put(WRAPPING_KEY, packed)

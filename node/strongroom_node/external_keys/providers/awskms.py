@@ -50,11 +50,11 @@ class AWSKeyClient:
         if not all(text.isascii() and text.isprintable() for text in credentials):  # for use in HTTP headers
             raise BadRequest("the credentials must be printable ASCII")
         check_endpoint("endpoint", settings["endpoint"])
-        self._keys = AWSKeys(*credentials) if settings["access_key"] else None
+        self._static_credentials = AWSKeys(*credentials) if settings["access_key"] else None
         self._region = settings["region"]
         self._url = settings["endpoint"] or resolve_endpoint("kms", self._region)[0]
         self._system = context.system
-        self._web = WebClient()
+        self._web_client = WebClient()
 
     async def check_login(self) -> None:
         """Do nothing: the credentials may only allow calls on specific keys, so they cannot be tested without a key."""
@@ -96,14 +96,14 @@ class AWSKeyClient:
 
     async def close(self) -> None:
         """Close the connections."""
-        await self._web.close()
+        await self._web_client.close()
 
     async def _call(self, action: str, key: Settings, **parameters: object) -> dict[str, Any]:
         try:
-            aws = AWS(self._keys or await load_node_credentials(self._system), self._system.now)
+            aws = AWS(self._static_credentials or await load_node_credentials(self._system), self._system.now)
             parameters["KeyId"] = key["kms_key_id"]
             return await aws.call_json(
-                "kms", self._url, self._region, action, parameters, client=self._web, target="TrentService"
+                "kms", self._url, self._region, action, parameters, client=self._web_client, target="TrentService"
             )
         except AWSUnavailable as error:
             raise SystemUnreachable(*error.messages) from None

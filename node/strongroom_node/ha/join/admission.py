@@ -1,4 +1,8 @@
-"""Admit new nodes on the active node: issue join challenges and verify the responses."""
+"""Admit new nodes on the active node: issue join challenges and verify the responses.
+
+The join key is derived from the root key. A node proves that it can unwrap the join key, and then receives a grant: its
+credentials and the member list, encrypted.
+"""
 
 import base64
 import binascii
@@ -23,7 +27,7 @@ from strongroom_node.ha.members import Membership
 from strongroom_node.ha.node_records import NodeRecord, NodeRecordStore
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.seal.shares import SharePlan
+from strongroom_storage.seal.shares import ShareConfig
 
 _log = structlog.get_logger("core.ha")
 
@@ -34,7 +38,7 @@ BASE64_CHARACTERS_MAX: Final = 4096
 class ClusterSealInfo(Protocol):
     """The cluster's seal configuration, used to admit joining nodes and to check that a snapshot can be unsealed."""
 
-    def build_join_record(self) -> tuple[str, SharePlan, bytes]:
+    def build_join_seal_info(self) -> tuple[str, ShareConfig, bytes]:
         """Return the seal type, its key share configuration, and the wrapped join key."""
         ...
 
@@ -84,7 +88,7 @@ class JoinAdmission:
 
     def issue_challenge(self, node_id: str) -> dict[str, Any]:
         """Return a challenge for a node, with the data that it needs to respond. Raises BadRequest."""
-        seal_type, share_config, wrapped_join_key = self._seal_info.build_join_record()
+        seal_type, share_config, wrapped_join_key = self._seal_info.build_join_seal_info()
         try:
             challenge = self._get_challenger().issue_challenge(node_id, self._monotonic())
         except JoinRejected as error:
@@ -128,7 +132,7 @@ class JoinAdmission:
         """Add the node as a learner. Autopilot promotes it once it has caught up and is stable."""
         members = self._log.members
         require_admissible(members, candidate, self._log.list_peers())
-        self._membership.require_no_restore()
+        self._membership.require_no_restore_in_progress()
         await self._node_records.store_record(
             candidate.node_id,
             NodeRecord(cluster_address=f"https://{candidate.address}", non_voter=candidate.non_voter),

@@ -31,7 +31,7 @@ from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.seal.shares import SharePlan
+from strongroom_storage.seal.shares import ShareConfig
 
 if TYPE_CHECKING:
     import aiohttp
@@ -56,7 +56,7 @@ class JoinInvitation:
     target: JoinTarget
     address: str
     seal_kind: str
-    share_plan: SharePlan
+    share_config: ShareConfig
     wrapped_join_key: bytes = field(repr=False)
 
 
@@ -212,7 +212,7 @@ def _parse_invitation(target: JoinTarget, address: str, body: dict[str, Any]) ->
         and 0 <= threshold <= shares <= _SHARES_MAX
     ):
         raise JoinUnavailable("the response has no valid seal_config")
-    return JoinInvitation(target, address, kind, SharePlan(shares, threshold), _decode_field(body, "join_key"))
+    return JoinInvitation(target, address, kind, ShareConfig(shares, threshold), _decode_field(body, "join_key"))
 
 
 def _decode_field(body: dict[str, Any], name: str) -> bytes:

@@ -1,4 +1,8 @@
-"""The state that unsealing needs for a node that has an invitation but is not a member yet."""
+"""A node that has started to join a Raft cluster, and must be unsealed to complete the join.
+
+The invitation is a member's response to the join attempt: the seal configuration and the wrapped join key. With the
+unwrapped key, the node requests a grant: its credentials and the member list.
+"""
 
 import asyncio
 from typing import Final
@@ -10,7 +14,7 @@ from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.ha.join.client import JoinClient, JoinInvitation, JoinUnavailable
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.seal.shares import SharePlan
+from strongroom_storage.seal.shares import ShareConfig
 
 _log = structlog.get_logger("core.ha")
 
@@ -35,9 +39,9 @@ class PendingMember:
         return self._invitation.seal_kind
 
     @property
-    def plan(self) -> SharePlan:
+    def share_config(self) -> ShareConfig:
         """Return the number of key shares and the threshold."""
-        return self._invitation.share_plan
+        return self._invitation.share_config
 
     @property
     def wrapped_join_key(self) -> bytes:

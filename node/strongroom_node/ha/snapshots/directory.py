@@ -79,7 +79,7 @@ class SnapshotDirectory:
     def __init__(self, location: ConfinedPath) -> None:
         """Open the directory, creating missing components. Raises DirectoryNotAllowed."""
         self.path = location.path
-        self._file = self._directory_descriptor = -1
+        self._file_descriptor = self._directory_descriptor = -1
         self._directory_descriptor = self._open_directory(location)
 
     @staticmethod
@@ -105,10 +105,10 @@ class SnapshotDirectory:
 
     def close(self) -> None:
         """Close the directory and the file. Idempotent."""
-        for descriptor in (self._file, self._directory_descriptor):
+        for descriptor in (self._file_descriptor, self._directory_descriptor):
             if descriptor >= 0:
                 os.close(descriptor)
-        self._file = self._directory_descriptor = -1
+        self._file_descriptor = self._directory_descriptor = -1
 
     def free_bytes(self) -> int:
         """Return the free disk space."""
@@ -118,17 +118,17 @@ class SnapshotDirectory:
     def create(self, name: str) -> None:
         """Create a new file with mode 0600. Raises OSError, including when the name exists."""
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-        self._file = os.open(name, flags, 0o600, dir_fd=self._directory_descriptor)
+        self._file_descriptor = os.open(name, flags, 0o600, dir_fd=self._directory_descriptor)
 
     def write(self, data: bytes) -> None:
         """Write all of `data` to the file. Raises OSError."""
         view = memoryview(data)
         while view:
-            view = view[os.write(self._file, view) :]
+            view = view[os.write(self._file_descriptor, view) :]
 
     def finish(self, temporary_name: str, name: str) -> None:
         """Sync the file and durably rename it to `name`. Raises OSError."""
-        os.fsync(self._file)
+        os.fsync(self._file_descriptor)
         os.rename(temporary_name, name, src_dir_fd=self._directory_descriptor, dst_dir_fd=self._directory_descriptor)
         os.fsync(self._directory_descriptor)
 

@@ -41,7 +41,7 @@ _SPACE_CHECK_INTERVAL_BYTES: Final = 16 << 20
 
 _PREFIX: Final = "core/raft/"
 _NODES: Final = "nodes/"
-_PRESERVED_RECORDS: Final = ("authorities",)
+_PRESERVED_RECORDS: Final = ("authorities",)  # the cluster's CAs
 _NODES_MAX: Final = 1024
 
 
@@ -87,7 +87,7 @@ class RaftRestoreTarget:
 class FreezableMembership(Protocol):
     """The cluster's membership, which must be frozen while a restore replaces the node records."""
 
-    is_frozen: bool
+    is_restore_in_progress: bool
 
 
 class SnapshotRestorer:
@@ -110,7 +110,7 @@ class SnapshotRestorer:
         self._restore_task: asyncio.Future[None] | None = None
         self._is_busy = False
         self._is_stopping = False
-        self.is_replacing = False
+        self.is_replacing_state = False
         """Whether an archive is being unpacked or installed.
 
         The cluster's replication role (primary or secondary) must not change meanwhile, because the restore would undo
@@ -151,13 +151,13 @@ class SnapshotRestorer:
         await asyncio.shield(self._restore_task)
 
     async def install(
-        self, fill: Callable[[StageDraft, int, IOThread], Awaitable[None]], on_done: Callable[[], None]
+        self, write_state: Callable[[StageDraft, int, IOThread], Awaitable[None]], on_done: Callable[[], None]
     ) -> None:
-        """Replace the state on all nodes with one that `fill` writes. Raises Unavailable or ClusterError.
+        """Replace the state on all nodes with one that `write_state` writes. Raises Unavailable or ClusterError.
 
-        `fill` receives an empty draft, the log index to store with its records, and the I/O thread. It must write the
-        records and finish the draft. Once `fill` returns, the installation completes even if the caller is canceled.
-        `on_done` is called at the end in any case.
+        `write_state` receives an empty draft, the log index to store with its records, and the I/O thread. It must
+        write the records and finish the draft. Once it returns, the installation completes even if the caller is
+        canceled. `on_done` is called at the end in any case.
         """
         if self._is_busy:
             raise Unavailable("a snapshot is being restored")
@@ -165,7 +165,7 @@ class SnapshotRestorer:
         draft: StageDraft | None = None
         try:
             draft = await self._io_thread.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
-            await fill(draft, await self._reserve_index(), self._io_thread)
+            await write_state(draft, await self._reserve_index(), self._io_thread)
         except BaseException:
             await self._end_installation(draft, on_done)
             raise
@@ -174,11 +174,11 @@ class SnapshotRestorer:
         await asyncio.shield(self._restore_task)
 
     async def _install_draft(self, draft: StageDraft, on_done: Callable[[], None]) -> None:
-        self._membership.is_frozen = True
+        self._membership.is_restore_in_progress = True
         try:
             _log.info("full copy installed", index=await self._target.restore(draft))
         finally:
-            self._membership.is_frozen = False
+            self._membership.is_restore_in_progress = False
             await self._end_installation(draft, on_done)
 
     async def _end_installation(self, draft: StageDraft | None, on_done: Callable[[], None]) -> None:
@@ -247,7 +247,7 @@ class SnapshotRestorer:
 
     async def _restore(self, file: Path, *, is_forced: bool) -> None:
         draft: StageDraft | None = None
-        self._membership.is_frozen = self.is_replacing = True
+        self._membership.is_restore_in_progress = self.is_replacing_state = True
         try:
             self._require_primary_site()
             draft = await self._io_thread.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
@@ -275,7 +275,7 @@ class SnapshotRestorer:
             _log.warning("snapshot rejected", reason=str(error))
             raise BadRequest(str(error)) from error
         finally:
-            self._membership.is_frozen = self.is_replacing = False
+            self._membership.is_restore_in_progress = self.is_replacing_state = False
             if draft is not None:
                 await self._io_thread.run(draft.discard)
             await self._io_thread.run(_remove_file, file)

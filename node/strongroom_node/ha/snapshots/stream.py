@@ -24,7 +24,7 @@ CONCURRENT_SNAPSHOTS_MAX: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
-class SnapshotSource:
+class SnapshotSourceMetadata:
     """The metadata that describes the cluster in a snapshot archive. `start_archive` adds the time and the key term."""
 
     product: str
@@ -36,9 +36,11 @@ class SnapshotSource:
 class SnapshotStreamer:
     """Creates archives of a node's store. `now` returns Unix seconds."""
 
-    def __init__(self, store: ClusterStore, get_source: Callable[[], SnapshotSource], now: Callable[[], float]) -> None:
+    def __init__(
+        self, store: ClusterStore, get_metadata: Callable[[], SnapshotSourceMetadata], now: Callable[[], float]
+    ) -> None:
         self._store = store
-        self._get_source = get_source
+        self._get_metadata = get_metadata
         self._now = now
         self._executor = ThreadPoolExecutor(CONCURRENT_SNAPSHOTS_MAX, thread_name_prefix="snapshot")
         self._open_streams: set[ArchiveStream] = set()
@@ -66,15 +68,15 @@ class SnapshotStreamer:
     def start_archive(self, stream: "ArchiveStream") -> "ArchiveInProgress":
         """Pin the current state and start an archive of it. Raises Unavailable or BarrierSealed."""
         self.require_capacity()
-        barrier, source, now = self._store.barrier, self._get_source(), self._now()
+        barrier, metadata, now = self._store.barrier, self._get_metadata(), self._now()
         authenticator, key_term = ChecksumAuthenticator(barrier.keys.root_key()), barrier.keyring.status().term
         archive_origin = ArchiveOrigin(
-            source.product,
+            metadata.product,
             format_micros(micros(int(now))),
             int(now),
-            source.cluster_id,
-            source.cluster_name,
-            source.seal,
+            metadata.cluster_id,
+            metadata.cluster_name,
+            metadata.seal,
             key_term,
         )
         view, index, last_term = self._store.open_read_view()
@@ -83,8 +85,8 @@ class SnapshotStreamer:
         _log.info("snapshot started", index=index)
         return ArchiveInProgress(view, index, archive, archive.iter_chunks(), self._executor)
 
-    def unregister_archive(self, stream: "ArchiveStream") -> None:
-        """Unregister an archive that is complete or aborted."""
+    def unregister_stream(self, stream: "ArchiveStream") -> None:
+        """Unregister a stream whose archive is complete or aborted."""
         self._open_streams.discard(stream)
 
 
@@ -152,4 +154,4 @@ class ArchiveStream:
         self._is_closed = True
         if self._archive is not None:
             self._archive.view.close()
-        self._owner.unregister_archive(self)
+        self._owner.unregister_stream(self)

@@ -72,10 +72,10 @@ class ExportMessage(Struct, frozen=True, kw_only=True):
 
 
 class ExportRequest(NamedTuple):
-    """What to export, and the callback for each part. If the callback raises, the export stops with that error."""
+    """What to export, and the callback for each message. If the callback raises, the export stops with that error."""
 
     query: ExportQuery
-    on_part: Callable[[ExportMessage], None]
+    on_message: Callable[[ExportMessage], None]
 
 
 class KeyRequest(Struct, frozen=True):
@@ -103,7 +103,7 @@ class KeyResponse(Struct, frozen=True, kw_only=True):
 
 
 class VerifierMessage(Struct, frozen=True, kw_only=True):
-    """A message from the process: at most one key request, the parts of an export, and then the verdict."""
+    """A message from the process: at most one key request, the export messages (`part`), and then the verdict."""
 
     key_request: KeyRequest | None = None
     verdict: Verdict | None = None
@@ -129,10 +129,10 @@ def translate_seal_errors(seal_type: str) -> Iterator[None]:
 
 
 class SnapshotVerifier:
-    """Verifies one snapshot at a time. `name` identifies its scratch directory below the node's `storage`."""
+    """Verifies one snapshot at a time. `name` identifies its scratch directory below `storage_directory`."""
 
-    def __init__(self, storage: Path, name: str, seal_info: ClusterSealInfo) -> None:
-        self._scratch = storage.absolute() / staging.STAGED_DIRECTORY / f"verify-{name}"
+    def __init__(self, storage_directory: Path, name: str, seal_info: ClusterSealInfo) -> None:
+        self._scratch = storage_directory.absolute() / staging.STAGED_DIRECTORY / f"verify-{name}"
         self._seal_info = seal_info
         self._is_busy = False
         shutil.rmtree(self._scratch, ignore_errors=True)  # left by a crash
@@ -187,7 +187,7 @@ class SnapshotVerifier:
                 if message.key_request is not None:
                     writer.write(encode_line(await self._unwrap_key(message.key_request)))
                 if message.part is not None and export is not None:
-                    export.on_part(message.part)
+                    export.on_message(message.part)
                     await asyncio.sleep(0)  # `readline` does not yield while lines are buffered
             raise ChildProcessError
         finally:

@@ -43,6 +43,8 @@ class Responder(ABC):
 
     Local endpoints, such as status, init and unseal, bypass the request pipeline. The core process and the worker
     processes each have their own subclass, which decides which process serves these endpoints.
+
+    The "ceremony" paths are the local endpoints for init, unseal, seal status, Raft join and the replication link.
     """
 
     def __init__(self, handle: RequestRunner, components: Components, settings: ListenerSettings) -> None:
@@ -124,10 +126,10 @@ class Responder(ABC):
         if settings.requires_request_header and head.headers.get("X-Vault-Request", "").lower() not in {"true", "1"}:
             raise HTTPLayerError(412, "missing 'X-Vault-Request' header")
         if api_path in self.local_handlers or api_path in local.CEREMONY_PATHS:
-            is_local = api_path != local.JOIN_PATH or local.is_local_client(
+            is_client_local = api_path != local.JOIN_PATH or local.is_local_client(
                 remote[0], connection.transport.get_extra_info("sockname")
             )
-            return self.handle_local_endpoint(head, body, api_path, query, remote, is_local=is_local)
+            return self.handle_local_endpoint(head, body, api_path, query, remote, is_client_local=is_client_local)
         if settings.metrics_disallowed and api_path == _METRICS_PATH:
             raise HTTPLayerError(404)
         request = build_request(head, body, api_path, query, settings, remote)
@@ -151,11 +153,11 @@ class Responder(ABC):
         query: str,
         remote: tuple[str, int] = ("", 0),
         *,
-        is_local: bool = True,
+        is_client_local: bool = True,
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Handle a local status endpoint or an init, unseal or join request. `path` must be one of these.
 
-        `is_local` describes the client, not the endpoint: it is false only for a join request from another machine.
+        `is_client_local` is false only for a join request from another machine.
         """
 
     def _call_core_in_namespace(
@@ -207,11 +209,11 @@ class CoreResponder(Responder):
         query: str,
         remote: tuple[str, int] = ("", 0),
         *,
-        is_local: bool = True,
+        is_client_local: bool = True,
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Handle a local endpoint with the core. Raises HTTPLayerError."""
         if path == local.JOIN_PATH:
-            local.require_local_client(self.core, is_local=is_local)
+            local.require_local_client(self.core, is_client_local=is_client_local)
         handler = self.local_handlers.get(path)
         return self._run_ceremony(head, body, path, remote) if handler is None else handler(self.core, head, query)
 

@@ -87,12 +87,10 @@ def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> No
         if settings.client_ca is None:
             raise TLSInvalid("tls_require_and_verify_client_cert requires tls_client_ca_file")
         context.verify_mode = ssl.CERT_REQUIRED
-    elif (
-        settings.requests_client_certificate
-        and not request_client_certificate(context)
-        and settings.client_ca is not None
-    ):
-        context.verify_mode = ssl.CERT_OPTIONAL
+    elif settings.requests_client_certificate:
+        is_requested_through_openssl = request_client_certificate(context)
+        if not is_requested_through_openssl and settings.client_ca is not None:
+            context.verify_mode = ssl.CERT_OPTIONAL
     if context.verify_mode != ssl.CERT_NONE:
         disable_resumption(context)
 

@@ -97,19 +97,19 @@ class PendingLogins:
 
     def get(self, login_id: str) -> PendingLogin | None:
         """Return a pending login, or None if it is unknown or has expired."""
-        return self._read_unexpired(self._view.get(records.LOGIN_PREFIX + login_id)) if is_id(login_id) else None
+        return self._decode_if_unexpired(self._view.get(records.LOGIN_PREFIX + login_id)) if is_id(login_id) else None
 
     async def consume(self, login_id: str) -> PendingLogin | None:
         """Remove and return an unexpired pending login. Only the first of several callers receives it."""
         with self._view.transaction() as tx:
-            pending = self._read_unexpired(tx.get(records.LOGIN_PREFIX + login_id))
+            pending = self._decode_if_unexpired(tx.get(records.LOGIN_PREFIX + login_id))
             if pending is not None:
                 tx.delete(records.LOGIN_PREFIX + login_id)
                 tx.delete(_build_expiry_key(login_id, pending))
         await tx.commit()
         return pending
 
-    def _read_unexpired(self, record: bytes | None) -> PendingLogin | None:
+    def _decode_if_unexpired(self, record: bytes | None) -> PendingLogin | None:
         pending = None if record is None else _decode(record)
         return pending if pending is not None and self._now() < pending.expire_time else None
 

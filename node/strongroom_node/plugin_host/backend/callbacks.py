@@ -32,7 +32,7 @@ class MountCallbacks:
         namespace's limits apply. The limits do not apply while only revocations or periodic work are in flight.
         """
 
-    def declare(self) -> Callbacks:
+    def build_grpc_methods(self) -> Callbacks:
         """Return the gRPC methods that the backend may call."""
         system = self._system
         mount = self._mount

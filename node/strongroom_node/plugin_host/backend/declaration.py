@@ -20,7 +20,7 @@ _SECRET = SecretType(
 )
 
 
-def declare_backend(
+def build_external_engine_type(
     name: str, *, is_auth: bool, host: PluginHost, find_binary: Callable[[Mount], PluginBinary]
 ) -> EngineType:
     """Return the type of a plugin's mounts. `find_binary` is called before each setup, and may raise RequestError."""

@@ -53,10 +53,10 @@ class _Backend:
     special_paths: messages.SpecialPaths
     openapi: bytes | None = None
 
-    def select_declaration(self, relative: str) -> Path:
+    def select_declaration(self, relative_path: str) -> Path:
         special_paths = self.special_paths
         return paths.select_declaration(
-            relative, sudo_paths=special_paths.root, unauthenticated_paths=special_paths.unauthenticated
+            relative_path, sudo_paths=special_paths.root, unauthenticated_paths=special_paths.unauthenticated
         )
 
     async def send(self, message: messages.PluginRequest) -> messages.RequestReply:
@@ -105,7 +105,7 @@ class PluginEngine(Engine):
 
     async def _ensure_backend(self) -> _Backend:
         # Even `Initialize` may change an external system. The backend is therefore not started on a standby, on a
-        # secondary, or in a cluster that is on hold after a takeover.
+        # replication secondary, or in a cluster that was migrated from Vault and is not yet activated.
         await self.system.require_active()
         async with self._setup_lock:
             if self._backend is not None and self._backend.instance.is_alive:
@@ -132,7 +132,7 @@ class PluginEngine(Engine):
     async def _set_up(self, instance: PluginInstance) -> _Backend:
         mount = self.mount
         callbacks = MountCallbacks(self, is_alive=lambda: instance.is_alive)
-        methods = {**build_node_callbacks(self._host.describe_cluster), **callbacks.declare()}
+        methods = {**build_node_callbacks(self._host.describe_cluster), **callbacks.build_grpc_methods()}
         config = {
             **(mount.options or {}),
             "plugin_name": mount.type,

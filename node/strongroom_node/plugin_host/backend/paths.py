@@ -7,6 +7,7 @@ from typing import Final
 from strongroom_node.sdk.path import Handler, Path, Where
 
 SECRET_KIND: Final = "plugin"
+"""The secret type of every lease that a plugin issues."""
 
 _HANDLE: Final[Handler] = lambda engine, request: engine.handle_request(request)  # noqa: E731 -- like the hooks below
 
@@ -31,20 +32,20 @@ SUDO: Final = replace(CATCH_ALL, sudo=True)
 UNAUTHENTICATED: Final = replace(CATCH_ALL, unauthenticated=True)
 
 
-def select_declaration(relative: str, *, sudo_paths: Iterable[str], unauthenticated_paths: Iterable[str]) -> Path:
+def select_declaration(relative_path: str, *, sudo_paths: Iterable[str], unauthenticated_paths: Iterable[str]) -> Path:
     """Return the declaration of a path below the mount. A path in both lists needs sudo."""
-    if any(matches_special_path(pattern, relative) for pattern in sudo_paths):
+    if any(matches_special_path(pattern, relative_path) for pattern in sudo_paths):
         return SUDO
-    if any(matches_special_path(pattern, relative) for pattern in unauthenticated_paths):
+    if any(matches_special_path(pattern, relative_path) for pattern in unauthenticated_paths):
         return UNAUTHENTICATED
     return CATCH_ALL
 
 
-def matches_special_path(pattern: str, relative: str) -> bool:
+def matches_special_path(pattern: str, relative_path: str) -> bool:
     """Return whether a path matches a pattern, in which `+` is any one segment and a final `*` is any suffix."""
     is_prefix = pattern.endswith("*")
     pattern_segments = pattern.removesuffix("*").split("/")
-    segments = relative.split("/")
+    segments = relative_path.split("/")
     if len(segments) < len(pattern_segments) or (len(segments) > len(pattern_segments) and not is_prefix):
         return False
     if is_prefix and segments[len(pattern_segments) - 1].startswith(pattern_segments[-1]):

@@ -1,4 +1,7 @@
-"""The `ClusterBackend` for database storages. Any node that can unseal is a member; there is no join step."""
+"""The `ClusterBackend` for database storages. Any node that can unseal is a member; there is no join step.
+
+As in Vault, an echo is a standby's periodic heartbeat to the active node.
+"""
 
 import asyncio
 import time
@@ -15,11 +18,11 @@ from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.core.ceremonies.seal_peers import Peer
-from strongroom_node.ha.address_change import ADDRESS_QUERY, has_left_address
-from strongroom_node.ha.cluster import ECHO, ECHO_INTERVAL_SECONDS
+from strongroom_node.ha.address_change import ADDRESS_QUERY, verify_address_change
+from strongroom_node.ha.cluster import ECHO_HEADER, ECHO_INTERVAL_SECONDS
 from strongroom_node.ha.components import ClusterComponents
 from strongroom_node.ha.drill_record import Standbys
-from strongroom_node.ha.forwarder import KIND, ForwarderHooks
+from strongroom_node.ha.forwarder import KIND_FIELD, ForwarderHooks
 from strongroom_node.ha.node_records import NodeRecord, decode_echo, format_leader, format_node
 from strongroom_node.ha.node_status import NodeStatus, encode_echo, measure_free_bytes
 from strongroom_node.ha.readiness import ReadinessProbe
@@ -72,7 +75,7 @@ class DatabaseBackend(ClusterComponents):
         self.restorer = SnapshotRestorer(
             store, store.restorer, self, core.seal_manager.key_store, self.get_active_address
         )
-        self.is_frozen = False
+        self.is_restore_in_progress = False  # echoes do not update node records during a restore
         self.peer_handlers = self.snapshot_services = self.drill_cluster = self
         self._core = core
         self._readiness = ReadinessProbe(store.log)
@@ -143,11 +146,11 @@ class DatabaseBackend(ClusterComponents):
         await self.store.leave()
 
     async def on_became_active(self) -> None:
-        """Create certificates if there are none, and store this node's record."""
+        """Create certificates if there are none, and store this node's record with the CAs that it trusts and uses."""
         await self.ca_store.maintain(self._list_node_records())
         self._certificate.renew()
         self.node_records.reset_echo_times()
-        await self.node_records.store_record(self.node_id, self.ca_store.add_trust_report(self._own_record))
+        await self.node_records.store_record(self.node_id, self.ca_store.add_ca_fingerprints(self._own_record))
 
     async def transfer_leadership(self) -> bool:
         """Transfer leadership before this node stops. Return whether another node took over."""
@@ -185,10 +188,7 @@ class DatabaseBackend(ClusterComponents):
     # --- background loops
 
     def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
-        """Return the loops that send echoes, pick up new root keys, and check whether reads can be served.
-
-        An echo is a standby's periodic heartbeat to the active node.
-        """
+        """Return the loops that send echoes, pick up new root keys, and check whether reads can be served."""
         return {
             "cluster": self._run_member_maintenance,
             "root key distribution": self.root_key_distributor.run,
@@ -222,15 +222,15 @@ class DatabaseBackend(ClusterComponents):
                 self._certificate.renew()
                 self.log.addresses = self._list_addresses()
                 self.log.peer_addresses = self.list_standbys().addresses.values()
-                echo = self.ca_store.add_trust_report(self._own_record)
+                echo = self.ca_store.add_ca_fingerprints(self._own_record)
                 if self.log.is_active:
                     await self.node_records.store_record(self.node_id, echo)
                     await self.ca_store.maintain(self._list_node_records())
                 else:
-                    await self.forwarder.send(ECHO, encode_echo(echo, self._read_status()))
+                    await self.forwarder.send(ECHO_HEADER, encode_echo(echo, self._read_status()))
             except (RequestError, StorageError, OSError) as error:
                 _log.debug("echo to the active node failed", error=type(error).__name__)
-            self.statuses.sample_index()
+            self.statuses.sample_applied_index()
             await asyncio.sleep(ECHO_INTERVAL_SECONDS)
 
     async def _prune_node_records(self) -> None:
@@ -287,12 +287,12 @@ class DatabaseBackend(ClusterComponents):
     async def handle_echo(self, node_id: str, payload: bytes) -> None:
         """Record another node's echo on the active node. Node records are not updated during a restore."""
         self.statuses.record_echo(node_id, payload)
-        if self.is_frozen:
+        if self.is_restore_in_progress:
             return
         echo = decode_echo(payload)
         old_address = self.node_records.find(node_id).cluster_address
-        is_moved = old_address not in {"", echo.cluster_address}
-        if is_moved and not await has_left_address(
+        has_new_address = old_address not in {"", echo.cluster_address}
+        if has_new_address and not await verify_address_change(
             self.store.peer_connections, node_id, old_address.removeprefix("https://"), echo
         ):
             _log.warning("address change ignored: the node still responds at its old address", node_id=node_id)
@@ -301,7 +301,7 @@ class DatabaseBackend(ClusterComponents):
 
     async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:
         """Handle a peer request that any node serves, whether active or not. Raises ForwardRejected."""
-        if request.header.get(KIND) == ADDRESS_QUERY[KIND]:
+        if request.header.get(KIND_FIELD) == ADDRESS_QUERY[KIND_FIELD]:
             return ForwardedResponse({}, self._own_record.cluster_address.encode())
         return await self.root_key_distributor.handle_message(request)
 
@@ -349,7 +349,7 @@ class DatabaseBackend(ClusterComponents):
 
     def register_metrics(self, metrics: Metrics) -> None:
         """Register the cluster's metrics, under the same names as with Raft."""
-        metrics.watched += [
+        metrics.component_series += [
             ("raft.commitTime", DelegatingSummary(self.log.append_latency_seconds, 1000.0)),
             ("raft.apply.writes", DelegatingSummary(self.store.group_commit.batch_sizes)),
             ("raft.read.refused", CallbackCounter(lambda: self.log.reads_rejected)),

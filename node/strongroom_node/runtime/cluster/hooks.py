@@ -24,7 +24,7 @@ def build_hooks(core: "Core", forwarder_hooks: ForwarderHooks) -> CoreHooks:
     return CoreHooks(
         forwarder=forwarder_hooks,
         seal_info=core.seal_manager.key_store,
-        get_snapshot_source=partial(status.build_snapshot_origin, components, core.seal_manager),
+        get_snapshot_source=partial(status.build_snapshot_source, components, core.seal_manager),
         get_snapshot_observer=lambda: components.metrics,
         now=core.now,
     )

@@ -34,6 +34,7 @@ class RaftBackend(RaftCluster):
         )
         self._core = core
         self._readiness = ReadinessProbe(store.log)
+        # This object also handles peer requests, provides snapshots, and is the cluster for failover drills.
         self.peer_handlers = self.snapshot_services = self.drill_cluster = self
         self.joiner = ClusterJoiner(store, core.seal_manager, lambda: self.is_removed)
 

@@ -27,7 +27,9 @@ class Envelope(msgspec.Struct):
 
 
 def build_envelope(request_id: str, response: Response) -> Envelope:
-    """Build the envelope of a response that is not `flat`. It encodes faster than the dictionary form.
+    """Build the envelope as a struct, which encodes faster than a dictionary.
+
+    Do not use it alone if `response.flat` is set, which means that the members of `data` are repeated at the top level.
 
     A wrapped response has an empty request ID and no data, because it must reveal nothing about its contents.
     """
@@ -86,4 +88,5 @@ def _format_auth(auth: Auth) -> dict[str, Any]:
     }
 
 
+# `envelope` is a deprecated alias.
 keep_released_names(__name__, envelope="build_envelope_dict")

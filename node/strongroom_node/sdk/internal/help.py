@@ -86,8 +86,8 @@ def _describe_token_requirement(path: Path) -> str:
     return "The token also needs the sudo capability." if path.sudo else ""
 
 
-def _format_engine_help(kind: EngineType, table: PathTable) -> str:
-    lines = ["## DESCRIPTION", "", kind.help or kind.summary, "", "## PATHS", ""]
+def _format_engine_help(engine_type: EngineType, table: PathTable) -> str:
+    lines = ["## DESCRIPTION", "", engine_type.help or engine_type.summary, "", "## PATHS", ""]
     lines.append("The following paths are supported by this engine. To view help for")
     lines.append("any of the paths below, use the help command with any route matching")
     lines.append("the path pattern. Depending on the policy of your token, some may be denied.")

@@ -43,11 +43,11 @@ def _build_named_path(path: Path) -> NamedPath | None:
         if declaration is None or (declaration.fold is Field.fold and not declaration.has_slash):
             continue
         first_segment = path.pattern.count("/", 0, match.start())
-        fold = None if declaration.fold is Field.fold else declaration.fold
+        fold_case = None if declaration.fold is Field.fold else declaration.fold
         return NamedPath(
             path,
             match[1],
-            PathCanonicalizer(first_segment, None if match[2] else first_segment + 1, fold, declaration.has_slash),
+            PathCanonicalizer(first_segment, None if match[2] else first_segment + 1, fold_case, declaration.has_slash),
         )
     return None
 

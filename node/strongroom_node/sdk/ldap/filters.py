@@ -48,7 +48,7 @@ def fill(template: str, values: Mapping[str, str]) -> str:
         try:
             tree = parse(template, BUILTINS)
         except TemplateError:
-            return _fill_legacy_filter(template, fields)
+            return _render_legacy_filter(template, fields)
         return Evaluator(tree, BUILTINS, EvaluationBudget(_TEMPLATE_STEPS_MAX, 1 << 20), MissingKey.ERROR).render(
             fields
         )
@@ -56,8 +56,8 @@ def fill(template: str, values: Mapping[str, str]) -> str:
         raise FilterInvalid(f"invalid search filter template; the available fields are {', '.join(values)}") from error
 
 
-def _fill_legacy_filter(template: str, fields: Mapping[str, str]) -> str:
-    """Fill a stored filter that Go rejects but earlier releases accepted: `{{Username}}`, or a stray `{{`."""
+def _render_legacy_filter(template: str, fields: Mapping[str, str]) -> str:
+    """Render a stored filter that Go rejects but earlier releases accepted: `{{Username}}`, or a stray `{{`."""
     return _TEMPLATE_ACTION.sub(lambda action: fields[action[1].strip("- \t\r\n").removeprefix(".")], template)
 
 
@@ -109,7 +109,7 @@ def _parse_item(text: str, offset: int) -> tuple[bytes, int]:
     if value == "*":
         return encode_element(_PRESENT, match[1].encode()), match.end()
     first, *middle, last = value.split("*")
-    parts = [(0x80, first), *((0x81, part) for part in middle), (0x82, last)]
+    parts = [(0x80, first), *((0x81, part) for part in middle), (0x82, last)]  # initial, any, final
     substrings = [encode_element(tag, _unescape_value(part)) for tag, part in parts if part]
     return encode_element(_SUBSTRINGS, name, encode_element(SEQUENCE, *substrings)), match.end()
 
@@ -119,6 +119,7 @@ def _parse_extensible_match(text: str, offset: int) -> tuple[bytes, int]:
     match = _EXTENSIBLE_MATCH.match(text, offset)
     if match is None or not (match[1] or match[3]):
         raise FilterInvalid("an item of the search filter is not a valid comparison")
+    # The BER tags 0x81 to 0x84 are matchingRule, type, matchValue and dnAttributes (RFC 4511, section 4.5.1).
     encoded_elements = [encode_element(0x81, match[3].encode())] if match[3] else []
     if match[1]:
         encoded_elements.append(encode_element(0x82, match[1].encode()))

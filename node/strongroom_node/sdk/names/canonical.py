@@ -13,7 +13,9 @@ def fold_name(text: str) -> str:
 
 @renamed_members(below="with_mount", concerns="may_match_rule", one="canonicalize")
 class PathCanonicalizer(NamedTuple):
-    """Canonicalizes a name in a path, such as a case-insensitive username: the segments from `first` up to `last`.
+    """Canonicalizes a name in a path, such as a case-insensitive username.
+
+    The name consists of the path segments from index `first` up to, but not including, `last`.
 
     `fold` maps each spelling to the canonical one. `has_slash` means that the canonical path ends with a slash, which
     is appended if it is missing. `mount` is the mount path, with which every path to canonicalize starts.

@@ -14,7 +14,7 @@ from uuid import UUID
 
 from strongroom_node import gotemplate
 from strongroom_node.gotemplate.formatting import format_value, sprint
-from strongroom_node.gotemplate.signatures import shallow
+from strongroom_node.gotemplate.signatures import ignores_collection_size
 from strongroom_node.gotemplate.times import Time
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.parsing.globs import matches_any
@@ -144,7 +144,7 @@ def bind_functions(inputs: FunctionInputs, calls_max: int) -> dict[str, gotempla
     calls = itertools.count(1)
 
     def bind(function: Function) -> gotemplate.Function:
-        @shallow  # these functions limit the length of their results themselves
+        @ignores_collection_size  # these functions limit their own results
         def call(*arguments: Value) -> Value:
             # A call can take milliseconds, so a loop of them would block the event loop for seconds.
             if arguments and next(calls) > calls_max:

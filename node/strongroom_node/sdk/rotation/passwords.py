@@ -36,7 +36,7 @@ class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Passwords(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The account that clients read, and any pending change. The engine stores this in one of its own records.
 
-    The field names are released keywords, so they stay. Use `for_account` and the properties instead.
+    The field names are part of the released plugin API and cannot change. Use `for_account` and the properties instead.
     """
 
     given: Account

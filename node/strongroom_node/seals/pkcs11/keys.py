@@ -93,8 +93,8 @@ def _find_keys(session: Session, reference: KeyReference, rsa_class: ObjectClass
     query: dict[Attribute, Any] = {attribute: value for attribute, value in identifiers.items() if value}
     aes = {Attribute.CLASS: ObjectClass.SECRET_KEY, Attribute.KEY_TYPE: KeyType.AES}
     rsa = {Attribute.CLASS: rsa_class, Attribute.KEY_TYPE: KeyType.RSA}
-    kinds = {0: (aes, rsa), RSA_OAEP: (rsa,)}.get(reference.mechanism, (aes,))
-    return [key for kind in kinds for key in list(session.get_objects(query | kind))]
+    templates = {0: (aes, rsa), RSA_OAEP: (rsa,)}.get(reference.mechanism, (aes,))  # 0: no mechanism is set
+    return [key for template in templates for key in list(session.get_objects(query | template))]
 
 
 def _select_key(keys: list[Any], missing_key_error: SealError) -> Any:

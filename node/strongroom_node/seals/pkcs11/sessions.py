@@ -60,7 +60,7 @@ class PKCS11LoginSettings:
 
 
 class TokenSessions:
-    """Runs work in sessions with one token. `pin_advice` says what to do about a rejected PIN."""
+    """Runs callbacks in sessions with one token. `pin_advice` is appended to the error for a rejected PIN."""
 
     def __init__(self, login: PKCS11LoginSettings, pin_advice: str) -> None:
         self._login = login

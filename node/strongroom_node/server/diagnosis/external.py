@@ -45,7 +45,7 @@ def check_retry_join_targets(config: ServerConfig) -> Iterator[Finding]:
 
 
 def check_database(config: ServerConfig) -> Iterator[Finding]:
-    """Check that a server of the storage's database accepts this node's connections, and does not lose writes."""
+    """Check that the storage backend's database accepts this node's connections and is configured for durability."""
     storage = config.storage
     build_dialect = None if storage is None else find_storage(storage.type).build_dialect
     if storage is None or build_dialect is None:

@@ -48,7 +48,8 @@ def check_limits(config: ServerConfig) -> Iterator[Finding]:
                 text,
                 "Set LimitMEMLOCK=infinity in the systemd unit, grant IPC_LOCK to the container, or disable swap.",
             )
-    file_limit = hardening.raise_file_limit() + hardening.FILES_RESERVED
+    connections_max = hardening.raise_file_limit()
+    file_limit = connections_max + hardening.FILES_RESERVED
     if file_limit < OPEN_FILES_MIN:
         text = f"the open file limit is only {file_limit}, and each client connection uses one file descriptor"
         yield warning(

@@ -69,6 +69,7 @@ class SelfInitializer:
         }
 
     def _read_storage_state(self) -> NodeState:
+        """Classify the storage. `CLAIMED` means that this node has bootstrapped a Raft log but has no keys yet."""
         store = self._core.store
         members = set(store.log.members.addresses) if isinstance(store, RaftStore) else set()
         if self._core.seal_manager.is_initialized or members - {self._core.cluster.node_id}:

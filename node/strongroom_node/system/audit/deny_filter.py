@@ -14,7 +14,7 @@ from strongroom_node.sdk.errors import NotFound, PermissionDenied
 from strongroom_node.sdk.request import Request
 from strongroom_node.system.kv_tools.location import load_caller
 from strongroom_node.system.usage.path_filter import PathFilter
-from strongroom_node.system.usage.query import iter_in_slices
+from strongroom_node.system.usage.query import iter_cooperatively
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -31,7 +31,7 @@ _KV_TOOL_PATHS: Final = ("sys/move", "sys/undo", "sys/undo/snapshot")
 
 
 class AuditFilter:
-    """The filter of one request. All paths are relative to the root namespace."""
+    """The filter of one request. An `Access` is an audit entry. All paths are relative to the root namespace."""
 
     def __init__(self, engine: "SystemEngine", request: Request, patterns: tuple[str, ...]) -> None:
         """Set up the filter for the patterns of the request."""
@@ -45,6 +45,7 @@ class AuditFilter:
         self._is_root = (await load_caller(self._engine.components, self._request)).acl.is_root
         if self._is_root:
             return self._patterns
+        # Test a prefix pattern against the ACL with a placeholder name that only a wildcard rule can match.
         probe_paths = {
             pattern: pattern[:-1] + WILDCARD_ONLY_NAME if pattern.endswith("*") else pattern
             for pattern in self._patterns
@@ -61,7 +62,7 @@ class AuditFilter:
             )
         )
 
-    async def select_accesses(self, accesses: list[Access]) -> list[Access]:
+    async def filter_audit_entries(self, accesses: list[Access]) -> list[Access]:
         """Return the entries that match the caller's patterns, and count the denied ones whether or not they match."""
         denied_paths = await self._find_denied({access.path for access in accesses})
         self.hidden_count = sum(access.path in denied_paths for access in accesses)
@@ -80,7 +81,7 @@ class AuditFilter:
 
     async def _find_denied(self, paths: Iterable[str]) -> set[str]:
         """Return the paths that are denied, or that embed a denied path."""
-        embedded_paths = {path: self._get_embedded_path(path) async for path in iter_in_slices(self._engine, paths)}
+        embedded_paths = {path: self._get_embedded_path(path) async for path in iter_cooperatively(self._engine, paths)}
         denied_paths = await self._find_denied_by_acl({*embedded_paths, *embedded_paths.values()})
         return {
             path
@@ -98,7 +99,7 @@ class AuditFilter:
         """Return the denied paths. Each is checked in its namespace, where a group may add policies to the caller's."""
         engine, descendants = self._engine, self._engine.components.descendants
         by_namespace: dict[str, dict[str, str]] = {}
-        async for path in iter_in_slices(engine, paths):
+        async for path in iter_cooperatively(engine, paths):
             namespace_id, relative = descendants.locate(path)
             by_namespace.setdefault(namespace_id, {})[path] = relative
         denied_paths: set[str] = set()
@@ -106,7 +107,7 @@ class AuditFilter:
             denied_paths.update(relative_paths)  # fail closed if the namespace is deleted during the request
             with suppress(NotFound), descendants.keep_open(namespace_id) as components:
                 path_filter = PathFilter(components, (await load_caller(components, self._request)).acl)
-                async for path, relative in iter_in_slices(engine, relative_paths.items()):
+                async for path, relative in iter_cooperatively(engine, relative_paths.items()):
                     if not path_filter.is_denied(relative):
                         denied_paths.remove(path)
             await engine.scans.yield_to_others()

@@ -16,7 +16,7 @@ from strongroom_node.audit.search import Access, SearchQuery, SearchResult, get_
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
 from strongroom_node.expiration.owners import Owner
-from strongroom_node.ha.forwarder import KIND
+from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
 from strongroom_node.sdk.fields import AnyValue, Int, Text
 from strongroom_node.sdk.path import Path, Where
@@ -25,7 +25,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.audit.deny_filter import AuditFilter
 from strongroom_node.system.usage.lease_owners import describe_owner
-from strongroom_node.system.usage.query import iter_in_slices
+from strongroom_node.system.usage.query import iter_cooperatively
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
@@ -73,7 +73,7 @@ async def handle_peer_request(core: "Core", payload: bytes) -> ForwardedResponse
     except (msgspec.DecodeError, RequestError, StorageError) as error:
         result = SearchResult(error=f"the search failed: {type(error).__name__}")
     result = msgspec.structs.replace(result, has_namespaces=True)
-    return ForwardedResponse({KIND: PEER_REQUEST_KIND}, msgspec.msgpack.encode(result))
+    return ForwardedResponse({KIND_FIELD: PEER_REQUEST_KIND}, msgspec.msgpack.encode(result))
 
 
 async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
@@ -86,10 +86,11 @@ async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
 
 async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:
     try:
-        response = await peer.send({KIND: PEER_REQUEST_KIND}, msgspec.msgpack.encode(query), PEER_TIMEOUT_SECONDS)
-        if response.header.get(KIND) == PEER_REQUEST_KIND:
+        response = await peer.send({KIND_FIELD: PEER_REQUEST_KIND}, msgspec.msgpack.encode(query), PEER_TIMEOUT_SECONDS)
+        if response.header.get(KIND_FIELD) == PEER_REQUEST_KIND:
             result = msgspec.msgpack.decode(response.payload, type=SearchResult)
-            if result.has_namespaces:
+            is_namespace_aware = result.has_namespaces  # false if the peer runs an older version
+            if is_namespace_aware:
                 return result
     except (ForwardRejected, ForwardOutcomeUnknown, msgspec.DecodeError):
         pass
@@ -104,7 +105,7 @@ async def _merge_results(
         access: node_id for node_id, result in reversed(results.items()) for access in result.accesses
     }
     accesses = sorted(
-        await audit_filter.select_accesses(list(node_ids_by_access)), key=lambda access: access.time, reverse=True
+        await audit_filter.filter_audit_entries(list(node_ids_by_access)), key=lambda access: access.time, reverse=True
     )
     positions = {node_id: result.position for node_id, result in results.items() if result.position}
     entries = [
@@ -114,7 +115,7 @@ async def _merge_results(
             "caller": _describe_caller(engine, access),
             "node_id": node_ids_by_access[access],
         }
-        async for access in iter_in_slices(engine, accesses)
+        async for access in iter_cooperatively(engine, accesses)
     ]
     return {
         "entries": entries,

@@ -52,24 +52,26 @@ async def delete_config(engine: "SystemEngine", request: Request) -> None:
 
 async def read_status(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a schedule's latest result, its snapshot in progress and its next start time."""
-    schedules, name = _get_auto_snapshots(engine), str(request.get("name"))
-    schedule = schedules.get_schedule(name)
+    auto_snapshots = _get_auto_snapshots(engine)
+    name = str(request.get("name"))
+    schedule = auto_snapshots.get_schedule(name)
     if schedule is None:
         return None
-    outcome, attempt = schedules.get_status(name), schedules.get_attempt(name)
+    status = auto_snapshots.get_status(name)
+    attempt = auto_snapshots.get_attempt(name)  # the snapshot in progress, if any
     return Response(
         data={
-            "consecutive_errors": outcome.consecutive_errors,
-            "last_snapshot_start": _format_time(outcome.started_at),
-            "last_snapshot_end": _format_time(outcome.finished_at),
-            "last_snapshot_error": outcome.error,
-            "last_snapshot_url": outcome.url,
-            "next_snapshot_start": _format_time(compute_next_start(schedule, outcome, engine.components.now())),
+            "consecutive_errors": status.consecutive_errors,
+            "last_snapshot_start": _format_time(status.started_at),
+            "last_snapshot_end": _format_time(status.finished_at),
+            "last_snapshot_error": status.error,
+            "last_snapshot_url": status.url,
+            "next_snapshot_start": _format_time(compute_next_start(schedule, status, engine.components.now())),
             "snapshot_start": _format_time(attempt.started_at if attempt is not None else 0),
             "snapshot_url": attempt.url if attempt is not None else "",
-            "verified_time": _format_time(outcome.verified_at),
-            "verified_result": outcome.verified_result,
-            "verified_error": outcome.verified_error,
+            "verified_time": _format_time(status.verified_at),
+            "verified_result": status.verified_result,
+            "verified_error": status.verified_error,
         }
     )
 

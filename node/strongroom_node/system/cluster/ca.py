@@ -26,14 +26,14 @@ async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response
         {
             "name": ca.fingerprint,
             _CREATION_TIME_FIELD: format_micros(micros(ca.created_at)),
-            "signs": ca is find_signing_ca(cas),
+            "signs": ca is find_signing_ca(cas),  # whether this CA issues new certificates
         }
         for ca in cas
     ]
     pending_members = [
-        name
-        for name in sorted(cluster.log.members.addresses)
-        if cluster.node_records.find(name).issuing_ca != latest_fingerprint
+        node_id
+        for node_id in sorted(cluster.log.members.addresses)
+        if cluster.node_records.find(node_id).issuing_ca != latest_fingerprint
     ]
     return Response(data={"authorities": descriptions, "waiting_for": pending_members})
 

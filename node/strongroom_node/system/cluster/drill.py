@@ -1,4 +1,7 @@
-"""`sys/drill`: test a failover by injecting a fault into the active node."""
+"""`sys/drill`: test a failover by injecting a fault into the active node.
+
+The fault is either a step-down, or "silence": the node stops responding to its peers, as in a network partition.
+"""
 
 from functools import partial
 from typing import TYPE_CHECKING, Any, get_args

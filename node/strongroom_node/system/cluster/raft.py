@@ -35,7 +35,7 @@ def _parse_server_id(request: Request) -> str:
 
 async def read_configuration(engine: "SystemEngine", _request: Request) -> Response:
     """Return the Raft configuration: the members, their addresses and their voter status."""
-    return Response(data={"config": require_raft_cluster(engine).membership.configuration()})
+    return Response(data={"config": require_raft_cluster(engine).membership.describe_configuration()})
 
 
 async def read_ha_status(engine: "SystemEngine", request: Request) -> Response:

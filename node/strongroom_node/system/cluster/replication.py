@@ -18,11 +18,16 @@ from strongroom_node.sdk.response import Response, WrapInfo, build_top_level_res
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.sdk.web import create_tls_context, parse_base_url
 from strongroom_node.sites import activation, loss_report, roles
-from strongroom_node.sites.activation import PeerAccess
+from strongroom_node.sites.activation import PeerConnectionSettings
 from strongroom_node.sites.admission import OPERATION_TOKEN_FIELD, require_secondary
 from strongroom_node.sites.loss_report import LossReport
 from strongroom_node.sites.messages import TOKEN_CHARACTERS_MAX
-from strongroom_node.system.seal.ceremonies import GENERATE_ROOT_FIELDS, SECRET_FIELDS, SHARE_FIELDS, authorize_step
+from strongroom_node.system.seal.ceremonies import (
+    GENERATE_ROOT_FIELDS,
+    SECRET_FIELDS,
+    SHARE_FIELDS,
+    authorize_ceremony_request,
+)
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -69,8 +74,10 @@ async def issue_secondary_token(engine: "SystemEngine", request: Request) -> Res
     ttl: float = request.get("ttl")
     if not 1 <= ttl <= TOKEN_TTL_SECONDS_MAX:
         raise BadRequest("ttl must be between 1 second and 7 days")
-    access = await _parse_peer_access(request, "secondary_api_addr")
-    token = await activation.issue_token(engine.core.replication.context, request.get("id", ""), ttl, access)
+    connection_settings = await _parse_connection_settings(request, "secondary_api_addr")
+    token = await activation.issue_token(
+        engine.core.replication.context, request.get("id", ""), ttl, connection_settings
+    )
     return Response(
         wrap_info=WrapInfo(token, "", int(ttl), format_micros(micros(engine.components.now())), request.path)
     )
@@ -83,17 +90,19 @@ async def revoke_secondary(engine: "SystemEngine", request: Request) -> None:
 
 async def enable_secondary(engine: "SystemEngine", request: Request) -> None:
     """Make this cluster a secondary."""
-    service, access = engine.core.replication, await _parse_peer_access(request, "primary_api_addr")
+    service = engine.core.replication
+    connection_settings = await _parse_connection_settings(request, "primary_api_addr")
     await activation.enable_secondary(
-        service.context, service.client, request.get("token", ""), access, is_forced=request.get("force")
+        service.context, service.client, request.get("token", ""), connection_settings, is_forced=request.get("force")
     )
 
 
 async def update_primary(engine: "SystemEngine", request: Request) -> None:
     """Follow the primary that issued an activation token."""
-    service, access = engine.core.replication, await _parse_peer_access(request, "primary_api_addr")
+    service = engine.core.replication
+    connection_settings = await _parse_connection_settings(request, "primary_api_addr")
     await activation.update_primary(
-        service.context, service.client, request.get("token", ""), access, is_forced=request.get("force")
+        service.context, service.client, request.get("token", ""), connection_settings, is_forced=request.get("force")
     )
 
 
@@ -137,16 +146,18 @@ async def delete_operation_token(engine: "SystemEngine", request: Request) -> No
 
 
 def _create_ceremony_handler(method: str, *, submits_key_share: bool = False) -> Handler:
+    """Create a handler for the key ceremony in which operators submit key shares to generate a DR operation token."""
+
     async def handle(engine: "SystemEngine", request: Request) -> Response | None:
         service, request.wrap_ttl = engine.core.replication, 0.0
         require_secondary(service.store.state)
         body = {**request.data, **request.fields} if method == "POST" else None
-        is_authorized = await authorize_step(engine, request, CeremonyFamily.GENERATE_OPERATION_TOKEN)
-        step = endpoints.CeremonyRequest(method, body, is_authorized)
+        is_authorized = await authorize_ceremony_request(engine, request, CeremonyFamily.GENERATE_OPERATION_TOKEN)
+        ceremony_request = endpoints.CeremonyRequest(method, body, is_authorized)
         handler = (
             endpoints.handle_generate_token_update if submits_key_share else endpoints.handle_generate_token_attempt
         )
-        response = await handler(service.operation_tokens, step)
+        response = await handler(service.operation_tokens, ceremony_request)
         return None if response is None else build_top_level_response(response)
 
     return handle
@@ -177,7 +188,7 @@ def _parse_keep_log_bytes(request: Request) -> int | None:
     return keep_log_bytes
 
 
-async def _parse_peer_access(request: Request, address_field: str) -> PeerAccess:
+async def _parse_connection_settings(request: Request, address_field: str) -> PeerConnectionSettings:
     address = request.get(address_field, "")
     try:
         address = address and parse_base_url(address)
@@ -185,12 +196,12 @@ async def _parse_peer_access(request: Request, address_field: str) -> PeerAccess
         raise BadRequest(
             f"{address_field} must be an http or https URL, such as https://dr.example.com:8200"
         ) from error
-    return PeerAccess(
-        address, await asyncio.to_thread(_load_cas, request.get("ca_file", ""), request.get("ca_path", ""))
+    return PeerConnectionSettings(
+        address, await asyncio.to_thread(_load_ca_certificates, request.get("ca_file", ""), request.get("ca_path", ""))
     )
 
 
-def _load_cas(file: str, directory: str) -> str:
+def _load_ca_certificates(file: str, directory: str) -> str:
     """Return the PEM certificates in a file and a directory, without any other content. Raises BadRequest."""
     if not file and not directory:
         return ""

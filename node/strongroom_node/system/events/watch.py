@@ -102,7 +102,8 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     # Only `descendants` is retained, because the namespace may be evicted while the watch waits.
     check = partial(_compute_watch_result, components.descendants, components.namespace.id, query)
     encode = partial(_encode_response, request.id)
-    path_characters, tenant = sum(map(len, previous_indexes)), components.namespace.tenant
+    path_characters = sum(map(len, previous_indexes))
+    tenant = components.namespace.tenant  # the top-level namespace whose limits this watch counts toward
     pending_watch = Watch(
         components.watchers, entry.key, wait_seconds, check, encode, path_characters=path_characters, tenant=tenant
     )
@@ -134,7 +135,7 @@ def _encode_response(request_id: str, result: Result) -> bytes:
 async def _load_acls(components: Components, request: Request, entry: TokenEntry, paths: Iterable[str]) -> None:
     """Precompile the token's ACLs for these paths of a namespace, so that later checks find them in the cache."""
     acl = await components.acl_resolver.load_acl(entry, request.identity_policies)
-    async for path in pace(paths, KEY_COST):
+    async for path in pace(paths, KEY_COST):  # yields to the event loop periodically
         with suppress(NotFound):  # the mount's plugin is not installed
             if (canonicalizer := components.router.find_canonicalizer(path)) is not None:
                 await components.acl_resolver.load_canonical_acl(acl, canonicalizer)
@@ -156,7 +157,7 @@ async def _compute_watch_result(
                 with descendants.keep_open(namespace_id) as components:
                     components.descendants.require_unlocked()
                     remaining_keys = _read_indexes(components, query, pending, current, remaining_keys, pacer)
-                await pacer.add_work(0)
+                await pacer.add_work(0)  # yield to the event loop if the time slice has ended
         except PolicyNotCompiled:
             return build_empty_result(POLICIES_CHANGED)
         except (NotFound, NamespaceLocked) as error:
@@ -251,7 +252,7 @@ def _get_path_index(components: Components, acl: ACL, path: str, *, has_budget: 
     except (NotFound, InputRefused):  # no record can have this name
         return _UNWATCHABLE, 0
     if index and operation is Operation.READ:
-        index += components.watchers.site_offset
+        index += components.watchers.site_offset  # makes the indexes of replicated clusters differ
     return _UNWATCHABLE if index is None else index, key_count
 
 

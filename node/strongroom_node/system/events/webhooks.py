@@ -28,7 +28,7 @@ from strongroom_node.webhooks.store import (
     WebhookState,
     WebhookStore,
     build_selector,
-    create_notice,
+    create_synthetic_event,
 )
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 
@@ -84,7 +84,9 @@ def _get_store(engine: "SystemEngine") -> WebhookStore:
 
 async def write_webhook(engine: "SystemEngine", request: Request) -> Response | None:
     """Create or update a webhook. If a secret is generated for a new webhook, the response contains it."""
-    name, service, log = CONFIGS.key(request), engine.core.webhooks, engine.components.node.event_log
+    name = CONFIGS.key(request)
+    service = engine.core.webhooks
+    event_log = engine.components.node.event_log
     if ca_cert := request.get("ca_cert"):
         try:
             await engine.system.run_blocking(create_tls_context, ca_cert)
@@ -92,14 +94,15 @@ async def write_webhook(engine: "SystemEngine", request: Request) -> Response | 
             raise BadRequest("ca_cert must contain PEM-encoded certificates") from None
     # Validate first, because a rejected request must not enable event recording.
     _build_updated_webhook(CONFIGS.get(service.store.view, name), request)
-    await log.start_recording()  # fails until all nodes are upgraded, because older nodes do not record or send events
+    # This fails until all nodes are upgraded, because older nodes do not record or send events.
+    await event_log.start_recording()
     with service.store.view.transaction() as tx:
         before = CONFIGS.get(tx, name)
         webhook = _build_updated_webhook(before, request)
         if before is None:
             if len(CONFIGS.names(tx)) >= WEBHOOKS_MAX:
                 raise BadRequest(f"a cluster can have at most {WEBHOOKS_MAX} webhooks")
-            WEBHOOK_STATES.put(tx, webhook.id, None, WebhookState(position=log.get_position() or NO_POSITION))
+            WEBHOOK_STATES.put(tx, webhook.id, None, WebhookState(position=event_log.get_position() or NO_POSITION))
         CONFIGS.put(tx, name, before, webhook)
     await tx.commit()
     service.notify_change()
@@ -178,7 +181,7 @@ async def send_test_event(engine: "SystemEngine", request: Request) -> Response:
     webhook = engine.core.webhooks.store.get_webhook(name)
     if webhook is None:
         raise NotFound(f"there is no webhook named {name}")
-    test_event = create_notice("webhook/test", f"test of the webhook {name}", node.now())
+    test_event = create_synthetic_event("webhook/test", f"test of the webhook {name}", node.now())
     attempt = await post_event(node, WebClient(is_pooled=False), webhook, test_event)
     return Response(data={"delivered": not attempt.error, "status_code": attempt.status, "error": attempt.error})
 

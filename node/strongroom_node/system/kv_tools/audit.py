@@ -47,8 +47,8 @@ async def audit_accesses(audit: AuditBroker, caller: KVCaller, accesses: Iterabl
         await _write_entries(requests, audit.audit_request)
         yield
     except BaseException as error:
-        started = [request for request in requests if request.audited is not None]
-        await _write_entries(started, partial(audit.audit_response, response=None, error=error))
+        audited_requests = [request for request in requests if request.audited is not None]
+        await _write_entries(audited_requests, partial(audit.audit_response, response=None, error=error))
         raise
     await _write_entries(requests, partial(audit.audit_response, response=None, error=None))
 

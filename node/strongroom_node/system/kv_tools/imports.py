@@ -83,10 +83,11 @@ async def read_fields(engine: "SystemEngine", request: Request) -> Response | No
     matched = None if route is None else route.match(path[len(route.mount.path) :], Operation.UPDATE)
     if matched is None:
         return None
+    declaration = matched[0]
     fields = {
         name: type(field).__name__.lower()
-        for name, field in matched[0].fields.items()
-        if name not in matched[0].captures and not (field.secret or isinstance(field, Ignored))
+        for name, field in declaration.fields.items()
+        if name not in declaration.captures and not (field.secret or isinstance(field, Ignored))
     }
     return Response(data={"fields": fields})
 

@@ -57,16 +57,16 @@ UNBATCHED_SIZE_MAX: Final = MoveSize(5000, 5000, TRANSACTION_BYTES_MAX)
 
 A move of this size delays other requests by 0.1 to 0.2 s. The leader must not go 0.3 s without sending a heartbeat.
 """
-BATCH_MAX: Final = MoveSize(250, 500, 1 << 20)
+BATCH_SIZE_MAX: Final = MoveSize(250, 500, 1 << 20)
 """Size limit of one batch, which takes a few milliseconds. A larger secret gets a batch of its own."""
 
 
 class _CheckedSecret(NamedTuple):
-    """A secret whose move is authorized and whose `target_name` is unused. `packed` is its stored metadata record."""
+    """A secret whose move is authorized and whose `target_name` is unused."""
 
     name: str
     target_name: str
-    packed: bytes
+    encoded_metadata: bytes
     secret: SecretMetadata
 
 
@@ -86,7 +86,7 @@ class _Move:
         self._now = source.engine.now()
 
     def scan(self, after: str) -> Iterator[None]:
-        """Check the secrets, and yield before each one.
+        """Check the secrets, yielding before each one so that other requests can run.
 
         With a cursor (`after`), only the next batch is checked, because the first request already checked all secrets.
 
@@ -104,7 +104,7 @@ class _Move:
 
     def _check_secrets(self, after: str) -> Generator[None, None, bool]:
         """Check the visible secrets, and return whether the end of the source was reached."""
-        limit, size, is_over_limit = BATCH_MAX if self.is_batched else UNBATCHED_SIZE_MAX, self.size, False
+        limit, size, is_over_limit = BATCH_SIZE_MAX if self.is_batched else UNBATCHED_SIZE_MAX, self.size, False
         source_view, target_view = self.source.engine.view, self.target.engine.view
         for name in self.source.iter_names(after):
             yield
@@ -114,7 +114,9 @@ class _Move:
             item = self._check_secret(target_view, name, source_view.get(METADATA + name))
             if item is None:
                 continue
-            value_count, byte_count = self.mover.estimate_size(name, item.target_name, item.secret, len(item.packed))
+            value_count, byte_count = self.mover.estimate_size(
+                name, item.target_name, item.secret, len(item.encoded_metadata)
+            )
             if byte_count > UNBATCHED_SIZE_MAX.bytes:
                 path = self.source.engine.mount.path + name
                 raise BadRequest(
@@ -142,12 +144,12 @@ class _Move:
             self.authorizer.require_visible(hidden_name)
 
     def _check_secret(
-        self, target: StorageView | Transaction, name: str, packed: bytes | None
+        self, target: StorageView | Transaction, name: str, encoded_metadata: bytes | None
     ) -> _CheckedSecret | None:
         """Authorize and check one secret. Return None if it is gone, or if an interrupted run has copied it."""
-        if packed is None:
+        if encoded_metadata is None:
             return None
-        secret, target_name = record.decode_secret(packed), self.target.name + name[len(self.source.name) :]
+        secret, target_name = record.decode_secret(encoded_metadata), self.target.name + name[len(self.source.name) :]
         traits = SecretTraits(
             secret.current_version > 1, secret.has_deleted_versions(self._now), secret.has_explicit_metadata()
         )
@@ -160,7 +162,7 @@ class _Move:
             )
         existing = target.get(METADATA + target_name)
         if existing is None:
-            return _CheckedSecret(name, target_name, packed, secret)
+            return _CheckedSecret(name, target_name, encoded_metadata, secret)
         if self.is_batched and self.mover.is_copy and is_copy_of(record.decode_secret(existing), secret):
             self.already_copied_count += 1
             return None
@@ -184,9 +186,12 @@ class _Move:
         source, target = MountTransaction(tx, load_config(tx)), MountTransaction(target_tx, load_config(target_tx))
         for planned in self.checked_secrets:
             item: _CheckedSecret | None = planned
-            packed = tx.get(METADATA + planned.name)
-            if packed != planned.packed or target_tx.get(METADATA + planned.target_name) is not None:
-                item = self._check_secret(target_tx, planned.name, packed)
+            encoded_metadata = tx.get(METADATA + planned.name)
+            if (
+                encoded_metadata != planned.encoded_metadata
+                or target_tx.get(METADATA + planned.target_name) is not None
+            ):
+                item = self._check_secret(target_tx, planned.name, encoded_metadata)
             if item is None:
                 raise self._build_conflict_error()
             self.mover.transfer(source, target, item.name, item.target_name, item.secret)
@@ -212,11 +217,11 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest(f'"from" and "to" must differ, but both are {source.path}')
     move = _Move(caller, source, target)
     move.authorizer.authorize_locations()
-    key = components.tokens.derive_key(KEY_PURPOSE)
+    cursor_key = components.tokens.derive_key(KEY_PURPOSE)
     associated_data = msgspec.json.encode(
         [request.token, source.path, target.path, move.mover.is_copy, move.is_batched]
     )
-    after = decrypt_cursor(key, associated_data, cursor).name if (cursor := request.get("after", "")) else ""
+    after = decrypt_cursor(cursor_key, associated_data, cursor).name if (cursor := request.get("after", "")) else ""
     await engine.scans.run_steps(move.scan(after))
     if not after and not move.size.secrets + move.already_copied_count:
         raise NotFound(source.build_not_found_message())
@@ -238,7 +243,7 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
             move.write(tx)
         await tx.commit()
     if is_partial:
-        data["next"] = encrypt_cursor(key, associated_data, ScanPosition(name=move.checked_secrets[-1].name))
+        data["next"] = encrypt_cursor(cursor_key, associated_data, ScanPosition(name=move.checked_secrets[-1].name))
     version_count = sum(len(item.secret.versions) for item in move.checked_secrets)
     return Response(data={**data, "secrets": len(move.checked_secrets), "versions": version_count})
 

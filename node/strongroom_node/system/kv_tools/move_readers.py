@@ -26,22 +26,22 @@ class _PolicyAccessChange:
     acl: ACL
     gains: int = 0
     losses: int = 0
-    uniform_folder: str | None = None
-    """The latest source folder whose secrets all have the same `change`."""
-    change: int = 0
+    cached_folder: str | None = None
+    """The source folder for which `access_delta` is cached, because it is the same for all secrets in it."""
+    access_delta: int = 0
     """For the latest secret: 1 if the policy gains `read`, -1 if it loses `read`, and otherwise 0."""
 
     def add_secret(self, source_path: str, target_path: str) -> None:
         """Count one secret by its API paths."""
         folder = get_folder(source_path)
-        if folder != self.uniform_folder:
-            self.change = self._may_read(target_path) - self._may_read(source_path)
+        if folder != self.cached_folder:
+            self.access_delta = self._may_read(target_path) - self._may_read(source_path)
             is_uniform = self.acl.has_same_rules_for_children(folder) and self.acl.has_same_rules_for_children(
                 get_folder(target_path)
             )
-            self.uniform_folder = folder if is_uniform else None
-        self.gains += self.change > 0
-        self.losses += self.change < 0
+            self.cached_folder = folder if is_uniform else None
+        self.gains += self.access_delta > 0
+        self.losses += self.access_delta < 0
 
     def _may_read(self, path: str) -> bool:
         return bool(self.acl.check(Operation.READ, path).capability_bits & capability.REQUIRED[Operation.READ])

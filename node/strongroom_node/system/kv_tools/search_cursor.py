@@ -26,8 +26,8 @@ _PADDED_NAME_BYTES: Final = 512
 class ScanPosition(NamedTuple):
     """The position of a scan: `name` is the last path that was scanned, relative to `mount`.
 
-    Only the KV undo operation uses `counts`. It holds the number of changes that remain to be undone, and 1 or 0 for
-    whether any of them involves a secret in the trash.
+    Only the KV undo operation uses `counts`. It holds two values: the number of changes that remain to be undone,
+    and a flag that is 1 if any of those changes involves a secret in the trash.
     """
 
     mount: str = ""

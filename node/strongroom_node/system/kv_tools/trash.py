@@ -7,7 +7,7 @@ import structlog
 
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, normalize_mount_path
 from strongroom_node.core.mounts.trash import TrashedMount
-from strongroom_node.core.task_backup import delete_task_backup, restore_tasks
+from strongroom_node.core.task_backup import delete_scheduled_task_backup, restore_scheduled_tasks
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, MountPath, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, micros
@@ -84,9 +84,9 @@ async def restore_mount(engine: "SystemEngine", request: Request) -> Response:
             raise caller.deny('restoring to a different path requires "update" and "sudo" on sys/remount')
     components.mounts.check_path_available(target)
     if not request.get("dry_run"):
-        await restore_tasks(components, entry.mount)
+        await restore_scheduled_tasks(components, entry.mount)
         await components.mounts.restore(entry, msgspec.structs.replace(entry.mount, path=target))
-        await delete_task_backup(components, entry.mount)
+        await delete_scheduled_task_backup(components, entry.mount)
         await components.sync.enqueue_mount(entry.mount.accessor)
         _log.info("mount restored", path=target, type=entry.mount.type)
     return Response(data={**_describe_entry(entry), "to": target})

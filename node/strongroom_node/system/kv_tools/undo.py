@@ -91,24 +91,26 @@ class FolderUndo:
         self, components: Components, scans: ScanScheduler, caller: KVCaller, location: KVLocation, time: int | None
     ) -> None:
         """Run the checks that need no stored data, so that their errors reveal nothing. Raises PermissionDenied."""
-        self.snapshot_folder = SnapshotRecords()
+        self.snapshot_records = SnapshotRecords()
+        """The secrets' records in a snapshot; empty unless the undo restores from one."""
         self._components, self._scans = components, scans
         self._caller, self._location, self._time = caller, location, time
-        self._filter = location.create_filter(caller.acl)
+        self._visibility_filter = location.create_filter(caller.acl)
         self._trash_keys: dict[str, str] = {}
+        """For each path, the key of the trash entry of the removed secret that existed there at `time`."""
         author = identify_author(caller.request, "undo")
-        self._undoer = SecretUndoer(location.engine, author, time, self._trash_keys, self.snapshot_folder)
+        self._undoer = SecretUndoer(location.engine, author, time, self._trash_keys, self.snapshot_records)
         self._changes: list[PlannedUndo] = []
         self._change_descriptions: list[dict[str, Any]] = []
         self._problems: list[dict[str, str]] = []
         self._secret_count = self._problem_count = self._remaining_count = self._byte_count = 0
         self._folder_problems: set[str] = set()
         """Denial messages that are reported for the folder, because the caller must not learn the secrets' names."""
-        self._key = components.tokens.derive_key(KEY_PURPOSE)
+        self._cursor_key = components.tokens.derive_key(KEY_PURPOSE)
         self._associated_data = msgspec.json.encode(
             [caller.request.token, location.engine.mount.uuid, location.path, time]
         )
-        self._start = self._parse_cursor()
+        self._start_cursor = self._parse_cursor()
         if location.is_folder:
             caller.require(Operation.LIST, location.build_api_path("metadata", location.name))
         elif (reason := self._find_history_denial(location.name)) is not None:
@@ -120,7 +122,7 @@ class FolderUndo:
             return None
         if not request.get("partial") or request.get("dry_run"):
             raise BadRequest('"after" requires "partial", and cannot be combined with "dry_run"')
-        position = decrypt_cursor(self._key, self._associated_data, cursor)
+        position = decrypt_cursor(self._cursor_key, self._associated_data, cursor)
         return _UndoCursor(position.name, *position.counts)
 
     def _build_cursor(self) -> str:
@@ -130,7 +132,7 @@ class FolderUndo:
         name = self._changes[-1].name
         remaining_trash_keys = {path: key for path, key in self._trash_keys.items() if path > name}
         position = ScanPosition("", name, (self._remaining_count, bool(remaining_trash_keys)))
-        cursor = encrypt_cursor(self._key, self._associated_data, position)
+        cursor = encrypt_cursor(self._cursor_key, self._associated_data, position)
         if remaining_trash_keys:
             self._scans.cache_lookup_table(cursor, remaining_trash_keys)
         return cursor
@@ -140,7 +142,7 @@ class FolderUndo:
         request, location = self._caller.request, self._location
         await self._scans.run_steps(self._scan())
         warnings = self._list_warnings()
-        if not self._secret_count and self._start is None:
+        if not self._secret_count and self._start_cursor is None:
             raise NotFound("; ".join([location.build_not_found_message(), "undo does not reverse a move", *warnings]))
         if not request.get("dry_run"):
             if not request.get("partial"):
@@ -150,7 +152,7 @@ class FolderUndo:
                 await self._apply(self._changes[start : start + batch_size])
         data = {
             "path": location.path,
-            "to": format_micros(self.snapshot_folder.time if self._time is None else self._time),
+            "to": format_micros(self.snapshot_records.time if self._time is None else self._time),
             "changes": self._change_descriptions,
             "remaining": self._remaining_count,
             "next": self._build_cursor(),
@@ -161,7 +163,7 @@ class FolderUndo:
 
     def _scan(self) -> Iterator[None]:
         """Plan the undo of one secret per step. After a cursor, stop at the first change that does not fit."""
-        location, start = self._location, self._start
+        location, start = self._location, self._start_cursor
         after = "" if start is None else start.name
         if self._time is not None and (start is None or start.needs_trash_scan):
             # Each plan reads its trash entry again, so the cached keys cannot cause a stale plan.
@@ -169,7 +171,7 @@ class FolderUndo:
                 yield from self._scan_trash(self._time, after)
             else:
                 self._trash_keys.update(cached_keys)
-        snapshot_names = self.snapshot_folder.names[bisect_right(self.snapshot_folder.names, after) :]
+        snapshot_names = self.snapshot_records.names[bisect_right(self.snapshot_records.names, after) :]
         for name, _ in groupby(heapq.merge(location.iter_names(after), sorted(self._trash_keys), snapshot_names)):
             yield
             self._plan_secret(name)
@@ -189,10 +191,10 @@ class FolderUndo:
         reveal that it existed.
         """
         location = self._location
-        is_removed = not location.engine.view.index_of(METADATA + name)
+        is_removed = not location.engine.view.index_of(METADATA + name)  # the index is 0 if the key is absent
         if is_removed and self._find_restore_denial(name):
             return
-        if location.is_folder and self._filter.check(name) is Visibility.HIDDEN:
+        if location.is_folder and self._visibility_filter.check(name) is Visibility.HIDDEN:
             if not is_removed:
                 self._folder_problems.add("the token lacks permission to list or read every secret below it")
             return
@@ -326,11 +328,11 @@ class FolderUndo:
         location, kv_engine = self._location, self._location.engine
         window, warnings = micros(kv_engine.system.undo_window()), []
         reason = self._find_restore_denial(location.name + WILDCARD_ONLY_NAME if location.is_folder else location.name)
-        if reason and (window or self.snapshot_folder.time):
+        if reason and (window or self.snapshot_records.time):
             warnings.append(f"removed secrets are skipped where {reason.replace(WILDCARD_ONLY_NAME, '*')}")
         if (
             self._time is not None
-            and not self.snapshot_folder.time
+            and not self.snapshot_records.time
             and (not window or self._time < kv_engine.now() - window)
         ):
             cause = "the time is before the undo_window" if window else "undo_window is not set"

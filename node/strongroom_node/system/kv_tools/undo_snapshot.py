@@ -73,7 +73,7 @@ async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Respon
         location = await resolve_location(components, caller, "path")
         undo, mount = FolderUndo(components, engine.scans, caller, location, time), location.engine.mount
         query = ExportQuery(mount.uuid, mount.path, location.name, components.namespace.path)
-        export = ExportRequest(query, _SnapshotFolderCollector(undo.snapshot_folder, location).add_part)
+        export = ExportRequest(query, _SnapshotFolderCollector(undo.snapshot_records, location).add_part)
         verification = await snapshot_services.verifier.verify_upload(upload, export)
         if verification.result != GOOD:
             raise BadRequest(f"cannot use the snapshot ({verification.reason}): {verification.error}")

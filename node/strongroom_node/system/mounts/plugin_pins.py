@@ -48,7 +48,7 @@ async def write_pin(engine: "SystemEngine", request: Request) -> Response:
     if not version:
         raise BadRequest("missing plugin version")
 
-    def pin(before: PluginRegistration) -> PluginRegistration:
+    def apply_pin(before: PluginRegistration) -> PluginRegistration:
         if version not in before.versions:
             raise BadRequest(
                 f'plugin not found in the catalog; {kind} plugin "{name[:128]}" version {version} does not exist'
@@ -57,10 +57,10 @@ async def write_pin(engine: "SystemEngine", request: Request) -> Response:
 
     plugins = engine.components.plugins
     before = plugins.external.get(kind, name) or PluginRegistration()
-    if pin(before) != before:
+    if apply_pin(before) != before:
         # Test-run the version first, because pinning one that cannot start would stop all of the plugin's mounts.
         await plugins.external.inspect(before.versions[version].to_binary(kind, name, version))
-        await plugins.external.update(kind, name, pin)
+        await plugins.external.update(kind, name, apply_pin)
         await plugins.restart_external_plugin(kind, name)
     return Response()
 

@@ -27,8 +27,8 @@ class DocumentCache:
     async def load(self, components: Components, mount_paths: tuple[str, ...], *, generic_mount_paths: bool) -> bytes:
         """Return the document for these mounts.
 
-        Only one document is built at a time per tenant. Each concurrent build would use CPU time in every event loop
-        iteration, and hold a whole document in memory.
+        Only one document is built at a time per tenant (top-level namespace). Each concurrent build would use CPU time
+        in every event loop iteration, and hold a whole document in memory.
         """
         key = components.namespace.id, generic_mount_paths, mount_paths
         tenant = components.namespace.tenant

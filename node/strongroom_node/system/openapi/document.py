@@ -76,6 +76,7 @@ async def encode_document(
             _add_plugin_document(builder, mount, plugin_documents[mount_path], generic=generic_mount_paths)
             continue
         declarations = components.router.get_route(mount).table.paths
+        # `direct.PATHS` declares the `sys/` paths that are handled before routing.
         for path in (*direct.PATHS, *declarations) if mount_path == "sys/" else declarations:
             _add_path(builder, mount, path, generic=generic_mount_paths)
             await pacer.add_work()
@@ -141,8 +142,8 @@ def _add_plugin_document(builder: _DocumentBuilder, mount: Mount, data: bytes, *
     items, schemas = external.parse_document(data)
     mount_parameter = get_mount_parameter(mount)
     prefix = f"{'auth/' if mount.is_auth else ''}{{{mount_parameter}}}/" if generic else mount.path
-    for relative, item in items.items():
-        url = f"/{prefix}{relative.lstrip('/')}"
+    for relative_path, item in items.items():
+        url = f"/{prefix}{relative_path.lstrip('/')}"
         if generic:
             item["parameters"].append(_describe_mount_parameter(mount_parameter, mount))
         for operation in external.list_operations(item):

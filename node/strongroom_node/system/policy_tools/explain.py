@@ -16,7 +16,7 @@ from strongroom_node.namespaces.acl import ACLLayer, NestedACL
 from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.builtin import IMMUTABLE_POLICIES
 from strongroom_node.policy.explain import Explanation, Query, Reason, explain, is_allowed, update_reason_if_granted
-from strongroom_node.policy.parse import PolicyInvalid, decode_text
+from strongroom_node.policy.parse import PolicyInvalid, decode_policy_text
 from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
 from strongroom_node.policy.summary import describe_explanation
 from strongroom_node.policy.template import IdentityContext
@@ -44,7 +44,7 @@ BODY_BYTES_MAX: Final = 2 << 20
 _WRITE_OPERATIONS: Final = (Operation.CREATE, Operation.UPDATE)
 _OPERATIONS: Final = ("read", "list", "scan", "write", "create", "update", "patch", "delete")
 _SUDO_FIELDS: Final = ("token", "accessor", "policies", "entity_id", "remote_address")
-DENIABLE_PATHS: Final = frozenset(
+POLICY_EXEMPT_PATHS_HONORING_DENY: Final = frozenset(
     {"sys/control-group/deny", "sys/control-group/pending", "sys/explain", "sys/search", "sys/watch"}
 )
 """Paths that need no policy, but whose handlers honor a `deny`."""
@@ -108,14 +108,15 @@ async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     has_sudo = decision.allowed and decision.sudo
     if not has_sudo and any(request.has(name) for name in _SUDO_FIELDS):
         raise deny_request(request)
-    query, entry = parse_query(request), _lookup_token(components, request)
+    query = parse_query(request)
+    token_entry = _lookup_token(components, request)
     proposed = parse_proposed_policies(components, request, caller_acl)
     namespace_id, path = components.descendants.locate(query.path)
     with components.descendants.keep_open(namespace_id) as target_components:
         target_components.descendants.require_unlocked()
         viewer_acl = None if has_sudo else (await load_caller(target_components, request)).acl
         target = route_query(target_components, replace(query, path=path), viewer_acl)
-        subject = _resolve_subject(target_components, entry, _parse_address(request))
+        subject = _resolve_subject(target_components, token_entry, _parse_address(request))
         caller_info_paths = target_components.router.list_caller_info_paths()
     if proposed:
         subject = _add_policies(subject, components.namespace, proposed)
@@ -260,7 +261,7 @@ def parse_proposed_policies(components: Components, request: Request, caller_acl
         )
         if not is_allowed(caller_acl, query, Operation.UPDATE):
             raise deny_request(request)
-        proposed[name] = StoredPolicy(name, decode_text(text))
+        proposed[name] = StoredPolicy(name, decode_policy_text(text))
     return proposed
 
 
@@ -305,7 +306,10 @@ def _explain_layers(
 def _compile_and_explain(
     subject: _Subject, target: RoutedQuery, caller_info_paths: frozenset[str], now: float
 ) -> dict[str, Any]:
-    """Build the response data. This may run on a thread, and bypasses the ACL cache so that it evicts nothing."""
+    """Build the response data. This may run on a thread, and bypasses the ACL cache so that it evicts nothing.
+
+    `caller_info_paths` are the `sys/` paths that return data only about the caller.
+    """
     query, declaration = target.query, target.declaration
     acl, explanation, namespace = _explain_layers(subject, query, caller_info_paths, now)
     operations = query.operations
@@ -314,7 +318,7 @@ def _compile_and_explain(
     if subject.rejection is not None:
         explanation = Explanation(subject.rejection)
     if declaration is not None and not declaration.needs_policy:
-        is_denied = explanation.reason is Reason.EXPLICIT_DENY and query.path in DENIABLE_PATHS
+        is_denied = explanation.reason is Reason.EXPLICIT_DENY and query.path in POLICY_EXEMPT_PATHS_HONORING_DENY
         if declaration.unauthenticated or not (is_denied or subject.rejection):
             explanation = Explanation(Reason.NO_POLICY_NEEDED)
     if lacks_kv_prefix(target) or has_api_prefix(target):  # a rule for this path would only turn the 403 into a 404

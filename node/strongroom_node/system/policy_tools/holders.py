@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 TOKEN_SCAN_TIMEOUT_SECONDS: Final = 10.0
-"""Timeout of the token scan, well below client timeouts. After it, the policy is reported as having no holder."""
+"""Timeout of the token scan, well below client timeouts. After it, the policy is reported as not attached."""
 
 _POLICY_FIELDS: Final = ("token_policies", "policies", "unregistered_user_policies", "value")
 """The fields in which the roles, users and mappings of auth methods name policies."""
@@ -36,7 +36,10 @@ Requests cannot be counted for such a group, because tokens do not record it.
 
 
 class PolicyHolder(NamedTuple):
-    """A role, user, group or entity. `path` is its API path, and `usage_key` selects its request totals, if known."""
+    """A role, user, group or entity. `path` is its API path.
+
+    `usage_key` is the key under which its requests are counted, or None if they cannot be counted.
+    """
 
     kind: str
     path: str
@@ -45,7 +48,7 @@ class PolicyHolder(NamedTuple):
     entity_id: str = ""
 
 
-async def is_policy_held(engine: "SystemEngine", request: Request, name: str) -> bool:
+async def is_policy_attached(engine: "SystemEngine", request: Request, name: str) -> bool:
     """Return whether a role, user, group, entity or service token lists a policy by its exact name.
 
     The globs of token roles are ignored, because they would also match a mistyped policy name.

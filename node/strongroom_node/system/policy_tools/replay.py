@@ -4,8 +4,8 @@ A counter whose path the caller may not see is never evaluated. Otherwise a seri
 so on would reveal the path through the totals.
 """
 
+import collections
 import heapq
-from collections import Counter as Tally
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
@@ -35,26 +35,26 @@ from strongroom_node.system.kv_tools.search import RESULTS_MAX, parse_limit
 from strongroom_node.system.policy_parsing import parse_policies, run_in_thread_if_large
 from strongroom_node.system.policy_tools.explain import (
     BODY_BYTES_MAX,
-    DENIABLE_PATHS,
     PATH_CHARACTERS_MAX,
+    POLICY_EXEMPT_PATHS_HONORING_DENY,
     PROPOSED_POLICIES_MAX,
     RoutedQuery,
     lacks_kv_prefix,
     parse_proposed_policies,
     route_query,
 )
-from strongroom_node.system.policy_tools.holders import is_policy_held
+from strongroom_node.system.policy_tools.holders import is_policy_attached
 from strongroom_node.system.usage.query import (
     PERIOD_RESPONSE_FIELDS,
     UsageQuery,
     declare_since_field,
-    iter_in_slices,
+    iter_cooperatively,
     load_caller_acl,
 )
 from strongroom_node.usage.rollup import DAY, RETENTION_SECONDS
 from strongroom_node.usage.totals import (
+    ANCESTOR_NAMESPACE_CALLER,
     ANONYMOUS,
-    GUEST_CALLER,
     WATCH,
     Caller,
     Counter,
@@ -156,7 +156,9 @@ class _PolicyEvaluation:
     """Compares the decisions on recorded requests under the current and the proposed policies."""
 
     def __init__(self, query: UsageQuery, proposed: Mapping[str, StoredPolicy], changed_patterns: set[str]) -> None:
-        self.totals = Tally(dict.fromkeys(("callers", "requests", "hidden", *(effect.value for effect in Effect)), 0))
+        self.totals = collections.Counter(
+            dict.fromkeys(("callers", "requests", "hidden", *(effect.value for effect in Effect)), 0)
+        )
         self.changes: list[tuple[Effect, Counter]] = []
         self._query, self._engine, self._proposed = query, query.engine, proposed
         self._changed_patterns = changed_patterns
@@ -166,14 +168,14 @@ class _PolicyEvaluation:
     async def run(self, counters: Mapping[CounterKey, Total], *, has_supplied_requests: bool) -> None:
         """Evaluate the counters of the callers who have a proposed policy."""
         by_caller: dict[Caller, list[Counter]] = {}
-        async for counter in iter_in_slices(self._engine, counters.items()):
+        async for counter in iter_cooperatively(self._engine, counters.items()):
             by_caller.setdefault(counter[0].caller, []).append(counter)
-        async for caller in iter_in_slices(self._engine, by_caller):
+        async for caller in iter_cooperatively(self._engine, by_caller):
             names = _list_policy_names(self._engine, caller)
             if not self._proposed.keys().isdisjoint(names) and not _is_entity_rejected(self._engine, caller):
                 self.totals["callers"] += 1
                 before, after = await self._before.compile(caller), await self._after.compile(caller)
-                async for key, total in iter_in_slices(self._engine, by_caller[caller]):
+                async for key, total in iter_cooperatively(self._engine, by_caller[caller]):
                     self.totals["requests"] += total.requests
                     if not (has_supplied_requests or self._query.is_visible(key)):
                         self.totals["hidden"] += total.requests
@@ -198,7 +200,9 @@ class _PolicyEvaluation:
                 return Effect.UNKNOWN
         target = _route_counter(self._engine, key)
         if target.declaration is not None and not target.declaration.needs_policy:
-            return assess_denial_change(before, after, key.path) if key.path in DENIABLE_PATHS else None
+            return (
+                assess_denial_change(before, after, key.path) if key.path in POLICY_EXEMPT_PATHS_HONORING_DENY else None
+            )
         return assess_change(before, after, target.query, was_allowed=key.is_allowed)
 
     def _is_partly_matched_by_changed_rule(self, prefix: str) -> bool:
@@ -211,9 +215,10 @@ class _PolicyEvaluation:
 
     async def describe_change(self, effect: Effect, counter: Counter) -> dict[str, Any]:
         """Format a changed decision, with a summary of the deciding rule under the proposed policies."""
+        key, _ = counter
         summary = "The path was not recorded in full, and the changed rules depend on the rest of it."
-        if not self._is_prefix_undecidable.get(counter[0].path) or counter[0].kind is PathKind.EXACT:
-            explanation = await _explain_counter(self._engine, self._after, counter[0])
+        if not self._is_prefix_undecidable.get(key.path) or key.kind is PathKind.EXACT:
+            explanation = await _explain_counter(self._engine, self._after, key)
             summary = summarize(explanation)
             if effect is Effect.UNKNOWN:
                 rules = " and ".join(f'policy "{name}", line {rule.line}' for name, _, rule in explanation.rules[:3])
@@ -239,7 +244,7 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
         counters = await query.load(lambda key: key.operation in _OPERATIONS and _may_have_policy(key.caller, proposed))
     if any(key.kind is PathKind.OVERFLOW and key.caller == ANONYMOUS for key in counters):
         query.warnings.append("The counters reached a limit, and some requests were counted without their callers.")
-    if any(key.caller == GUEST_CALLER for key in counters):
+    if any(key.caller == ANCESTOR_NAMESPACE_CALLER for key in counters):
         query.warnings.append("Requests with tokens of ancestor namespaces are not evaluated, even for group members.")
     evaluation = _PolicyEvaluation(
         query, proposed, await run_in_thread_if_large(engine, before + after, list_changed_patterns, before, after)
@@ -252,7 +257,7 @@ async def try_policies(engine: "SystemEngine", request: Request) -> Response:
     # `is_held` reports whether a role, user, group, entity or token references the policy. That scan is skipped for
     # supplied requests, because they arrive in many batches and already list their policies.
     unknown_policies = [
-        {"name": name, "is_held": not has_supplied_requests and await is_policy_held(engine, request, name)}
+        {"name": name, "is_held": not has_supplied_requests and await is_policy_attached(engine, request, name)}
         for name in sorted(proposed.keys() - {policy.name for policy in before})
     ]
     return query.build_response(totals=dict(evaluation.totals), changes=changes, unknown_policies=unknown_policies)
@@ -295,7 +300,7 @@ async def _explain_counter(engine: "SystemEngine", compiler: _PolicyCompiler, ke
         engine, policies, explain, policies, target.query, identity, engine.components.now(), acl
     )
     is_exempt = target.declaration is not None and not target.declaration.needs_policy
-    if is_exempt and not (key.path in DENIABLE_PATHS and explanation.reason is Reason.EXPLICIT_DENY):
+    if is_exempt and not (key.path in POLICY_EXEMPT_PATHS_HONORING_DENY and explanation.reason is Reason.EXPLICIT_DENY):
         return Explanation(Reason.NO_POLICY_NEEDED)
     if key.kind is not PathKind.EXACT or lacks_kv_prefix(target):
         return replace(explanation, suggested_rule="")
@@ -303,7 +308,7 @@ async def _explain_counter(engine: "SystemEngine", compiler: _PolicyCompiler, ke
 
 
 async def _describe_denial(engine: "SystemEngine", compiler: _PolicyCompiler, key: CounterKey) -> dict[str, Any]:
-    if key.caller == GUEST_CALLER:
+    if key.caller == ANCESTOR_NAMESPACE_CALLER:
         summary = "The token's policies belong to an ancestor namespace."
     elif key.caller != ANONYMOUS and not key.path:
         summary = "The path was not recorded: it is in a child namespace, or no mount serves it."
@@ -321,7 +326,7 @@ async def explain_denials(engine: "SystemEngine", request: Request) -> Response:
     counters = await query.load(lambda key: not key.is_allowed and key.operation in _OPERATIONS)
     totals = {"requests": 0, "hidden": 0}
     most_frequent: list[Counter] = []
-    async for key, total in iter_in_slices(engine, counters.items()):
+    async for key, total in iter_cooperatively(engine, counters.items()):
         totals["requests"] += total.requests
         if not query.is_visible(key):
             totals["hidden"] += total.requests
@@ -330,12 +335,10 @@ async def explain_denials(engine: "SystemEngine", request: Request) -> Response:
         if len(most_frequent) >= 4 * RESULTS_MAX:
             most_frequent = heapq.nlargest(limit, most_frequent, key=lambda counter: counter[1].requests)
     compiler, denials = _PolicyCompiler(engine, {}), []
-    for counter in heapq.nlargest(limit, most_frequent, key=lambda counter: counter[1].requests):
+    for key, total in heapq.nlargest(limit, most_frequent, key=lambda counter: counter[1].requests):
         await engine.scans.yield_to_others()
-        policies = {"policies": sorted(set(_list_policy_names(engine, counter[0].caller)))}
-        denials.append(
-            query.describe_counter(counter) | policies | await _describe_denial(engine, compiler, counter[0])
-        )
+        policies = {"policies": sorted(set(_list_policy_names(engine, key.caller)))}
+        denials.append(query.describe_counter((key, total)) | policies | await _describe_denial(engine, compiler, key))
     return query.build_response(totals=totals, denials=denials)
 
 

@@ -35,7 +35,7 @@ from strongroom_node.system.usage.query import (
     UsageQuery,
     declare_since_field,
     format_time,
-    iter_in_slices,
+    iter_cooperatively,
     load_caller_acl,
 )
 from strongroom_node.usage.rollup import RETENTION_SECONDS
@@ -121,7 +121,8 @@ def _describe_policy(engine: "SystemEngine", policy: Policy, access: Access, que
     now = engine.components.now()
     explanation = explain([policy], query, None, now, compile_policies([policy], now))
     rules = explanation.unrendered_rules if access is Access.TEMPLATED else explanation.rules
-    return {"name": policy.name, "access": access.value, "line": rules[0][2].line, "path": rules[0][2].path}
+    _policy_name, _rendered_path, rule = rules[0]
+    return {"name": policy.name, "access": access.value, "line": rule.line, "path": rule.path}
 
 
 async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[str, Policy]:
@@ -141,7 +142,7 @@ async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[
 
 
 async def _load_callers(usage: UsageQuery, query: Query, period_seconds: float) -> dict[Owner, Total] | None:
-    """Return the total of allowed requests for each past caller (`Owner`).
+    """Return the number of allowed requests of each past caller. An `Owner` identifies an application or user.
 
     Return None if usage is not tracked, or if the current token may not see it.
     """
@@ -161,7 +162,7 @@ async def _load_callers(usage: UsageQuery, query: Query, period_seconds: float) 
         )
     )
     callers: dict[Owner, Total] = {}
-    async for key, total in iter_in_slices(usage.engine, counters.items()):
+    async for key, total in iter_cooperatively(usage.engine, counters.items()):
         if key.kind is PathKind.EXACT:
             _add_total(callers, key.caller.owner, total)
     if any(key.kind is not PathKind.EXACT for key in counters):
@@ -180,7 +181,7 @@ def _add_total(totals: dict[Any, Total], key: Any, total: Total) -> None:
 async def _sum_requests_by_holder(usage: UsageQuery, callers: Mapping[Owner, Total]) -> dict[tuple[str, str], Total]:
     """Add up the requests of each holder: by entity, by group, and by auth mount with a role or login name."""
     components, totals = usage.engine.components, dict[tuple[str, str], Total]()
-    async for owner, total in iter_in_slices(usage.engine, callers.items()):
+    async for owner, total in iter_cooperatively(usage.engine, callers.items()):
         usage_keys = {(owner.auth_mount, ""), (owner.auth_mount, owner.role.lower())}
         if (entity := components.identity.get_entity(owner.entity_id) if owner.entity_id else None) is not None:
             direct_ids, inherited_ids = components.identity.list_group_ids(entity.id)

@@ -55,14 +55,16 @@ _AUTHENTICATED_PATHS: Final = {
 }
 
 
-async def authorize_step(engine: "SystemEngine", request: Request, family: CeremonyFamily) -> bool:
+async def authorize_ceremony_request(engine: "SystemEngine", request: Request, family: CeremonyFamily) -> bool:
     """Return whether the request's token authorizes a step. Raises PermissionDenied if not and a token is required."""
     if request.declaration is not None and not request.declaration.unauthenticated:
         return True
     resolver, is_authorized = engine.components.acl_resolver, False
     if request.auth is not None:
         acl = await resolver.load_acl(request.auth, request.identity_policies)
-        is_authorized = acl.check(request.operation, request.path, request.data, 0.0, False).allowed
+        is_authorized = acl.check(
+            request.operation, request.path, request.data, wrap_ttl=0.0, is_wrapping_requested=False
+        ).allowed
     elif engine.core.replication.gate.find_operation_token_entry(request) is not None:
         is_authorized = True
     if not engine.core.seal_manager.access.needs_token(family):
@@ -97,7 +99,7 @@ def _create_handler(endpoint: str, method: str) -> Handler:
         request.wrap_ttl = 0.0  # shares must reach their holders, so ignore default response wrapping
         # Other methods have only a query string. Shares must not travel in URLs, which intermediaries log.
         body = {**request.data, **request.fields} if method in {"POST", "PATCH"} else None
-        is_authorized = await authorize_step(engine, request, family)
+        is_authorized = await authorize_ceremony_request(engine, request, family)
         seal_manager = engine.core.seal_manager
         # Only the authenticated path creates the first recovery keys, because Vault's rekey clients do not expect keys
         # in the response to `init` and would discard them.

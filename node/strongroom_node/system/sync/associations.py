@@ -18,7 +18,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, micros
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
-from strongroom_node.sync.copies import plan_copies, select_template
+from strongroom_node.sync.copies import plan_remote_secrets, select_template
 from strongroom_node.sync.destination_types import DESTINATION_TYPES, DestinationType
 from strongroom_node.sync.records import Association, SyncStatus
 from strongroom_node.sync.store import SyncStore, build_secret_id
@@ -163,8 +163,8 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
         granularity=template_values["granularity"],
     )
     body, _ = read_current_version(location.engine, location.name)
-    copies = (
-        await engine.system.run_blocking(plan_copies, destination, association, components.namespace, body)
+    remote_secrets = (
+        await engine.system.run_blocking(plan_remote_secrets, destination, association, components.namespace, body)
         if body
         else {}
     )
@@ -172,9 +172,9 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
         components.mounts.require_mounted(mount, location.path)
         require_not_being_deleted(require_destination(store, destination_key, tx))
         association = store.get_association(destination_key, secret_id, tx) or association
-        for name in copies:
+        for name in remote_secrets:
             store.claim_name(tx, destination_key, name, secret_id)
-        remote_names = association.remote_names | {name: copy.key for name, copy in copies.items()}
+        remote_names = association.remote_names | {name: secret.key for name, secret in remote_secrets.items()}
         store.put_association(
             tx,
             destination_key,

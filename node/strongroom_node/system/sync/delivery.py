@@ -1,4 +1,4 @@
-"""A delivery is one attempt to make the remote secrets of an association match its KV secret.
+"""Secret sync: a *delivery* is one attempt to make the remote secrets of an association match its KV secret.
 
 1. Read the current version, and compute the remote names and values.
 2. Claim those names: record that this association owns them. The commit also confirms that this node is still active.
@@ -26,7 +26,7 @@ from strongroom_node.sdk.errors import (
 )
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 from strongroom_node.sync.client import DestinationClient, ForeignSecret, ProviderState
-from strongroom_node.sync.copies import SecretCopy, plan_copies
+from strongroom_node.sync.copies import SecretCopy, plan_remote_secrets
 from strongroom_node.sync.network import require_allowed_address
 from strongroom_node.sync.records import Association, Destination, SyncStatus
 from strongroom_node.sync.store import compute_digest
@@ -106,7 +106,7 @@ class Delivery:
         self._is_removed = False
         self._should_retry = True
         self._next_change_time = 0.0
-        """When the secret changes without a write: its version's deletion time, or its mount's expiry in the trash."""
+        """When the secret next changes without a write: its version is deleted, or its disabled mount is purged."""
 
     async def run(self) -> None:
         """Deliver the association and store the outcome. Raises only if this node can no longer write."""
@@ -145,7 +145,7 @@ class Delivery:
             return {}
         try:
             return await components.engine_pool.run(
-                plan_copies, self._destination, association, components.namespace, body
+                plan_remote_secrets, self._destination, association, components.namespace, body
             )
         except BadRequest:
             self._should_retry = False  # a retry cannot succeed, and a change queues the association again
@@ -268,9 +268,11 @@ class Delivery:
                 return
             failure_count = association.failure_count + 1
             retry_at = now + backoff.compute_delay(failure_count)
-            is_in_doubt = original.is_sending or (association.is_sending and status is not SyncStatus.CLIENT_SIDE_ERROR)
+            is_outcome_unknown = original.is_sending or (
+                association.is_sending and status is not SyncStatus.CLIENT_SIDE_ERROR
+            )
             association = replace(
-                association, error=message, failure_count=failure_count, is_sending=is_in_doubt, due_at=now
+                association, error=message, failure_count=failure_count, is_sending=is_outcome_unknown, due_at=now
             )
             if association.change_count == original.change_count:
                 due_at = min(

@@ -34,7 +34,7 @@ DESTINATIONS_MAX: Final = 200
 
 A KV write queues its secret for all destinations in one transaction, which takes at most 20 ms at this limit.
 """
-REMOVALS_CHECKED_MAX: Final = 256
+ASSOCIATIONS_CHECKED_MAX: Final = 256
 """Deleting a destination with more associations than this needs `purge`, even if all of them are being removed."""
 
 NAME_FIELD: Final = Text("Name of the destination.", max_length=128)
@@ -71,7 +71,7 @@ def require_destination(store: SyncStore, destination_key: str, tx: Transaction 
 
 def require_not_being_deleted(destination: Destination) -> None:
     """Raise BadRequest if a destination is being deleted."""
-    if destination.purged_at:
+    if destination.purged_at:  # the time at which the deletion was requested
         raise BadRequest(f"the sync destination {destination.key} is being deleted")
 
 
@@ -95,8 +95,8 @@ async def list_destinations_by_type(engine: "SystemEngine", _request: Request) -
     """List the types that have destinations, with their names."""
     keys, names = engine.components.sync.list_destinations(), dict[str, list[str]]()
     for destination_key in keys:
-        kind, _, name = destination_key.partition("/")
-        names.setdefault(f"{kind}/", []).append(name)
+        type_name, _, name = destination_key.partition("/")
+        names.setdefault(f"{type_name}/", []).append(name)
     return (
         Response(data={"keys": list(names), "key_info": names, "total_destinations": len(keys)})
         if keys
@@ -105,31 +105,31 @@ async def list_destinations_by_type(engine: "SystemEngine", _request: Request) -
 
 
 async def list_destinations_of_type(
-    kind: DestinationType, engine: "SystemEngine", _request: Request
+    destination_type: DestinationType, engine: "SystemEngine", _request: Request
 ) -> Response | None:
     """List the destinations of one type."""
-    names = engine.components.sync.view.list_page(f"destinations/{kind.name}")
+    names = engine.components.sync.view.list_page(f"destinations/{destination_type.name}")
     return Response(data={"keys": names, "total_destinations": len(names)}) if names else listing([])
 
 
-def destination_exists(kind: DestinationType, engine: "SystemEngine", request: Request) -> bool:
+def destination_exists(destination_type: DestinationType, engine: "SystemEngine", request: Request) -> bool:
     """Return whether the destination exists, which makes a write an update."""
-    return engine.components.sync.get_destination(f"{kind.name}/{request.get('name')}") is not None
+    return engine.components.sync.get_destination(f"{destination_type.name}/{request.get('name')}") is not None
 
 
-async def read_destination(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
+async def read_destination(destination_type: DestinationType, engine: "SystemEngine", request: Request) -> Response:
     """Return a destination without its credentials."""
-    destination = engine.components.sync.get_destination(f"{kind.name}/{request.get('name')}")
+    destination = engine.components.sync.get_destination(f"{destination_type.name}/{request.get('name')}")
     if destination is None:
         raise NotFound
     return Response(data=_describe_destination(destination))
 
 
 def _apply_fields(
-    kind: DestinationType, before: Destination, fields: Mapping[str, Any], *, is_patch: bool
+    destination_type: DestinationType, before: Destination, fields: Mapping[str, Any], *, is_patch: bool
 ) -> Destination:
     """Return the destination with the request's fields. Omitted fields keep their values. Raises BadRequest."""
-    names = [name for name, field in kind.fields.items() if not isinstance(field, Placeholder)]
+    names = [name for name, field in destination_type.fields.items() if not isinstance(field, Placeholder)]
     settings = before.settings | {name: fields[name] for name in names if fields.get(name, _MASK) != _MASK}
     tags = before.tags | fields.get("custom_tags", {}) if is_patch else fields.get("custom_tags", before.tags)
     removed_tags = set(fields.get("tags_to_remove", ()))
@@ -140,8 +140,10 @@ def _apply_fields(
         granularity=fields.get("granularity", before.granularity) or SECRET_PATH,
         tags={tag: value for tag, value in tags.items() if tag not in removed_tags},
     )
-    if len(after.tags) > kind.tags_max - 2:
-        raise BadRequest(f"custom_tags: {kind.title} allows {kind.tags_max} tags, of which two are built in")
+    if len(after.tags) > destination_type.tags_max - 2:
+        raise BadRequest(
+            f"custom_tags: {destination_type.title} allows {destination_type.tags_max} tags, of which two are built in"
+        )
     if _RESERVED_TAGS.intersection(tag.lower() for tag in after.tags):
         raise BadRequest(f'custom_tags: a key must not be empty, "{VAULT_TAG}" or "{OWNER_TAG}"')
     parse_networks(after.settings)
@@ -167,7 +169,7 @@ async def _require_readable_secrets(engine: "SystemEngine", request: Request, de
     trashed = {entry.mount.accessor: entry.mount for entry in components.mounts.trash.list_entries()}
     after = ""
     while secret_ids := components.sync.list_associations(destination_key, after, SLICE_RECORDS):
-        async for secret_id in pace(secret_ids):
+        async for secret_id in pace(secret_ids):  # yields to the event loop periodically
             association = components.sync.get_association(destination_key, secret_id)
             if association is None:
                 continue
@@ -181,7 +183,7 @@ async def _require_readable_secrets(engine: "SystemEngine", request: Request, de
 
 
 async def write_destination(
-    kind: DestinationType, engine: "SystemEngine", request: Request, *, is_patch: bool = False
+    destination_type: DestinationType, engine: "SystemEngine", request: Request, *, is_patch: bool = False
 ) -> Response:
     """Create or update a destination, and start a resync so that new credentials and tags take effect.
 
@@ -191,14 +193,21 @@ async def write_destination(
     if not _NAME.fullmatch(name):
         raise BadRequest('a destination name must consist of letters, digits and "_", with "-" and "." allowed inside')
     require_upgraded_cluster(store)
-    destination_key = f"{kind.name}/{name}"
+    destination_key = f"{destination_type.name}/{name}"
     before = require_destination(store, destination_key) if is_patch else store.get_destination(destination_key)
-    after = _apply_fields(kind, before or Destination(type=kind.name, name=name), request.fields, is_patch=is_patch)
+    after = _apply_fields(
+        destination_type,
+        before or Destination(type=destination_type.name, name=name),
+        request.fields,
+        is_patch=is_patch,
+    )
     location, old_location = await _resolve_location(engine, after), ""
     if before is not None:
         with suppress(BadRequest):  # the node's environment may have changed, and this write may repair that
             old_location = await _resolve_location(engine, before)
-        if not old_location or kind.get_account(after.settings) != kind.get_account(before.settings):
+        if not old_location or destination_type.get_account(after.settings) != destination_type.get_account(
+            before.settings
+        ):
             await _require_readable_secrets(engine, request, destination_key)
     with store.view.transaction() as tx:
         current = store.get_destination(destination_key, tx)
@@ -222,9 +231,11 @@ def _strip_resync_state(destination: Destination) -> Destination:
     return replace(destination, resync_cursor=None, is_resync_forced=False)
 
 
-async def delete_destination(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response | None:
+async def delete_destination(
+    destination_type: DestinationType, engine: "SystemEngine", request: Request
+) -> Response | None:
     """Delete a destination after the sync task has removed its associations. Return it if it still exists."""
-    store, destination_key = engine.components.sync, f"{kind.name}/{request.get('name')}"
+    store, destination_key = engine.components.sync, f"{destination_type.name}/{request.get('name')}"
     keeps_remote_secrets = bool(request.get("force_delete", False))
     with store.view.transaction() as tx:
         destination = store.get_destination(destination_key, tx)
@@ -253,9 +264,9 @@ async def delete_destination(kind: DestinationType, engine: "SystemEngine", requ
 
 
 def _require_no_associations(store: SyncStore, tx: Transaction, destination_key: str) -> None:
-    secret_ids = store.list_associations(destination_key, limit=REMOVALS_CHECKED_MAX + 1, tx=tx)
+    secret_ids = store.list_associations(destination_key, limit=ASSOCIATIONS_CHECKED_MAX + 1, tx=tx)
     associations = (store.get_association(destination_key, secret_id, tx) for secret_id in secret_ids)
-    if len(secret_ids) > REMOVALS_CHECKED_MAX or any(
+    if len(secret_ids) > ASSOCIATIONS_CHECKED_MAX or any(
         association and not association.is_removed for association in associations
     ):
         raise BadRequest(
@@ -264,29 +275,29 @@ def _require_no_associations(store: SyncStore, tx: Transaction, destination_key:
         )
 
 
-def _declare_paths(kind: DestinationType) -> tuple[Path, Path]:
+def _declare_paths(destination_type: DestinationType) -> tuple[Path, Path]:
     return (
         Path(
-            f"sync/destinations/{kind.name}",
-            list=partial(list_destinations_of_type, kind),
-            help=f"List the {kind.title} destinations.",
+            f"sync/destinations/{destination_type.name}",
+            list=partial(list_destinations_of_type, destination_type),
+            help=f"List the {destination_type.title} destinations.",
         ),
         Path(
-            f"sync/destinations/{kind.name}/{{name}}",
-            fields={"name": NAME_FIELD, **kind.fields, **_OPTIONS},
-            title=f"{kind.title} destination",
-            read=partial(read_destination, kind),
-            update=partial(write_destination, kind),
-            patch=partial(write_destination, kind, is_patch=True),
-            delete=partial(delete_destination, kind),
-            exists=partial(destination_exists, kind),
+            f"sync/destinations/{destination_type.name}/{{name}}",
+            fields={"name": NAME_FIELD, **destination_type.fields, **_OPTIONS},
+            title=f"{destination_type.title} destination",
+            read=partial(read_destination, destination_type),
+            update=partial(write_destination, destination_type),
+            patch=partial(write_destination, destination_type, is_patch=True),
+            delete=partial(delete_destination, destination_type),
+            exists=partial(destination_exists, destination_type),
             response_fields=_RESPONSE,
-            help=f"Manage a destination that syncs secrets to {kind.title}.",
+            help=f"Manage a destination that syncs secrets to {destination_type.title}.",
         ),
     )
 
 
 PATHS: Final = allow_in_namespaces(
     Path("sync/destinations", list=list_destinations_by_type, help="List the sync destinations by type."),
-    *(path for kind in DESTINATION_TYPES.values() for path in _declare_paths(kind)),
+    *(path for destination_type in DESTINATION_TYPES.values() for path in _declare_paths(destination_type)),
 )

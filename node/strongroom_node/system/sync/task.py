@@ -1,4 +1,7 @@
-"""The task of one destination, which processes its queue on the active node. No other code calls the destination."""
+"""The secrets sync task of one destination, which processes the destination's queue on the active node.
+
+No other code calls the destination.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -98,7 +101,7 @@ async def wait_for_sync_task(
     components: Components, is_done: Callable[[], bool], *, runs_while_paused: bool = False
 ) -> None:
     """Wait until a condition on the store holds, sync is paused, or `RESPONSE_WAIT_SECONDS` have passed."""
-    if components.hold.is_on_hold():
+    if components.hold.is_on_hold():  # a cluster converted from a Vault backup does not sync until it is activated
         return
     store = components.sync
     with suppress(TimeoutError):

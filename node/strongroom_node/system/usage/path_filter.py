@@ -66,7 +66,8 @@ class PathFilter:
         route = self._find_route(prefix)
         if route is None:
             return not prefix or self._acl.has_mount_access(prefix)
-        return route.type.built_in_mount_only or self._acl.has_mount_access(route.mount.path)
+        is_singleton_mount = route.type.built_in_mount_only  # such as `sys/` or `cubbyhole/`
+        return is_singleton_mount or self._acl.has_mount_access(route.mount.path)
 
     def _find_route(self, path: str) -> Route | None:
         try:

@@ -48,8 +48,8 @@ async def load_caller_acl(engine: "SystemEngine", request: Request) -> ACL:
     return await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
 
 
-async def iter_in_slices(engine: "SystemEngine", items: Iterable[T]) -> AsyncIterator[T]:
-    """Iterate over the items, and let other requests and scans run after every SLICE_SECONDS."""
+async def iter_cooperatively(engine: "SystemEngine", items: Iterable[T]) -> AsyncIterator[T]:
+    """Iterate over the items, and yield to other requests and scans after each time slice of SLICE_SECONDS."""
     deadline = time.perf_counter() + SLICE_SECONDS
     for item in items:
         yield item

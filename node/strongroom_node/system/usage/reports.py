@@ -1,7 +1,7 @@
 """`sys/usage/{callers,growth,stale,counters}`: reports on top callers, growth in record counts and unread secrets."""
 
+import collections
 import heapq
-from collections import Counter as Tally
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import aclosing
@@ -26,10 +26,10 @@ from strongroom_node.system.usage.query import (
     UsageQuery,
     declare_since_field,
     format_time,
-    iter_in_slices,
+    iter_cooperatively,
     load_caller_acl,
 )
-from strongroom_node.usage.census import GROUPS_MAX, KINDS, Group, classify_lease
+from strongroom_node.usage.census import GROUPS_MAX, KINDS, CensusGroup, classify_lease
 from strongroom_node.usage.last_reads import OVERFLOW_PLACEHOLDER, KVSecretRef
 from strongroom_node.usage.rollup import DAY, MINUTE
 from strongroom_node.usage.totals import LOGIN, WATCH, Caller, Counter
@@ -99,7 +99,7 @@ async def report_callers(engine: "SystemEngine", request: Request) -> Response:
     )
 
     def count_lease(lease: OwnedLease) -> None:
-        if any(lease.owner):
+        if any(lease.owner):  # skip a lease whose owner fields are all empty
             activity = _get_activity(activities, lease.owner)
             activity.live_tokens += lease.is_token
             activity.live_secrets += not lease.is_token
@@ -115,7 +115,7 @@ async def report_callers(engine: "SystemEngine", request: Request) -> Response:
             **{name: getattr(activity, name) for name in _Activity.__slots__ if name != "last_time"},
             "last_time": format_time(activity.last_time),
         }
-        async for owner, activity in iter_in_slices(engine, top_callers)
+        async for owner, activity in iter_cooperatively(engine, top_callers)
     ]
     return query.build_response(callers=callers, total_callers=len(activities))
 
@@ -137,7 +137,7 @@ async def report_growth(engine: "SystemEngine", request: Request) -> Response:
         warnings.append("No census exists from the start of the requested period; a shorter period is shown.")
     start = query.since if start_census is None else start_census.time
     sizes = await usage.count_records(FOREGROUND_DELAY_FACTOR)
-    issued: defaultdict[Group, Tally[Owner]] = defaultdict(Tally)
+    issued: defaultdict[CensusGroup, collections.Counter[Owner]] = defaultdict(collections.Counter)
 
     def count_lease(lease: OwnedLease) -> None:
         group = classify_lease(lease)
@@ -149,11 +149,11 @@ async def report_growth(engine: "SystemEngine", request: Request) -> Response:
         latest = usage.censuses.find(end)
         if latest is None:
             raise BadRequest("there are too many leases to count now, and the first census is not complete yet")
-        sizes, end = Tally(dict(latest.sizes)), latest.time
+        sizes, end = collections.Counter(dict(latest.sizes)), latest.time
         warnings.append("There are too many leases to count now. Sizes are those of the latest census.")
     start_sizes = {} if start_census is None else dict(start_census.sizes)
     groups = []
-    async for group in iter_in_slices(engine, {*start_sizes, *dict(sizes.most_common(GROUPS_MAX))}):
+    async for group in iter_cooperatively(engine, {*start_sizes, *dict(sizes.most_common(GROUPS_MAX))}):
         if _is_group_visible(query, group):
             has_start_size = start_census is not None and (group in start_sizes or len(start_sizes) < GROUPS_MAX)
             change = sizes[group] - start_sizes.get(group, 0) if has_start_size else None
@@ -165,11 +165,11 @@ async def report_growth(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={**period, "groups": groups[:limit], **series}, warnings=warnings)
 
 
-def _is_group_visible(query: UsageQuery, group: Group) -> bool:
+def _is_group_visible(query: UsageQuery, group: CensusGroup) -> bool:
     return (query.paths.is_visible if group.kind == "leases" else query.paths.is_mount_visible)(group.path)
 
 
-async def _sum_daily_sizes(query: UsageQuery, current_sizes: Tally[Group]) -> list[dict[str, Any]]:
+async def _sum_daily_sizes(query: UsageQuery, current_sizes: collections.Counter[CensusGroup]) -> list[dict[str, Any]]:
     """Sum the visible groups by kind for each UTC day, from its last census. The sums are None without a census."""
     censuses, today = query.engine.components.usage.censuses, int(query.engine.components.now()) // DAY * DAY
     last_times = {time // DAY * DAY: time for time in censuses.list_times()}
@@ -177,14 +177,14 @@ async def _sum_daily_sizes(query: UsageQuery, current_sizes: Tally[Group]) -> li
     for day in range(int(query.since) // DAY * DAY, today + 1, DAY):
         census = censuses.find(last_times[day]) if day in last_times else None
         sizes = current_sizes.most_common(GROUPS_MAX) if day == today else None if census is None else census.sizes
-        totals: Tally[str] = Tally()
-        async for group, size in iter_in_slices(query.engine, sizes or ()):
+        totals: collections.Counter[str] = collections.Counter()
+        async for group, size in iter_cooperatively(query.engine, sizes or ()):
             totals[group.kind] += size if _is_group_visible(query, group) else 0
         series.append({"time": format_time(day), **{kind: None if sizes is None else totals[kind] for kind in KINDS}})
     return series
 
 
-def _describe_top_owner(engine: "SystemEngine", issued: Tally[Owner]) -> dict[str, Any]:
+def _describe_top_owner(engine: "SystemEngine", issued: collections.Counter[Owner]) -> dict[str, Any]:
     """Describe the owner with the largest share of the live leases that were issued in the period."""
     if not issued:
         return {"owner": None, "owner_share": None}
@@ -225,6 +225,7 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
         last_read_day = (format_time(last_read) or "")[:10] or None
         return {"path": mount.path + name, "updated_time": format_time(write_time), "last_read": last_read_day}
 
+    # The placeholder stands for the reads whose paths were not recorded because there were too many counters.
     if (last_overflow_time := get_last_read(OVERFLOW_PLACEHOLDER)) >= cutoff:
         query.warnings.append(
             f"The counters last reached a limit at {format_time(last_overflow_time)}, and some reads were counted "

@@ -1,7 +1,7 @@
 """`sys/usage/requests`: the numbers of requests, denials and logins by minute, hour or day."""
 
+import collections
 import math
-from collections import Counter as Tally
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
@@ -24,33 +24,40 @@ INTERVALS: Final = {"minute": (MINUTE, HOUR), "hour": (HOUR, DAY), "day": (DAY, 
 async def report_requests(engine: "SystemEngine", request: Request) -> Response:
     """Return the totals of each interval of the period, oldest first. The last interval is still in progress."""
     interval, caller_id = request.get("interval"), request.get("caller")
-    step, period_seconds_max = INTERVALS[interval]
+    interval_seconds, period_seconds_max = INTERVALS[interval]
     period_seconds = request.get("since") or period_seconds_max
     if period_seconds > period_seconds_max:
         raise BadRequest(f"a series by {interval} covers at most {period_seconds_max // HOUR}h; shorten the period")
     query = UsageQuery(engine, await load_caller_acl(engine, request))
     await query.start(period_seconds)
-    latest = int(engine.components.now()) // step * step
-    starts = range(latest - (math.ceil(period_seconds / step) - 1) * step, latest + 1, step)
-    query.since = starts[0]
+    latest_start = int(engine.components.now()) // interval_seconds * interval_seconds
+    interval_starts = range(
+        latest_start - (math.ceil(period_seconds / interval_seconds) - 1) * interval_seconds,
+        latest_start + 1,
+        interval_seconds,
+    )
+    query.since = interval_starts[0]
 
     @lru_cache(CHUNK_COUNTERS_MAX)  # computing an owner's ID needs a hash
     def is_selected(caller: Caller) -> bool:
         return not caller_id or caller.owner.id == caller_id
 
-    def add_counters(totals: Tally[tuple[int, str]], chunk: list[Counter]) -> None:
+    def add_counters(totals: collections.Counter[tuple[int, str]], chunk: list[Counter]) -> None:
         for key, total in chunk:
             if key.operation == WATCH or not is_selected(key.caller):  # the request to sys/watch has its own counter
                 continue
-            start = min(total.last_time // step * step, latest)  # another node's clock may be ahead
+            # Another node's clock may be ahead.
+            start = min(total.last_time // interval_seconds * interval_seconds, latest_start)
             totals[start, "logins" if key.operation == LOGIN else "requests"] += total.requests
             if not key.is_allowed:
                 totals[start, "denied"] += total.requests
 
-    totals: Tally[tuple[int, str]] = await engine.components.usage.counters.reduce(query.since, Tally, add_counters)
+    totals: collections.Counter[tuple[int, str]] = await engine.components.usage.counters.reduce(
+        query.since, collections.Counter, add_counters
+    )
     series = [
         {"time": format_time(start), **{name: totals[start, name] for name in ("requests", "denied", "logins")}}
-        for start in starts
+        for start in interval_starts
     ]
     return query.build_response(interval=interval, series=series)
 

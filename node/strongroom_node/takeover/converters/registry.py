@@ -58,7 +58,7 @@ STEPS: Final = (
     "core.quotas:convert_quotas",
     "core.lockouts:convert_lockouts",
     "tokens.step:convert_tokens",
-    "core.leftovers:omit_unsupported_tables",
+    "core.leftovers:omit_unsupported_features",
     "core.leftovers:discard_node_state",
 )
 """The conversion steps, which are functions that take a `SourceNamespace`.

@@ -41,11 +41,13 @@ def _read_duration(fields: JSONFields, name: str) -> float:
     return float(value) if value < NANOSECONDS_PER_SECOND else value / NANOSECONDS_PER_SECOND
 
 
-def schedule_rotation(mount: SourceMount, item: Item, task: str, name: str, due_at: float, system: str = "") -> None:
+def schedule_rotation(
+    mount: SourceMount, item: Item, task: str, name: str, due_at: float, external_system: str = ""
+) -> None:
     """Schedule a task and add it to the report, unless `due_at` is 0. An overdue task runs at cluster activation."""
     if due_at:
         due_at = max(due_at, mount.conversion.now)
-        mount.engine.system.schedule(item.tx, task, name, due_at, system)
+        mount.engine.system.schedule(item.tx, task, name, due_at, external_system)
         item.report_rotation(due_at)
 
 

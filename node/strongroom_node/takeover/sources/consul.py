@@ -56,13 +56,13 @@ def read_consul(
     except ValueError as error:
         raise TakeoverFailed(f"the old storage: {error}") from error
     root = settings.get("path", "vault/").removeprefix("/").removesuffix("/") + "/"
-    core = f"{root}core/"
+    core_prefix = f"{root}core/"
     client = _ConsulClient(agent, runner)
     try:
         index = client.fetch_index(root)
-        for prefix in (core, root):
+        for prefix in (core_prefix, root):
             for page in client.iter_pages(prefix.encode()):
-                keys = page if prefix == core else [key for key in page if not key.startswith(core)]
+                keys = page if prefix == core_prefix else [key for key in page if not key.startswith(core_prefix)]
                 for start in range(0, len(keys), _TRANSACTION_KEYS_MAX):
                     for entry in client.fetch_entries(keys[start : start + _TRANSACTION_KEYS_MAX]):
                         yield entry.key.removeprefix(root).encode(), entry.value or b""
@@ -80,7 +80,7 @@ class _ConsulClient:
     def __init__(self, agent: ConsulAgent, runner: Runner) -> None:
         self._agent = agent
         self._runner = runner
-        self._web = WebClient()
+        self._web_client = WebClient()
 
     def fetch_index(self, prefix: str) -> int:
         """Return the Raft index of the last change below a prefix; 0 if it has no keys."""
@@ -128,7 +128,7 @@ class _ConsulClient:
 
     def close(self) -> None:
         """Close the connection."""
-        self._runner.run(self._web.close())
+        self._runner.run(self._web_client.close())
 
     def _try_listing(self, prefix: bytes, separator: str) -> list[str] | None:
         """Return the keys, each cut after the first separator that follows the prefix; None if there are too many."""
@@ -163,7 +163,7 @@ class _ConsulClient:
     def _send(self, method: str, path: str, body: bytes | None, bytes_max: int) -> WebResponse:
         response = self._runner.run(
             self._agent.send_request(
-                method, path, body, _REQUEST_TIMEOUT_SECONDS, client=self._web, bytes_max=bytes_max
+                method, path, body, _REQUEST_TIMEOUT_SECONDS, client=self._web_client, bytes_max=bytes_max
             )
         )
         if response.headers.get("x-consul-results-filtered-by-acls") == "true":

@@ -1,4 +1,7 @@
-"""Read the records of a stopped Vault or OpenBao from the storage backend that its `storage` stanza configures."""
+"""Read the records of a stopped Vault or OpenBao from the storage backend that its `storage` stanza configures.
+
+The records are the input of a takeover, the offline migration of that server's data to Strongroom.
+"""
 
 import os
 from asyncio import Runner

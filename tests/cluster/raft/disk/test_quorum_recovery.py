@@ -23,10 +23,10 @@ from strongroom_cluster.raft.disk import quorum_recovery
 from strongroom_cluster.raft.disk.quorum_recovery import (
     QuorumRecovery,
     QuorumRecoveryRejected,
-    begin_quorum_recovery,
-    end_quorum_recovery,
+    complete_quorum_recovery,
     load_quorum_recovery,
     parse_peers_file,
+    start_quorum_recovery,
 )
 from strongroom_storage.errors import StoreCorrupt
 
@@ -94,7 +94,7 @@ def test_peers_file_in_vaults_format_is_parsed(tmp_path: Path) -> None:
 def test_invalid_peers_file_is_rejected_and_changes_nothing(tmp_path: Path, text: str, message: str) -> None:
     (tmp_path / "peers.json").write_text(text, encoding="latin-1")
     with pytest.raises(QuorumRecoveryRejected, match=message) as raised:
-        begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
+        start_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     assert str(tmp_path / "peers.json") in str(raised.value)
     assert [path.name for path in tmp_path.iterdir()] == ["peers.json"]
 
@@ -102,7 +102,7 @@ def test_invalid_peers_file_is_rejected_and_changes_nothing(tmp_path: Path, text
 def test_recovery_of_a_node_without_data_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "peers.json").write_text(encode_peers(build_peer("n0")))
     with pytest.raises(QuorumRecoveryRejected, match="no cluster state"):
-        begin_quorum_recovery(tmp_path, "n0", Members(), 0, 1000.0)
+        start_quorum_recovery(tmp_path, "n0", Members(), 0, 1000.0)
 
 
 def test_peers_file_is_found_in_vaults_location_and_two_files_are_rejected(tmp_path: Path) -> None:
@@ -110,9 +110,9 @@ def test_peers_file_is_found_in_vaults_location_and_two_files_are_rejected(tmp_p
     (tmp_path / "raft" / "peers.json").write_text(encode_peers(build_peer("n0")))
     (tmp_path / "peers.json").write_text(encode_peers(build_peer("n0")))
     with pytest.raises(QuorumRecoveryRejected, match="exist: remove one"):
-        begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
+        start_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     (tmp_path / "peers.json").unlink()
-    begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
+    start_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     assert (tmp_path / "raft" / "peers.json.applied").exists()
     assert load_quorum_recovery(tmp_path, OLD).members.voters == {"n0": "10.0.0.1:8201"}
 
@@ -141,9 +141,9 @@ def test_recovery_resumes_after_a_crash_at_any_step(tmp_path: Path, monkeypatch:
         else:
             patch.setattr(quorum_recovery, "sync_directory", crash)
         with pytest.raises(Crash):
-            begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
+            start_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     for now in (1001.0, 1002.0):
-        begin_quorum_recovery(tmp_path, "n0", OLD, 9, now)
+        start_quorum_recovery(tmp_path, "n0", OLD, 9, now)
     recovery = load_quorum_recovery(tmp_path, OLD)
     assert (recovery.members.voters, recovery.replaced_generation) == ({"n0": "10.0.0.1:8201"}, 0)
     assert (tmp_path / "peers.json.applied").exists()
@@ -152,21 +152,21 @@ def test_recovery_resumes_after_a_crash_at_any_step(tmp_path: Path, monkeypatch:
 
 def test_quorum_recovery_completes_when_the_store_has_a_newer_membership(tmp_path: Path) -> None:
     (tmp_path / "peers.json").write_text(encode_peers(build_peer("n0")))
-    begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
+    start_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     members = load_quorum_recovery(tmp_path, OLD).members
     assert members.generation == 1000
     assert load_quorum_recovery(tmp_path, members.with_learner("n7", "h:7")) is None
     assert not (tmp_path / "rescue").exists()
-    end_quorum_recovery(tmp_path)
+    complete_quorum_recovery(tmp_path)
     # A second recovery increments the generation, even if the clock went back.
     (tmp_path / "peers.json").write_text(encode_peers(build_peer("n0")))
-    begin_quorum_recovery(tmp_path, "n0", members, 9, 5.0)
+    start_quorum_recovery(tmp_path, "n0", members, 9, 5.0)
     assert load_quorum_recovery(tmp_path, members).members.generation == 1001
 
 
 def test_corrupt_recovery_file_prevents_startup(tmp_path: Path) -> None:
     (tmp_path / "peers.json").write_text(encode_peers(build_peer("n0")))
-    begin_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
+    start_quorum_recovery(tmp_path, "n0", OLD, 9, 1000.0)
     path = tmp_path / "rescue"
     content = path.read_bytes()
     for offset in range(len(content)):

@@ -73,12 +73,12 @@ def test_full_disk_is_retried_after_a_delay() -> None:
     assert not space.is_full
 
 
-PLENTY, LOW, FULL = DiskStatus
+SUFFICIENT, LOW, FULL = DiskStatus
 
 
 def test_disk_status_is_low_below_the_reserve_and_recovers_with_hysteresis() -> None:
     space = DiskSpace(reserve_bytes=100 << 20)
-    assert space.disk_status is PLENTY
+    assert space.disk_status is SUFFICIENT
     assert not space.record_free_space(100 << 20)
     assert space.record_free_space(99 << 20)
     assert space.disk_status is LOW
@@ -89,8 +89,8 @@ def test_disk_status_is_low_below_the_reserve_and_recovers_with_hysteresis() -> 
     space.record_write_result(DiskConsumer.STORE, 1.0, is_full=False)
     assert space.disk_status is LOW
     assert space.record_free_space(120 << 20)
-    assert space.disk_status is PLENTY
-    assert [DiskStatus.from_wire(value) for value in (0, 1, 2, 3, 99)] == [PLENTY, LOW, FULL, FULL, FULL]
+    assert space.disk_status is SUFFICIENT
+    assert [DiskStatus.from_wire(value) for value in (0, 1, 2, 3, 99)] == [SUFFICIENT, LOW, FULL, FULL, FULL]
 
 
 def test_reserve_scales_down_on_a_small_disk() -> None:
@@ -98,7 +98,7 @@ def test_reserve_scales_down_on_a_small_disk() -> None:
     small = DiskSpace(compute_reserved_disk_bytes(160 << 20))
     assert small.record_free_space(31 << 20)
     assert small.record_free_space(40 << 20)
-    assert small.disk_status is PLENTY
+    assert small.disk_status is SUFFICIENT
     assert compute_reserved_disk_bytes(1 << 40) == 64 << 20
     assert DiskSpace(compute_reserved_disk_bytes(1 << 40)).needed_bytes == 80 << 20
 
@@ -107,28 +107,28 @@ def test_disk_shortage_message_names_the_nodes_and_the_required_space() -> None:
     space = DiskSpace(compute_reserved_disk_bytes(160 << 20))
     space.record_free_space(5 << 20)
     assert describe_disk_shortage("n0", space, {"n1": LOW}) == "40 MiB must be free on n0, which has 5 MiB"
-    message = describe_disk_shortage("n0", DiskSpace(), {"n3": FULL, "n1": PLENTY, "n2": LOW})
+    message = describe_disk_shortage("n0", DiskSpace(), {"n3": FULL, "n1": SUFFICIENT, "n2": LOW})
     assert message == "80 MiB must be free on n2 and n3"
 
 
 @pytest.mark.parametrize(
     ("voters", "own_status", "list_other_nodes", "is_short", "can_do_without"),
     [
-        (1, PLENTY, [], False, False),
+        (1, SUFFICIENT, [], False, False),
         (1, LOW, [], True, False),
         (1, FULL, [], True, False),
-        (2, FULL, [PLENTY], True, False),
-        (3, PLENTY, [FULL, PLENTY], False, False),
-        (3, PLENTY, [FULL, LOW], True, False),
-        (3, PLENTY, [LOW], True, False),  # the third voter is unreachable
-        (3, PLENTY, [], False, False),  # loss of quorum is not a disk shortage
-        (3, LOW, [PLENTY, PLENTY], True, True),
-        (3, FULL, [PLENTY, PLENTY], True, True),
-        (3, FULL, [PLENTY, LOW], True, False),
-        (3, FULL, [PLENTY], True, False),
-        (5, FULL, [PLENTY, PLENTY, LOW, FULL], True, False),
-        (5, LOW, [PLENTY, PLENTY, PLENTY, FULL], True, True),
-        (4, PLENTY, [PLENTY, FULL, FULL], True, False),
+        (2, FULL, [SUFFICIENT], True, False),
+        (3, SUFFICIENT, [FULL, SUFFICIENT], False, False),
+        (3, SUFFICIENT, [FULL, LOW], True, False),
+        (3, SUFFICIENT, [LOW], True, False),  # the third voter is unreachable
+        (3, SUFFICIENT, [], False, False),  # loss of quorum is not a disk shortage
+        (3, LOW, [SUFFICIENT, SUFFICIENT], True, True),
+        (3, FULL, [SUFFICIENT, SUFFICIENT], True, True),
+        (3, FULL, [SUFFICIENT, LOW], True, False),
+        (3, FULL, [SUFFICIENT], True, False),
+        (5, FULL, [SUFFICIENT, SUFFICIENT, LOW, FULL], True, False),
+        (5, LOW, [SUFFICIENT, SUFFICIENT, SUFFICIENT, FULL], True, True),
+        (4, SUFFICIENT, [SUFFICIENT, FULL, FULL], True, False),
     ],
 )
 def test_leader_assesses_whether_a_quorum_has_disk_space(
@@ -270,14 +270,14 @@ def test_follower_with_a_full_disk_does_not_block_commits_and_catches_up() -> No
     assert full.core.journal.durable_index < leader.core.raft.commit_index - 40
     assert last_index < leader.core.raft.commit_index - 40  # it does not buffer entries that it cannot store
     assert leader.core.configuration.progress[full.name].match_index == full.core.journal.durable_index
-    assert leader.core.configuration.progress[full.name].is_full
+    assert leader.core.configuration.progress[full.name].is_disk_full
     term = leader.core.raft.term
     world.run_for(3)
     assert (find_leader(world), leader.core.raft.term) == (leader, term)
     full.full.clear()
     world.run_for(2)
     assert full.machine.applied_index == leader.machine.applied_index
-    assert not leader.core.configuration.progress[full.name].is_full
+    assert not leader.core.configuration.progress[full.name].is_disk_full
 
 
 def test_follower_with_a_full_disk_does_not_become_leader() -> None:
@@ -384,25 +384,25 @@ def test_snapshot_is_not_resent_continuously_to_a_follower_with_a_full_disk() ->
     assert leader.core.journal.base_index > follower.machine.applied_index + 1
     fill(follower, "snapshot")
     follower.start()
-    sent: list[messages.SnapshotPart] = []
+    sent: list[messages.SnapshotChunk] = []
     post = world.post
 
     def count(source: str, target: str, message: messages.Message) -> None:
-        if isinstance(message, messages.SnapshotPart) and message.data:
+        if isinstance(message, messages.SnapshotChunk) and message.data:
             sent.append(message)
         post(source, target, message)
 
     world.post = count
     world.run_for(8)
     assert 0 < len(sent) < 100
-    assert leader.core.configuration.progress[follower.name].is_full
+    assert leader.core.configuration.progress[follower.name].is_disk_full
     # the leader holds no read view for it either
     assert leader.core.configuration.progress[follower.name].snapshot is None
     assert find_leader(world) is leader
     follower.full.clear()
     world.run_for(8)
     assert follower.machine.applied_index == leader.machine.applied_index
-    assert not leader.core.configuration.progress[follower.name].is_full
+    assert not leader.core.configuration.progress[follower.name].is_disk_full
 
 
 def test_bootstrap_fails_on_a_full_disk() -> None:

@@ -23,7 +23,7 @@ def test_messages_of_a_leader_of_the_previous_term_are_rejected(paused):
     for message in (
         wire.AppendEntries(stale, index, index, paused.term, (), 5),
         wire.AppendEntries(stale, index, index, paused.term, ((ENTRY, index + 1, stale),), 5),
-        wire.SnapshotPart(stale, index + 9, stale, 0, b"x", False, 5),
+        wire.SnapshotChunk(stale, index + 9, stale, 0, b"x", False, 5),
     ):
         follower.receive(paused.leader.name, message)
         assert paused.take_sent(wire.Message) == [wire.AppendResponse(paused.term, 0, False, 5)]
@@ -83,9 +83,9 @@ def test_follower_commits_the_entry_at_the_snapshot_index_only_if_its_term_match
     follower, successor = paused.followers
     paused.send_entries(follower, 2)
     term = paused.term + 1
-    follower.receive(successor.name, wire.SnapshotPart(term, paused.index + 1, term, 0, b"", False, 1))
+    follower.receive(successor.name, wire.SnapshotChunk(term, paused.index + 1, term, 0, b"", False, 1))
     assert (follower.raft.commit_index, list_acknowledged(paused)) == (paused.index, [])
-    follower.receive(successor.name, wire.SnapshotPart(term, paused.index + 1, paused.term, 0, b"", False, 1))
+    follower.receive(successor.name, wire.SnapshotChunk(term, paused.index + 1, paused.term, 0, b"", False, 1))
     assert follower.raft.commit_index == paused.index + 1
     assert list_acknowledged(paused) == [paused.index]  # the entry is not durable yet
     assert follower.journal.last_index == paused.index + 2
@@ -107,5 +107,7 @@ def test_state_is_staged_only_for_the_leader_of_the_current_term(paused):
         (paused.leader, 1, 0),
         (paused.leader, 0, 1),
     ):
-        follower.receive(sender.name, wire.StagePart(paused.term + step, bytes(STAGE_ID_BYTES), 5, b"x", False, 1))
+        follower.receive(
+            sender.name, wire.StagedSnapshotChunk(paused.term + step, bytes(STAGE_ID_BYTES), 5, b"x", False, 1)
+        )
         assert len(paused.take_sent(wire.StageAck)) == responses

@@ -140,19 +140,19 @@ def catchup_setup(clock) -> tuple[Node, Machine, SnapshotCatchup]:
 
 def build_part(
     offset: int, data: bytes = PART, *, is_last: bool = False, index: int = 50, term: int = 3
-) -> wire.SnapshotPart:
-    return wire.SnapshotPart(term, index, 2, offset, data, is_last, 7)
+) -> wire.SnapshotChunk:
+    return wire.SnapshotChunk(term, index, 2, offset, data, is_last, 7)
 
 
 def test_follower_acknowledges_only_the_snapshot_bytes_that_it_has_stored(catchup_setup) -> None:
     """A slow disk must slow down the leader, or unwritten parts would accumulate in memory."""
     node, machine, catchup = catchup_setup
-    catchup.on_part("n2", build_part(0))
-    catchup.on_part("n2", build_part(100))
+    catchup.on_chunk("n2", build_part(0))
+    catchup.on_chunk("n2", build_part(100))
     assert not node.sent
     machine.writers[0].store_one()
     assert node.sent == [wire.SnapshotAck(3, 50, 100, 7)]
-    catchup.on_part("n2", build_part(300))  # a part was lost
+    catchup.on_chunk("n2", build_part(300))  # a part was lost
     assert node.sent[1:] == [wire.SnapshotAck(3, 50, 100, 7)]
     machine.writers[0].store_one()
     assert node.sent[-1] == wire.SnapshotAck(3, 50, 200, 7)
@@ -160,15 +160,15 @@ def test_follower_acknowledges_only_the_snapshot_bytes_that_it_has_stored(catchu
 
 def test_snapshot_installation_waits_for_the_journal_write_in_flight(catchup_setup) -> None:
     node, machine, catchup = catchup_setup
-    catchup.on_part("n2", build_part(0, is_last=True))
+    catchup.on_chunk("n2", build_part(0, is_last=True))
     writer = machine.writers[0]
     writer.store_one()
     node.is_writing = True
     writer.done(None)
     assert writer.events == []
-    catchup.on_part("n2", build_part(0, b""))
+    catchup.on_chunk("n2", build_part(0, b""))
     # the leader starts a newer snapshot, which must not discard the complete one
-    catchup.on_part("n2", build_part(0, index=60))
+    catchup.on_chunk("n2", build_part(0, index=60))
     assert [type(message) for message in node.sent] == [wire.SnapshotAck] * 3
     assert len(machine.writers) == 1
     catchup.install_if_ready()
@@ -184,7 +184,7 @@ def test_snapshot_installation_waits_for_the_journal_write_in_flight(catchup_set
 
 def test_snapshot_is_discarded_if_the_log_has_caught_up(catchup_setup) -> None:
     node, machine, catchup = catchup_setup
-    catchup.on_part("n2", build_part(0, is_last=True))
+    catchup.on_chunk("n2", build_part(0, is_last=True))
     node.commit_index = node.durable_index = 50
     machine.writers[0].done(None)
     assert machine.writers[0].events == ["close"]
@@ -193,7 +193,7 @@ def test_snapshot_is_discarded_if_the_log_has_caught_up(catchup_setup) -> None:
 
 def test_discarded_snapshot_is_not_installed(catchup_setup) -> None:
     node, machine, catchup = catchup_setup
-    catchup.on_part("n2", build_part(0, is_last=True))
+    catchup.on_chunk("n2", build_part(0, is_last=True))
     writer = machine.writers[0]
     catchup.discard_incoming()
     catchup.discard_incoming()
@@ -201,7 +201,7 @@ def test_discarded_snapshot_is_not_installed(catchup_setup) -> None:
     writer.done(None)
     assert writer.events == ["close"]
     assert not node.sent
-    catchup.on_part("n2", build_part(0, is_last=True))
+    catchup.on_chunk("n2", build_part(0, is_last=True))
     node.is_writing = True
     machine.writers[1].done(None)
     catchup.discard_incoming()
@@ -212,7 +212,7 @@ def test_discarded_snapshot_is_not_installed(catchup_setup) -> None:
 
 def test_failed_snapshot_installation_stops_the_node(catchup_setup) -> None:
     node, machine, catchup = catchup_setup
-    catchup.on_part("n2", build_part(0, is_last=True))
+    catchup.on_chunk("n2", build_part(0, is_last=True))
     machine.writers[0].install_error = PermissionError()
     machine.writers[0].done(None)
     assert isinstance(node.failure, PermissionError)
@@ -221,12 +221,12 @@ def test_failed_snapshot_installation_stops_the_node(catchup_setup) -> None:
 @pytest.mark.parametrize("stage", ["written", "checked", "prepared", "installed"])
 def test_full_disk_is_reported_to_the_leader_and_retried(catchup_setup, clock, stage: str) -> None:
     node, machine, catchup = catchup_setup
-    catchup.on_part("n2", build_part(0, is_last=stage != "written"))
+    catchup.on_chunk("n2", build_part(0, is_last=stage != "written"))
     writer = machine.writers[0]
     writer.store_one()
     if stage == "written":
         writer.failure = StoreFull()
-        catchup.on_part("n2", build_part(100))
+        catchup.on_chunk("n2", build_part(100))
     elif stage == "checked":
         writer.done(StoreFull())
     elif stage == "prepared":
@@ -236,14 +236,14 @@ def test_full_disk_is_reported_to_the_leader_and_retried(catchup_setup, clock, s
         writer.done(None)
     assert writer.events[-1] == "close"
     assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, DiskStatus.FULL)
-    catchup.on_part("n2", build_part(0))
+    catchup.on_chunk("n2", build_part(0))
     assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7, DiskStatus.FULL)
     assert len(machine.writers) == 1
     clock[0] += DISK_FULL_RETRY_SECONDS
-    catchup.on_part("n2", build_part(0, b""))  # an empty part is a probe
+    catchup.on_chunk("n2", build_part(0, b""))  # an empty part is a probe
     assert node.sent[-1] == wire.SnapshotAck(3, 50, 0, 7)
     assert len(machine.writers) == 1
-    catchup.on_part("n2", build_part(0))
+    catchup.on_chunk("n2", build_part(0))
     assert len(machine.writers) == 2
     assert node.failure is None
 
@@ -252,7 +252,7 @@ def test_long_transfer_logs_its_progress(catchup_setup, clock) -> None:
     node, machine, catchup = catchup_setup
     with capture_logs() as logs:
         for number in range(8):
-            catchup.on_part("n2", build_part(100 * number))
+            catchup.on_chunk("n2", build_part(100 * number))
             machine.writers[0].store_one()
             clock[0] += PROGRESS_INTERVAL_SECONDS / 2
     logged = [(entry["event"], entry["bytes"], entry["seconds"]) for entry in logs]

@@ -221,7 +221,7 @@ def test_restore_without_progress_times_out() -> None:
     leader_node = wait_for_leader(world)
 
     def post(source: str, target: str, message: wire.Message) -> None:
-        if not isinstance(message, wire.StagePart):
+        if not isinstance(message, wire.StagedSnapshotChunk):
             World.post(world, source, target, message)
 
     world.post = post
@@ -294,14 +294,14 @@ def test_restore_staging_messages_from_another_term_or_a_non_leader_are_ignored(
     follower = next(node for node in world.nodes.values() if node is not leader_node)
     term = leader_node.core.raft.term
     for message in (
-        wire.StagePart(term - 1, STAGE, 0, b"x", False, 1),
-        wire.StagePart(term + 1, STAGE, 0, b"x", False, 1),
+        wire.StagedSnapshotChunk(term - 1, STAGE, 0, b"x", False, 1),
+        wire.StagedSnapshotChunk(term + 1, STAGE, 0, b"x", False, 1),
         wire.StageCancel(term - 1, STAGE),
         wire.StageAck(term, STAGE, 0, True, False, 1),
     ):
         follower.core.receive(leader_node.name, message)
     other = next(node for node in world.nodes.values() if node not in (leader_node, follower))
-    follower.core.receive(other.name, wire.StagePart(term, STAGE, 0, b"x", False, 1))
+    follower.core.receive(other.name, wire.StagedSnapshotChunk(term, STAGE, 0, b"x", False, 1))
     assert follower.core.restore_coordinator._incoming is None
     assert follower.core.failure is None
 

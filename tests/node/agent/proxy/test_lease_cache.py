@@ -207,7 +207,7 @@ async def test_orphan_token_is_not_served_to_its_revoked_creator(app, revocation
 
 
 @pytest.mark.parametrize(("header", "cleared"), [("team//child", "team/child"), ("team/child", "/team//child/")])
-async def test_cache_clear_finds_every_spelling_of_a_namespace(proxy, header, cleared):
+async def test_cache_clear_normalizes_the_namespace_before_matching_entries(proxy, header, cleared):
     for is_cached in (False, True):
         assert is_hit(await proxy.call(*REQUESTS["parent"], X_Vault_Namespace=header)) == is_cached
     await proxy.call(

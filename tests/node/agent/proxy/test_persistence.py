@@ -60,7 +60,7 @@ async def test_a_revoked_lease_is_not_rendered(app, run_once):
 
 
 @pytest.mark.parametrize(("name", "contents"), [("jwt", "other account"), (FILE_NAME, "strongroom cache 1\nshort")])
-async def test_corrupt_or_foreign_cache_file_is_reported_and_not_restored(app, run_once, log, name, contents):
+async def test_corrupt_or_undecryptable_cache_file_is_reported_and_not_restored(app, run_once, log, name, contents):
     first = await run_once()
     (app.directory / name).write_text(contents)
     with pytest.raises(AgentFailed, match="corrupt, or was written with a different service account token"):

@@ -187,7 +187,7 @@ async def test_write_invalidates_the_cached_secret_unless_the_server_rejected_th
         "identity/entity/name/ann",
     ],
 )
-async def test_write_that_can_revoke_access_drops_every_entry(server, path):
+async def test_write_that_can_revoke_access_evicts_every_cache_entry(server, path):
     await server.fill()
     await server.cache.send(build_request("PUT", path, token="admin"), server.respond)
     assert not await server.is_hit()

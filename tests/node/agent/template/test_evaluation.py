@@ -46,12 +46,12 @@ def test_files_are_written_only_after_a_complete_evaluation():
     assert (complete.output, complete.writes) == (b"done", (FileWrite("f", b"x\n", "", "adm", 0o640, append=True),))
 
 
-def test_an_error_has_the_file_the_position_and_the_dependencies():
+def test_template_error_reports_file_name_position_and_dependencies():
     template = parse_template('one\n{{ with secret "a" }}{{ .Data.x.y }}{{ end }}', TemplateOptions(name="app.tpl"))
     with pytest.raises(TemplateError) as raised:
         template.evaluate({SecretRead("a"): build_secret(v=1)}, INPUTS)
     error = raised.value
-    assert (error.name, error.line, error.column, error.used) == ("app.tpl", 2, 29, (SecretRead("a"),))
+    assert (error.name, error.line, error.column, error.dependencies) == ("app.tpl", 2, 29, (SecretRead("a"),))
     assert str(error) == 'template: app.tpl:2:29: executing "" at <.Data.x.y>: nil pointer evaluating interface {}.y'
 
 

@@ -51,7 +51,9 @@ async def test_secret_id_is_stored_and_looked_up_only_by_its_hmac(roles):
     values = b"".join(roles.view.get(path) or b"" for path in roles.view.walk())
     assert secret_id not in "".join(roles.view.walk())
     assert secret_id.encode() not in values
-    near, far = (login.build_key(roles.engine.get_role("web"), guess) for guess in (secret_id[:-1] + "_", "x"))
+    near, far = (
+        login.build_secret_id_storage_key(roles.engine.get_role("web"), guess) for guess in (secret_id[:-1] + "_", "x")
+    )
     assert near[:24] != stored[0].removeprefix("secret-id/")[:24] != far[:24]
 
 

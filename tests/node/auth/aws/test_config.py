@@ -30,7 +30,7 @@ async def test_sts_role_can_be_written_listed_and_deleted(bare):
         await bare.request("update", "config/sts/12", {"sts_role": role})
 
 
-async def test_identity_config_is_read_back_and_the_value_default_resets_iam_metadata(bare):
+async def test_identity_config_round_trips_and_setting_iam_metadata_to_default_resets_it(bare):
     await bare.request(
         "update", "config/identity", {"iam_alias": "unique_id", "iam_metadata": [], "ec2_metadata": "region"}
     )

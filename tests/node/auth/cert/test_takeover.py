@@ -42,7 +42,7 @@ async def test_crl_stored_without_an_issuer_is_replaced_only_by_a_newer_verified
                 assert await cert.login(client)
 
 
-async def test_token_taken_over_from_vault_renews_only_with_the_same_client_key_ca_and_common_name(cert, ca):
+async def test_token_migrated_from_vault_renews_only_with_the_same_client_key_ca_and_common_name(cert, ca):
     other_ca = SampleCA("Other")
     await cert.request("update", "certs/web", {"certificate": ca.pem + other_ca.pem})
     client = ca.issue("ann")

@@ -81,11 +81,11 @@ async def test_auth_url_stores_nothing_and_the_record_of_a_used_oidc_state_expir
 
 
 async def test_auth_url_works_on_a_standby_and_callback_runs_on_the_active_node(oidc_mount, provider, monkeypatch):
-    def admit(_prefix):
+    def require_writable(_prefix):
         raise NotActive("this node is a standby")
 
     with monkeypatch.context() as standby:
-        standby.setattr(oidc_mount.store.barrier, "admit", admit)
+        standby.setattr(oidc_mount.store.barrier, "require_writable", require_writable)
         callback = provider.browse(await oidc_mount.start_login())
     locations = {path.where for path in ENGINE.paths if path.pattern == "oidc/callback"}
     assert locations == {Where.ACTIVE}, "a code must not be spent on a node that may not write"

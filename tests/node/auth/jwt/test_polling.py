@@ -161,7 +161,7 @@ async def test_oidc_state_is_accepted_only_in_the_callback_mode_of_its_role(oidc
 
 
 @pytest.mark.parametrize("mode", ["direct", "device"])
-async def test_polling_mode_needs_a_client_nonce_and_upgraded_nodes(oidc_mount, monkeypatch, mode):
+async def test_polling_mode_requires_a_client_nonce_and_storage_format_4(oidc_mount, monkeypatch, mode):
     await write_role(oidc_mount, mode)
     with pytest.raises(BadRequest, match="missing client_nonce"):
         await oidc_mount.start_login(SERVER)

@@ -13,7 +13,7 @@ from .conftest import BACK
 
 
 @pytest.mark.integration
-async def test_discovered_provider_verifies_tokens_and_starts_logins(mount, provider):
+async def test_oidc_discovery_config_supports_jwt_login_and_auth_url(mount, provider):
     signing_key = provider.keys[0]
     discovery = {"oidc_discovery_url": provider.address, "oidc_discovery_ca_pem": provider.certificate}
     client = {"oidc_client_id": CLIENT_ID, "oidc_client_secret": CLIENT_SECRET}

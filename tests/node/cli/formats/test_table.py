@@ -7,8 +7,8 @@ from strongroom_node.cli.formats.table import (
     align_columns,
     fit_table,
     format_banner,
+    format_key_value_banner,
     format_key_value_table,
-    format_map_banner,
     format_table,
 )
 from strongroom_node.cli.streams import Streams
@@ -25,11 +25,11 @@ def test_table_columns_are_aligned() -> None:
 def test_banner_is_padded_to_the_content_width() -> None:
     assert format_banner("Secret Path", len("secret/data/b")) == "== Secret Path =="
     assert format_banner("Secret Path", len("secret/data/shared/app")) == "===== Secret Path ====="
-    assert format_map_banner("Metadata", ["custom_metadata"]) == "======= Metadata ======="
-    assert format_map_banner("Metadata", ["current_metadata_version"]) == "============ Metadata ============"
-    assert format_map_banner("Version 1", ["deletion_time"]) == "====== Version 1 ======"
-    assert format_map_banner("Data", ["k"]) == "== Data =="
-    assert format_map_banner("Data", []) == "== Data =="
+    assert format_key_value_banner("Metadata", ["custom_metadata"]) == "======= Metadata ======="
+    assert format_key_value_banner("Metadata", ["current_metadata_version"]) == "============ Metadata ============"
+    assert format_key_value_banner("Version 1", ["deletion_time"]) == "====== Version 1 ======"
+    assert format_key_value_banner("Data", ["k"]) == "== Data =="
+    assert format_key_value_banner("Data", []) == "== Data =="
 
 
 MOUNTS = [("secret/", "kv", "key-value store for the teams of the company"), ("sys/", "system", "")]

@@ -7,9 +7,9 @@ from strongroom_node.cli.importer.decision import (
     CHANGE_STATUSES,
     UNKNOWN_FINGERPRINT,
     Baseline,
-    Observation,
+    ItemFingerprints,
     Status,
-    decide,
+    determine_status,
 )
 
 STEPS = st.sampled_from(["edit source", "delete source", "round", "killed before write", "killed after write"])
@@ -17,7 +17,7 @@ STEPS = st.sampled_from(["edit source", "delete source", "round", "killed before
 
 def run_round(baseline, source, target, step="round"):
     """Return the status, the next baseline and the target's next value."""
-    status = decide(baseline, Observation(source, target, source, target))
+    status = determine_status(baseline, ItemFingerprints(source, target, source, target))
     if status is Status.EQUAL or (status in CHANGE_STATUSES and step == "round"):
         return status, Baseline(source, source), source
     if status in CHANGE_STATUSES:
@@ -57,9 +57,11 @@ def test_an_edit_of_the_target_is_never_overwritten(steps):
 
 
 def test_an_item_deleted_on_the_target_is_not_created_again():
-    assert decide(Baseline("a", "a"), Observation("a", "", "a", "")) is Status.TARGET_CHANGED
-    assert decide(Baseline("a", "a"), Observation("b", "", "b", "")) is Status.CONFLICT
+    assert determine_status(Baseline("a", "a"), ItemFingerprints("a", "", "a", "")) is Status.TARGET_CHANGED
+    assert determine_status(Baseline("a", "a"), ItemFingerprints("b", "", "b", "")) is Status.CONFLICT
 
 
 def test_write_is_not_repeated_if_the_target_read_it_back_differently():
-    assert decide(Baseline("a", UNKNOWN_FINGERPRINT), Observation("a", "x", "a", "x")) is Status.DIFFERENT
+    assert (
+        determine_status(Baseline("a", UNKNOWN_FINGERPRINT), ItemFingerprints("a", "x", "a", "x")) is Status.DIFFERENT
+    )

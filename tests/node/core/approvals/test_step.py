@@ -22,7 +22,7 @@ WRITE = ("alice", "update", "kv/data/prod/db")
 READ_ALL = 'path "kv/*" { capabilities = ["read"] }'
 
 
-async def test_controlled_request_can_be_unwrapped_once_after_the_last_approval(team):
+async def test_control_group_request_can_be_unwrapped_only_once_and_only_after_the_last_approval(team):
     pending = await team.defer()
     assert (pending.ttl, pending.creation_path) == (3600, "kv/data/prod/db")
     for approver in ("bob", "carol"):

@@ -3,7 +3,7 @@
 from strongroom_node.core.ceremonies.recovery_verifier import build_verifier, is_verifier_current
 
 
-def test_verifier_is_current_only_for_its_root_key_and_wrapped_key():
+def test_recovery_key_verifier_matches_only_the_root_key_and_wrapped_key_it_was_built_from():
     verifier = build_verifier(b"root", b"wrapped", b"recovery")
     assert is_verifier_current(verifier, b"root", b"wrapped")
     assert not is_verifier_current(verifier, b"other", b"wrapped")

@@ -309,7 +309,7 @@ async def test_forged_recovery_key_verifier_is_not_trusted(node):
 async def test_seal_change_rejects_old_recovery_keys_after_a_rekey_by_an_older_version(node, old_kms):
     old_kms.failure = None
     key_store = node.seal_manager.key_store
-    records = await key_store.build_recovery_records(key_store.seal, b"n" * 32, key_store.read_share_plan(), b"")
+    records = await key_store.build_recovery_records(key_store.seal, b"n" * 32, key_store.read_share_config(), b"")
     await node.store.barrier.put_plain({RECOVERY_KEY_PATH: records[RECOVERY_KEY_PATH]})
     old_kms.failure = UNREACHABLE
     with pytest.raises(Unavailable, match="the seal is unreachable"):

@@ -23,7 +23,9 @@ class Invitation:
     error: Exception | None = None
 
     def __post_init__(self):
-        self.seal_kind, self.plan, self.wrapped_join_key = self.member.seal_manager.key_store.build_join_record()
+        self.seal_kind, self.share_config, self.wrapped_join_key = (
+            self.member.seal_manager.key_store.build_join_seal_info()
+        )
 
     async def join(self, join_key):
         assert len(join_key.reveal()) == 32

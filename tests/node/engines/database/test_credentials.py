@@ -71,7 +71,7 @@ async def test_nul_is_replaced_in_a_username_and_rejected_in_a_statement(node, r
 
 
 @pytest.mark.parametrize("suffix", ["", "; COMMIT; BEGIN", "; /* kept */ end", '; ROLLBACK; CREATE ROLE "{{name}}"'])
-async def test_user_is_not_committed_before_its_intent_is_stored(node, run_sql, monkeypatch, suffix):
+async def test_user_is_not_committed_before_its_write_ahead_lease_intent_is_stored(node, run_sql, monkeypatch, suffix):
     creation = f"CREATE ROLE \"{{{{name}}}}\" LOGIN PASSWORD '{{{{password}}}}'{suffix}"
     await node.request("update", "database/roles/checked", db_name="pg", creation_statements=creation)
     seen = []

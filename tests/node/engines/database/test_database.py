@@ -32,7 +32,7 @@ async def test_sql_transaction_begins_concurrently_with_storing_the_lease_intent
 
 
 @pytest.mark.parametrize("delay", [0.0, 0.05])
-async def test_intent_is_discarded_if_the_transaction_cannot_begin(node, monkeypatch, delay):
+async def test_write_ahead_lease_intent_is_discarded_if_the_sql_transaction_cannot_begin(node, monkeypatch, delay):
     begin = LeaseIntent.begin
 
     async def store(intent, write):

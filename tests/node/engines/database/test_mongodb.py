@@ -107,7 +107,7 @@ async def test_password_is_percent_decoded_as_in_vault(node):
     assert (await node.request("read", "database/root-creds/mongo")).data["password"] == "p@ss"
 
 
-async def test_tenant_cannot_use_the_nodes_sockets_files_or_identity(node, tmp_path):
+async def test_connection_in_a_child_namespace_cannot_use_the_nodes_sockets_files_or_identity(node, tmp_path):
     await node.request("update", "sys/namespaces/team")
     await node.request("update", "team/sys/mounts/database", type="database")
     path = "team/database/config/mongo"

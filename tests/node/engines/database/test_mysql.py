@@ -139,7 +139,7 @@ async def test_tls_ca_makes_tls_mandatory(node, mariadb):
     assert ("does not support TLS" if isinstance(mariadb, MariaDB) else "is not trusted") in str(error)
 
 
-async def test_alternating_users_with_different_roles_get_a_warning(node, mariadb):
+async def test_static_role_warns_if_its_two_users_have_different_database_roles(node, mariadb):
     for statement in ("CREATE USER a, b", "CREATE ROLE shop", "GRANT shop TO a"):
         fetch_rows(mariadb, statement)
     fields = {"username": "a", "second_username": "b", "rotation_period": "1h"}
@@ -162,7 +162,7 @@ async def limited_admin(node, mariadb):
     fetch_rows(mariadb, "DROP USER maker@'%'")
 
 
-async def test_end_sessions_reports_its_missing_privileges(node, mariadb, limited_admin):
+async def test_revocation_with_end_sessions_reports_missing_admin_privileges(node, mariadb, limited_admin):
     await node.request("update", "database/config/my", end_sessions=True)
     lease = await node.request("read", "database/creds/app")
     revocation = {"lease_id": lease.secret.lease_id, "sync": True}

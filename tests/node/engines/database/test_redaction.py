@@ -55,7 +55,7 @@ def test_oversized_message_is_fully_redacted():
     assert redact_message(' "a' * 100_000, WRITTEN, [], []) == "[…]"
 
 
-def test_server_that_rejects_scram_verifiers_gets_a_hint():
+def test_error_includes_a_hint_if_the_server_rejects_scram_verifiers():
     error = InternalServerError.new({"C": "XX000", "M": "Neon only supports being given plaintext passwords"})
     with pytest.raises(StatementRejected, match="set password_authentication=password"), postgresql._translate_errors():
         raise error

@@ -50,7 +50,7 @@ async def test_request_that_waited_for_a_root_rotation_logs_in_with_the_new_pass
     async def run_then_reconnect(rotation, passwords):
         await run(rotation, passwords)
         rotation._database._abort_session()  # as if the connection were lost
-        async with rotation._database.open_change():
+        async with rotation._database.open_write_session():
             states.append("begun")
 
     monkeypatch.setattr(PasswordRotation, "run", run_then_reconnect)

@@ -198,7 +198,7 @@ async def test_no_login_fails_while_alternating_users_rotate(node, run_sql, user
     run_sql("DROP ROLE app_b")
 
 
-async def test_alternating_users_with_different_roles_get_a_warning(node, run_sql, user):
+async def test_static_role_warns_if_its_two_users_have_different_database_roles(node, run_sql, user):
     run_sql(
         "CREATE ROLE app_b LOGIN; CREATE ROLE shop; CREATE ROLE stock; GRANT shop, stock TO app; GRANT stock TO app_b"
     )

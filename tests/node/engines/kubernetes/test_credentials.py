@@ -299,7 +299,9 @@ async def test_pod_token_is_sent_only_to_the_local_cluster(node, cluster, config
         assert (await node.request("update", "k8s/creds/app")).data["service_account_token"]
 
 
-async def test_tenant_cannot_use_the_in_cluster_host_and_token(node, cluster, namespace, config, tmp_path, monkeypatch):
+async def test_mount_in_a_child_namespace_cannot_use_the_in_cluster_host_and_token(
+    node, cluster, namespace, config, tmp_path, monkeypatch
+):
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT_HTTPS", str(cluster.port))
     (tmp_path / "token").write_text(config["service_account_jwt"])

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from support.harness.node import running_node
 
 from strongroom_node.engines.kubernetes.engine import Role
-from strongroom_node.engines.kubernetes.objects import generate_name, is_namespace, parse_rules
+from strongroom_node.engines.kubernetes.objects import generate_name, is_valid_namespace_name, parse_rules
 from strongroom_node.sdk.errors import BadRequest
 
 RULE = {"verbs": ["*"], "nonResourceURLs": ["/metrics"]}
@@ -65,4 +65,4 @@ async def test_invalid_name_template_warns_on_role_write_and_fails_credential_re
 
 @given(st.text(), st.text())
 def test_the_default_template_always_generates_a_dns_label(role_name, display_name):
-    assert is_namespace(generate_name(Role(name=role_name), display_name, 1_700_000_000))
+    assert is_valid_namespace_name(generate_name(Role(name=role_name), display_name, 1_700_000_000))

@@ -250,7 +250,7 @@ async def test_cas_of_an_earlier_version_or_of_zero_is_rejected(v2, operation):
 
 
 @pytest.mark.parametrize("removal", ["delete", "destroy"])
-async def test_removed_version_is_not_exposed_by_subkeys_and_still_counts_for_cas(v2, removal):
+async def test_deleted_or_destroyed_version_is_not_exposed_by_subkeys_and_still_counts_for_cas(v2, removal):
     await put(v2, "a", {"v": 1})
     await v2.request("update", f"{removal}/a", {"versions": [1]})
     response = await v2.request("read", "subkeys/a")

@@ -89,7 +89,7 @@ async def test_creation_is_rolled_back_if_an_ldif_record_is_rejected(node, tree,
     assert not await list_leases(node)
 
 
-async def test_existing_ldap_entry_is_never_adopted(node, tree, monkeypatch):
+async def test_credential_creation_fails_and_changes_nothing_if_an_ldap_entry_already_exists(node, tree, monkeypatch):
     second = f"\ndn: {tree.dn('app')}\nobjectClass: person\ncn: app\nsn: app\n"
     await node.request(
         "update",

@@ -51,7 +51,7 @@ async def test_rotation_that_misses_its_window_waits_for_the_next_one(node):
     assert (await read_credentials(node))["last_password"] == first["password"]
 
 
-async def test_the_import_rotation_can_be_skipped(node, tree):
+async def test_skip_import_rotation_keeps_the_password_when_a_static_role_is_created(node, tree):
     await node.request("update", "ldap/config", skip_static_role_import_rotation=True)
     await write_role(node)
     await write_role(node, "desk", username="desk1", skip_import_rotation=False)

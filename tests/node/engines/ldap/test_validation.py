@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from support.harness.node import running_node
 
 from strongroom_node.engines.ldap.records import Role
-from strongroom_node.engines.ldap.templates import build_template_values, generate_username, plan_account
+from strongroom_node.engines.ldap.templates import build_template_values, generate_username, render_account_ldifs
 from strongroom_node.sdk.errors import BadRequest
 
 CONFIG = {"url": "ldap://127.0.0.1:1", "binddn": "cn=vault", "bindpass": "pw"}
@@ -61,7 +61,9 @@ async def test_config_field_that_only_the_auth_method_uses_gets_a_warning(unconf
 def test_display_name_cannot_inject_ldif_records_attributes_or_rdns(display_name):
     role = Role(**ROLE)
     username = generate_username(role, "app", display_name, 0)
-    (record,) = plan_account(role, build_template_values(username, "pw", "app", display_name, (0, 0))).creation.records
+    (record,) = render_account_ldifs(
+        role, build_template_values(username, "pw", "app", display_name, (0, 0))
+    ).creation.records
     assert (record.dn.count(","), record.dn.count("="), list(record.attributes)) == (1, 2, ["sn"])
     assert len(record.attributes["sn"][0].decode()) == len(display_name)
 

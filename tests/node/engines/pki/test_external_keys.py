@@ -187,7 +187,7 @@ async def test_issuance_fails_if_the_external_key_is_replaced_or_its_grant_remov
         await ca.issue()
 
 
-async def test_outage_keeps_the_last_crl_and_loses_no_revocation(ca, hsm):
+async def test_hsm_outage_keeps_the_last_crl_and_loses_no_revocation(ca, hsm):
     await ca.add_software_ca()
     early, late, soft = await ca.issue(), await ca.issue(), await ca.issue("soft")
     await ca.revoke(early)
@@ -251,7 +251,7 @@ async def test_ocsp_requests_leave_capacity_of_the_hsm_for_issuance(ca, hsm, mon
         hsm, *(ca.query_ocsp(issued) for _ in range(OCSP_SIGNATURES_MAX)), calls=OCSP_SIGNATURES_MAX
     )
     queries += [asyncio.ensure_future(ca.query_ocsp(issued)) for _ in range(2)]
-    while ca.engine.ocsp_waiters < 2:
+    while ca.engine.ocsp_waiter_count < 2:
         await asyncio.sleep(0)
     assert await ca.query_ocsp(issued) == "TRY_LATER"
     assert hsm.calls == calls + OCSP_SIGNATURES_MAX

@@ -36,7 +36,7 @@ async def test_mismatched_key_pair_is_rejected(ssh):
         await ssh.request("update", "config/ca", {**first, "public_key": other["public_key"]})
 
 
-async def test_an_imported_public_key_is_read_as_written_and_only_its_first_line_is_published(ssh):
+async def test_imported_public_key_is_returned_unchanged_and_only_its_first_line_is_published(ssh):
     first, other = (encode_key_pair(ed25519.Ed25519PrivateKey.generate()) for _ in range(2))
     line = f"{first['public_key']} me@home\n"
     written = {"public_key": line + other["public_key"]}

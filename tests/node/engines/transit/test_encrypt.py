@@ -13,7 +13,7 @@ from strongroom_node.sdk.request import Operation
 
 CIPHERS = ["aes128-gcm96", "aes256-gcm96", "chacha20-poly1305", "xchacha20-poly1305"]
 CONTEXT = b64(b"tenant-1")
-CONTEXT_MISSING = "missing 'context' for key derivation"
+CONTEXT_MISSING_MESSAGE = "missing 'context' for key derivation"
 
 
 @pytest.mark.parametrize("kind", [*CIPHERS, "rsa-2048"])
@@ -50,8 +50,8 @@ async def test_derived_keys_need_their_context(transit, kind):
     assert await transit.decrypt(ciphertext, context=CONTEXT) == b"hi"
     error = await transit.expect_error("update", "decrypt/k", ciphertext=ciphertext, context=b64(b"tenant-2"))
     assert error == "cipher: message authentication failed"
-    assert CONTEXT_MISSING in await transit.expect_error("update", "decrypt/k", ciphertext=ciphertext)
-    assert CONTEXT_MISSING in await transit.expect_error("update", "encrypt/k", plaintext="aGk=")
+    assert CONTEXT_MISSING_MESSAGE in await transit.expect_error("update", "decrypt/k", ciphertext=ciphertext)
+    assert CONTEXT_MISSING_MESSAGE in await transit.expect_error("update", "encrypt/k", plaintext="aGk=")
 
 
 @pytest.mark.parametrize("kind", CIPHERS)
@@ -67,7 +67,7 @@ async def test_convergent_encryption_is_deterministic(transit, kind):
     assert first == await transit.encrypt(b"hi", context=CONTEXT, key_version=1)
 
 
-async def test_associated_data_change_the_nonce_of_a_convergent_key(transit):
+async def test_convergent_nonce_depends_on_the_associated_data(transit):
     """Reusing a nonce with different associated data would reveal the authentication key."""
     await transit.key(derived=True, convergent_encryption=True)
     ciphertexts = [

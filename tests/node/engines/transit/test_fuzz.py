@@ -63,7 +63,7 @@ OPERATIONS = ("read", "update", "delete", "list")
 
 @cache
 def generate_wrapping_key():
-    return versions.encode(versions.generate_material(KEY_TYPES["rsa-2048"], 0))
+    return versions.encode(versions.generate_key_material(KEY_TYPES["rsa-2048"], 0))
 
 
 async def create_keys(transit):

@@ -47,7 +47,7 @@ class Wrapper:
 @cache
 def generate_wrapping_key():
     """Generate one wrapping key for all tests in this file, because RSA-4096 takes seconds."""
-    return versions.encode(versions.generate_material(KEY_TYPES["rsa-4096"], 0))
+    return versions.encode(versions.generate_key_material(KEY_TYPES["rsa-4096"], 0))
 
 
 @pytest.fixture

@@ -289,15 +289,15 @@ async def test_random_returns_the_requested_number_of_bytes_and_hash_returns_the
 async def test_rotation_fails_if_the_key_is_replaced_or_soft_deleted_meanwhile(transit, monkeypatch, change, message):
     await transit.key()
     await transit.post("keys/k/config", deletion_allowed=True)
-    generate_material = transit.engine.generate_material
+    generate_key_material = transit.engine.generate_key_material
 
     async def change_key(*arguments):
         monkeypatch.undo()
         await transit.request("delete", "keys/k" if change == "replace" else "keys/k/soft-delete")
         if change == "replace":
             await transit.key(type="ed25519")
-        return await generate_material(*arguments)
+        return await generate_key_material(*arguments)
 
-    monkeypatch.setattr(transit.engine, "generate_material", change_key)
+    monkeypatch.setattr(transit.engine, "generate_key_material", change_key)
     with pytest.raises(BadRequest, match=message):
         await transit.post("keys/k/rotate")

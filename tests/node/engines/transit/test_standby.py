@@ -16,15 +16,15 @@ async def standby(transit, store, monkeypatch):
     await transit.key("e", type="ed25519")
     await transit.key("r", type="rsa-2048", exportable=True)
     with transit.view.transaction() as tx:
-        tx.put(wrapping.WRAPPING_KEY, versions.encode(versions.generate_material(KEY_TYPES["rsa-2048"], 0)))
+        tx.put(wrapping.WRAPPING_KEY, versions.encode(versions.generate_key_material(KEY_TYPES["rsa-2048"], 0)))
     await tx.commit()
     transit.text = await transit.encrypt(b"hi")
     transit.signature = (await transit.post("sign/e", input="aGk="))["signature"]
 
-    def admit(_prefix):
+    def require_writable(_prefix):
         raise NotActive("this node is a standby")
 
-    monkeypatch.setattr(store.barrier, "admit", admit)
+    monkeypatch.setattr(store.barrier, "require_writable", require_writable)
     transit.system.blocking_calls = 0
     return transit
 
@@ -89,7 +89,7 @@ def test_key_operations_are_declared_to_run_on_any_node():
 @pytest.mark.integration
 async def test_standby_rejects_a_write_before_generating_keys(standby, monkeypatch):
     calls = []
-    monkeypatch.setattr(versions, "generate_material", lambda *arguments: calls.append(arguments))
+    monkeypatch.setattr(versions, "generate_key_material", lambda *arguments: calls.append(arguments))
     for operation, path, fields in (("update", "encrypt/new", {"plaintext": "aGk="}), ("read", "backup/k", {})):
         with pytest.raises(NotActive):
             await standby.request(operation, path, fields)
@@ -98,10 +98,10 @@ async def test_standby_rejects_a_write_before_generating_keys(standby, monkeypat
 
 
 async def test_standby_generates_no_wrapping_key(transit, store, monkeypatch):
-    def admit(_prefix):
+    def require_writable(_prefix):
         raise NotActive("this node is a standby")
 
-    monkeypatch.setattr(store.barrier, "admit", admit)
+    monkeypatch.setattr(store.barrier, "require_writable", require_writable)
     with pytest.raises(NotActive):
         await transit.request("read", "wrapping_key")
     assert transit.system.blocking_calls == 0

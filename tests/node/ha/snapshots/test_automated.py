@@ -102,7 +102,7 @@ async def test_scheduler_takes_a_snapshot_only_when_it_is_due(node):
         await scheduler_task
 
 
-async def test_scheduler_runs_as_a_duty_of_the_active_node(node):
+async def test_scheduler_runs_as_a_background_task_of_the_active_node(node):
     await configure(node)
     node.core.duties.start("snapshots", node.auto.run)
     async with asyncio.timeout(60):

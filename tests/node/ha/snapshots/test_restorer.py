@@ -267,7 +267,7 @@ async def test_members_are_not_changed_while_a_snapshot_is_restored(node, archiv
     await node.request("update", SNAPSHOT, upload=Body(archive))
     assert [type(error) for error in errors] == [Unavailable, Unavailable]
     assert "being restored" in errors[0].messages[0]
-    assert not node.cluster.membership.is_frozen
+    assert not node.cluster.membership.is_restore_in_progress
 
 
 async def test_cluster_ca_node_records_and_members_survive_a_restore(node, archive):
@@ -318,7 +318,7 @@ async def test_read_that_spans_a_restore_is_rejected(node, archive, monkeypatch)
     assert (await node.request("read", "cubbyhole/k")).data == {"value": "saved"}
 
 
-async def test_duties_restart_after_a_restore(node, archive):
+async def test_active_node_background_tasks_restart_after_a_restore(node, archive):
     start_indexes = []
     begin = node.core.active_duties._on_start
 

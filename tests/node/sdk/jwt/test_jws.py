@@ -115,7 +115,7 @@ def test_token_is_not_verified_by_a_key_with_another_key_id():
     assert SignedToken(sign_token(EC, "ES256", kid="two")).verify_claims(keys, ALGORITHMS) is None
 
 
-def test_empty_list_of_keys_or_algorithms_verifies_nothing():
+def test_verification_fails_with_an_empty_list_of_keys_or_algorithms():
     token = SignedToken(sign_token(EC, "ES256"))
     assert token.verify_claims([], ALGORITHMS) is None
     assert token.verify_claims([load_public(EC)], []) is None

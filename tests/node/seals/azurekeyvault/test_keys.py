@@ -81,7 +81,7 @@ async def test_credentials_may_be_env_or_file_references(settings, tmp_path, mon
     assert (await create_seal(KIND, settings | references | {"tenant_id": f"string://{TENANT}"}).health()).is_healthy
 
 
-async def test_throttling_is_retried_and_reported_if_it_lasts(azure, seal):
+async def test_throttling_is_retried_and_reported_if_it_persists(azure, seal):
     azure.throttle_every = 3
     assert (await seal.health()).is_healthy
     azure.throttle_every = 1

@@ -8,7 +8,7 @@ from support.harness.namespaces import create_namespaces, request_in
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_node.audit import search
-from strongroom_node.ha.forwarder import KIND
+from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.namespaces.names import DEPTH_MAX
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.request import Operation
@@ -138,7 +138,7 @@ async def test_entries_from_an_older_node_without_namespace_support_are_not_used
             result = msgspec.msgpack.decode((await audit_find.handle_peer_request(node.core, payload)).payload)
             if is_older:
                 del result["has_namespaces"]
-            return ForwardedResponse({KIND: audit_find.PEER_REQUEST_KIND}, msgspec.msgpack.encode(result))
+            return ForwardedResponse({KIND_FIELD: audit_find.PEER_REQUEST_KIND}, msgspec.msgpack.encode(result))
 
     monkeypatch.setattr(type(node.core.cluster), "list_peers", lambda _: {"peer": FakePeer()})
     errors = {one["node_id"]: one["error"] for one in (await find(node, "secret/db"))["nodes"]}

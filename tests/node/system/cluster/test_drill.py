@@ -198,7 +198,7 @@ def test_with_a_node_down_both_drill_kinds_are_rejected(stage: Stage):
 
 
 @pytest.mark.slow
-def test_silence_drill_stops_when_another_node_fails(stage: Stage):
+def test_drill_that_isolates_the_leader_is_aborted_when_another_node_fails(stage: Stage):
     leader, standbys = stage.cluster.leader(), stage.cluster.standbys()
     with stage.start_cli(stage.address(standbys[0]), "silence", "-seconds=30", NO_GAP_LIMIT, "-yes") as process:
         stage.wait_for_silence(leader)
@@ -212,7 +212,7 @@ def test_silence_drill_stops_when_another_node_fails(stage: Stage):
 
 
 @pytest.mark.slow
-def test_sigint_to_the_cli_removes_the_drill_mount_and_a_node_can_be_stopped_during_a_silence_drill(stage: Stage):
+def test_sigint_to_the_cli_removes_the_drill_mount_and_a_leader_isolated_by_a_drill_can_be_stopped(stage: Stage):
     leader, standbys = stage.cluster.leader(), stage.cluster.standbys()
     with stage.start_cli(stage.address(standbys[0]), "silence", "-seconds=30", "-yes") as process:
         stage.wait_for_silence(leader)

@@ -227,7 +227,7 @@ async def test_a_denial_is_the_same_whether_or_not_the_path_exists(node, team, s
 @pytest.fixture
 def small_limits(monkeypatch):
     monkeypatch.setattr(move_module, "UNBATCHED_SIZE_MAX", MoveSize(2, 100, 1 << 20))
-    monkeypatch.setattr(move_module, "BATCH_MAX", MoveSize(1, 100, 1 << 20))
+    monkeypatch.setattr(move_module, "BATCH_SIZE_MAX", MoveSize(1, 100, 1 << 20))
 
 
 @pytest.mark.parametrize("copy", [False, True])

@@ -81,7 +81,7 @@ async def test_trashed_mount_can_be_erased_before_its_retention_period_expires(n
 
 
 @pytest.mark.parametrize("order", [("update", "delete"), ("delete", "update"), ("update", "update")], ids="-".join)
-async def test_only_one_of_two_concurrent_requests_claims_a_trashed_mount(node, order):
+async def test_only_one_of_two_concurrent_requests_to_restore_or_erase_a_trashed_mount_succeeds(node, order):
     before = await dump_folder(node, "secret/")
     await disable(node)
     requests = (node.request(operation, f"{TRASH}/secret", to=f"new{at}") for at, operation in enumerate(order))

@@ -200,7 +200,7 @@ async def test_restoring_a_secret_with_non_default_metadata_needs_update_on_its_
     assert await get(node, "secret/team/db") == 1
 
 
-async def test_a_secret_that_was_created_before_a_clock_step_back_is_rolled_back_and_not_deleted(node):
+async def test_undo_rolls_back_rather_than_deletes_a_secret_created_before_the_clock_jumped_backwards(node):
     node.time += 7200
     await put(node, "secret/team/db", 1)
     node.time -= 7200
@@ -390,7 +390,7 @@ async def test_undo_restores_the_values_at_random_times_after_random_changes(nod
 
 
 @pytest.mark.parametrize("wrapping", ["", 'min_wrapping_ttl = "1m"'])
-async def test_a_roll_back_does_not_reveal_a_version_that_the_caller_may_not_read(node, wrapping):
+async def test_rollback_does_not_reveal_a_version_that_the_caller_may_not_read(node, wrapping):
     await put(node, "secret/team/db", "old")
     before = mark(node)
     await put(node, "secret/team/db", "new")

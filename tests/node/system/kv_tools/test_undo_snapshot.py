@@ -120,7 +120,7 @@ async def test_undo_from_a_snapshot_needs_sudo_and_skips_denied_secrets(node):
 
 
 @pytest.mark.parametrize("is_recreated", [False, True])
-async def test_root_operator_can_restore_the_secrets_of_a_tenant_from_a_snapshot(node, is_recreated):
+async def test_root_operator_can_restore_the_secrets_of_a_child_namespace_from_a_snapshot(node, is_recreated):
     async def create_tenant():
         await node.request("update", "sys/namespaces/a")
         await node.request("update", "a/sys/mounts/secret", type="kv-v2")

@@ -78,7 +78,7 @@ async def test_policy_try_reports_an_added_or_removed_condition(node, before, af
 @pytest.mark.parametrize(
     ("text", "outcome"), [(PLAIN, "allow"), (APPROVED, "needs_approval"), (MFA, "needs_mfa"), (rule("x"), "deny")]
 )
-def test_exactly_one_of_allow_deny_needs_approval_and_needs_mfa_holds_for_a_request(text, outcome):
+def test_request_passes_exactly_one_of_the_assertions_allow_deny_needs_approval_and_needs_mfa(text, outcome):
     outcomes = {"allow", "deny", "needs_approval", "needs_mfa"}
     assertions = "\n".join(f'{name} = ["read {PATH}"]' for name in outcomes)
     report = run_policy_tests({"p.hcl": text, "t.hcl": f'test "t" {{ policies = ["p"]\n{assertions} }}'}, 0)

@@ -11,7 +11,7 @@ from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.core.ceremonies.bodies import RekeyBody
 from strongroom_node.sdk import errors
 from strongroom_storage.crypto.entropy import random_bytes
-from strongroom_storage.seal.shares import SharePlan, split_key
+from strongroom_storage.seal.shares import ShareConfig, split_key
 
 OTP = "0123456789abcdefghijklmnopqr"
 NO_TOKEN = ""
@@ -37,7 +37,7 @@ async def rekey_node(node, shares, threshold):
 
 
 def forge_share(number):
-    return split_key(bytes([number]) * 32, SharePlan(3, 2), random_bytes)[0].hex()
+    return split_key(bytes([number]) * 32, ShareConfig(3, 2), random_bytes)[0].hex()
 
 
 @pytest.mark.parametrize("kind", KINDS)

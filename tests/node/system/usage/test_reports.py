@@ -72,7 +72,7 @@ async def test_requests_with_a_future_timestamp_are_counted_in_the_latest_data_p
     assert (latest["logins"], latest["denied"]) == (1, 1)
 
 
-async def test_growth_report_compares_with_the_stored_usage_census_and_names_the_main_owner(node):
+async def test_growth_report_compares_with_earlier_stored_counts_and_names_the_main_owner(node):
     await log_in(node, "web")
     await write_secrets(node, "a")
     response = await report(node, "growth")
@@ -95,7 +95,7 @@ async def test_growth_report_compares_with_the_stored_usage_census_and_names_the
     assert {group["path"] for group in hidden} == {"", "auth/token/"}
 
 
-async def test_daily_growth_has_a_gap_for_a_day_without_a_census_and_omits_hidden_mounts(node):
+async def test_daily_growth_has_a_gap_for_a_day_without_stored_counts_and_omits_hidden_mounts(node):
     await write_secrets(node, "a")
     await pass_time(node, 0)
     await pass_time(node, 2 * DAY)

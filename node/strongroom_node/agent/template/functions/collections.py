@@ -9,7 +9,7 @@ from strongroom_node.agent.template.functions.reflection import get_kind_name
 from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.formatting import format_value
 from strongroom_node.gotemplate.limits import DEPTH_MAX, check_item_count
-from strongroom_node.gotemplate.signatures import shallow
+from strongroom_node.gotemplate.signatures import ignores_collection_size
 from strongroom_node.gotemplate.values import (
     NestedList,
     NilList,
@@ -34,7 +34,7 @@ def _build_member_key(value: Any) -> Hashable:
 def _count_members(values: list[Any], collection: Any) -> int:
     """Count the values that are items of a list, or substrings of a string."""
     if isinstance(collection, str):
-        check_item_count(len(values) * len(collection) // 1024)
+        check_item_count(len(values) * len(collection) // 1024)  # 1,024 searched characters count as one list item
         return sum(type(value) is type(collection) and value in collection for value in values)
     keys = set(map(_build_member_key, collection)) if isinstance(collection, list) else set()
     return sum(_build_member_key(value) in keys for value in values)
@@ -79,7 +79,7 @@ def _explode_map(flat_map: dict[str, Any]) -> dict[str, Any]:
     return root
 
 
-def _make_writable(mapping: dict[str, Any]) -> dict[str, Any]:
+def _replace_nil_map(mapping: dict[str, Any]) -> dict[str, Any]:
     return {} if isinstance(mapping, NilMap) else mapping
 
 
@@ -97,11 +97,11 @@ def _merge(target: dict[str, Any], source: dict[str, Any], *, override: bool, de
 
 
 def _merge_map(target: dict[str, Any], source: dict[str, Any]) -> dict[str, Any]:
-    return _merge(_make_writable(target), source, override=False)
+    return _merge(_replace_nil_map(target), source, override=False)
 
 
 def _merge_map_with_override(target: dict[str, Any], source: dict[str, Any]) -> dict[str, Any]:
-    return _merge(_make_writable(target), source, override=True)
+    return _merge(_replace_nil_map(target), source, override=True)
 
 
 def _merge_maps(target: dict[str, Any], *sources: dict[str, Any]) -> dict[str, Any]:
@@ -116,12 +116,12 @@ def _build_dict(*items: Any) -> dict[str, Any]:
     return dict(zip(map(format_value, items[::2]), (*items[1::2], ""), strict=False))
 
 
-@shallow
+@ignores_collection_size
 def _get(mapping: dict[str, Any], key: str) -> Any:
     return mapping.get(key, "")
 
 
-@shallow
+@ignores_collection_size
 def _set(mapping: dict[str, Any], key: str, value: Any) -> dict[str, Any]:
     if isinstance(mapping, NilMap):
         raise FunctionError("assignment to entry in nil map")
@@ -129,7 +129,7 @@ def _set(mapping: dict[str, Any], key: str, value: Any) -> dict[str, Any]:
     return mapping
 
 
-@shallow
+@ignores_collection_size
 def _has_key(mapping: dict[str, Any], key: str) -> bool:
     return key in mapping
 
@@ -138,7 +138,7 @@ def _list_keys(*mappings: dict[str, Any]) -> StringList:
     return StringList(key for mapping in mappings for key, _ in sort_items(mapping))
 
 
-@shallow
+@ignores_collection_size
 def _unset(mapping: dict[str, Any], key: str) -> dict[str, Any]:
     mapping.pop(key, None)
     return mapping
@@ -152,7 +152,7 @@ def _pluck(key: str, *mappings: dict[str, Any]) -> list[Any]:
     return [mapping[key] for mapping in mappings if key in mapping]
 
 
-@shallow
+@ignores_collection_size
 def _dig(*arguments: Any) -> Any:
     """Follow keys through nested maps. The last two arguments are the default and the map."""
     if len(arguments) < 3:
@@ -266,32 +266,32 @@ def _has_item(item: Any, items: Any) -> bool:
     return items is not None and _build_deep_key(item) in map(_build_deep_key, _check_list(items, "find has"))
 
 
-@shallow
+@ignores_collection_size
 def _default(default: Any, *values: Any) -> Any:
     return values[0] if values and values[0] else default
 
 
-@shallow
+@ignores_collection_size
 def _coalesce(*values: Any) -> Any:
     return next(filter(None, values), None)
 
 
-@shallow
+@ignores_collection_size
 def _is_empty(value: Any) -> bool:
     return not value
 
 
-@shallow
+@ignores_collection_size
 def _are_all_set(*values: Any) -> bool:
     return all(values)
 
 
-@shallow
+@ignores_collection_size
 def _is_any_set(*values: Any) -> bool:
     return any(values)
 
 
-@shallow
+@ignores_collection_size
 def _choose(if_true: Any, if_false: Any, condition: bool) -> Any:
     return if_true if condition else if_false
 

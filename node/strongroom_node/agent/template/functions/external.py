@@ -23,7 +23,7 @@ from strongroom_node.agent.template.functions.scratch import Scratch
 from strongroom_node.agent.template.inputs import DependencyValue, EvaluationInputs, TemplateOptions
 from strongroom_node.agent.template.responses import PEMBundle, Secret
 from strongroom_node.gotemplate import Evaluator, Function, FunctionError
-from strongroom_node.gotemplate.signatures import shallow
+from strongroom_node.gotemplate.signatures import ignores_collection_size
 from strongroom_node.gotemplate.values import NilStringList, StringList, Struct, to_bytes
 
 DEPENDENCIES_MAX: Final = 10_000
@@ -176,7 +176,7 @@ class ExternalFunctions:
             return value
         raise FunctionError("required environment variable {} is empty", name)
 
-    @shallow
+    @ignores_collection_size
     def get_scratch(self) -> Struct:
         """Return the scratch pad of this evaluation."""
         return self._scratch

@@ -86,7 +86,7 @@ def _divide(dividend: Any, divisor: Any) -> Any:
     return quotient if (dividend < 0) == (divisor < 0) else -quotient
 
 
-def _take_remainder(dividend: int, divisor: int) -> int:
+def _compute_remainder(dividend: int, divisor: int) -> int:
     return int(dividend - _divide(dividend, divisor) * divisor)
 
 
@@ -122,6 +122,7 @@ def _build_min_or_max(name: str, prefer: Callable[[Any, Any], bool]) -> Function
 
 
 def _loop(*bounds: Any) -> Channel:
+    """Implement the template function `loop`: return an emulated Go channel of consecutive integers."""
     if len(bounds) not in {1, 2}:
         raise FunctionError(f"loop: wrong number of arguments, expected 1 or 2, but got {len(bounds)}")
     numbers = [0]
@@ -271,7 +272,7 @@ NUMBER_FUNCTIONS: Final[dict[str, Function]] = {
     "subtract": _build_arithmetic("subtract", operator.sub),
     "multiply": _build_arithmetic("multiply", operator.mul),
     "divide": _build_arithmetic("divide", _divide),
-    "modulo": _build_arithmetic("modulo", _take_remainder),
+    "modulo": _build_arithmetic("modulo", _compute_remainder),
     "minimum": _build_min_or_max("minimum", operator.lt),
     "maximum": _build_min_or_max("maximum", operator.gt),
     "loop": _loop,
@@ -283,7 +284,7 @@ NUMBER_FUNCTIONS: Final[dict[str, Function]] = {
     "sprig_add1": _increment,
     "sprig_sub": _build_binary_operator(operator.sub),
     "sprig_div": _build_binary_operator(_divide),
-    "sprig_mod": _build_binary_operator(_take_remainder),
+    "sprig_mod": _build_binary_operator(_compute_remainder),
     "sprig_mul": _build_fold(operator.mul),
     **dict.fromkeys(("sprig_max", "sprig_biggest"), _build_fold(max)),
     "sprig_min": _build_fold(min),

@@ -3,18 +3,18 @@
 from typing import Any, Final
 
 from strongroom_node.gotemplate import Function, FunctionError
-from strongroom_node.gotemplate.signatures import shallow
+from strongroom_node.gotemplate.signatures import ignores_collection_size
 from strongroom_node.gotemplate.values import Struct, get_type_name
 
 _KINDS: Final = {"<nil>": "invalid", "json.Number": "string", "[]": "slice", "map[": "map", "*": "ptr", "<-": "chan"}
 
 
-@shallow
+@ignores_collection_size
 def _get_type_name(value: Any) -> str:
     return get_type_name(value)
 
 
-@shallow
+@ignores_collection_size
 def get_kind_name(value: Any) -> str:
     """Return the kind of a value's type, as Go's package `reflect` names it."""
     go_type = get_type_name(value)
@@ -22,17 +22,17 @@ def get_kind_name(value: Any) -> str:
     return next((kind for prefix, kind in _KINDS.items() if go_type.startswith(prefix)), default)
 
 
-@shallow
+@ignores_collection_size
 def _has_type(go_type: str, value: Any) -> bool:
     return get_type_name(value) == go_type
 
 
-@shallow
+@ignores_collection_size
 def _has_type_or_pointer(go_type: str, value: Any) -> bool:
     return get_type_name(value) in (go_type, f"*{go_type}")
 
 
-@shallow
+@ignores_collection_size
 def _has_kind(kind: str, value: Any) -> bool:
     return get_kind_name(value) == kind
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from strongroom_node.gotemplate import Function, FunctionError
-from strongroom_node.gotemplate.signatures import shallow
+from strongroom_node.gotemplate.signatures import ignores_collection_size
 from strongroom_node.gotemplate.values import NilList, Struct, sort_items
 
 
@@ -31,16 +31,16 @@ class Scratch(Struct):
     def _has_key(self, key: str) -> bool:
         return key in self._values
 
-    @shallow
+    @ignores_collection_size
     def _get(self, key: str) -> Any:
         return self._values.get(key)
 
-    @shallow
+    @ignores_collection_size
     def _set(self, key: str, value: Any) -> str:
         self._values[key] = value
         return ""
 
-    @shallow
+    @ignores_collection_size
     def _set_default(self, key: str, value: Any) -> str:
         self._values.setdefault(key, value)
         return ""
@@ -51,12 +51,12 @@ class Scratch(Struct):
             raise FunctionError('"{}" is not a map', key)
         return mapping
 
-    @shallow
+    @ignores_collection_size
     def _set_in_map(self, key: str, map_key: str, value: Any) -> str:
         self._get_map(key)[map_key] = value
         return ""
 
-    @shallow
+    @ignores_collection_size
     def _set_default_in_map(self, key: str, map_key: str, value: Any) -> str:
         self._get_map(key).setdefault(map_key, value)
         return ""

@@ -16,7 +16,11 @@ SPACES: Final = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".j
 
 _WORD: Final = re.compile(r"\w++(?:['.:\xb7\u2018\u2019]\w++)*+")
 _IDENTIFIER_PART: Final = re.compile(r"U+(?=Ul)|U{2,}|Ul*|l+|0+|[_ ]+|\.[._]*|\?+")
-"""Splits a text in which `_classify_character` has replaced each character by its class."""
+"""Splits a text in which `_classify_character` has replaced each character by its class.
+
+The classes are `U` (upper case), `l` (other letter), `0` (number), `_` (hyphen or underscore), a space (white space),
+`.` (other punctuation) and `?` (anything else).
+"""
 
 
 def _map_case(text: str, convert: Callable[[str], str]) -> str:
@@ -146,7 +150,7 @@ def _truncate(length: int, text: str) -> str:
     return from_bytes(raw[:length] if length >= 0 else raw[length:])
 
 
-def _cut_substring(start: int, end: int, text: str) -> str:
+def _extract_substring(start: int, end: int, text: str) -> str:
     raw = to_bytes(text)
     if start >= 0 and not 0 <= end <= len(raw):
         end = len(raw)
@@ -253,7 +257,7 @@ TEXT_FUNCTIONS: Final[dict[str, Function]] = {
     "sprig_splitList": _split_untrimmed,
     "sprig_splitn": _split_to_limited_map,
     "sprig_squote": _quote_single,
-    "sprig_substr": _cut_substring,
+    "sprig_substr": _extract_substring,
     "sprig_toString": format_value,
     "sprig_toStrings": _to_strings,
     "sprig_trim": _trim_space,

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from strongroom_node.engines.database.usernames import FIELDS
+from strongroom_node.engines.database.usernames import TEMPLATE_VARIABLES
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, is_ca_certificate, parse_pem_blocks, read_certificates
 from strongroom_node.sdk.crypto.keys import load_private_key, validate_private_key
 from strongroom_node.sdk.errors import BadRequest
@@ -126,8 +126,8 @@ def _encode_private_key(key: PrivateKey, key_format: serialization.PrivateFormat
 
 def _build_subject(settings: Mapping[str, str], display_name: str, role: str, now: float) -> x509.Name:
     try:
-        template = UsernameTemplate(settings["common_name_template"], FIELDS)
-        common_name = template.fill(dict(zip(FIELDS, (display_name, role), strict=True)), now)
+        template = UsernameTemplate(settings["common_name_template"], TEMPLATE_VARIABLES)
+        common_name = template.fill(dict(zip(TEMPLATE_VARIABLES, (display_name, role), strict=True)), now)
         return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
     except (TemplateInvalid, ValueError) as error:
         raise BadRequest(f"invalid common_name_template: {error}") from None

@@ -33,12 +33,12 @@ class UserStatement(msgspec.Struct, frozen=True):
         return [{"role": grant.role, "db": grant.db or self.database} for grant in self.roles]
 
 
-def parse_user_statement(texts: Sequence[str]) -> UserStatement:
+def parse_user_statement(statements: Sequence[str]) -> UserStatement:
     """Parse the first statement, as Vault does. Raises StatementRejected."""
-    if not texts:
+    if not statements:
         return UserStatement()
     try:
-        return msgspec.convert(_lower_keys(msgspec.json.decode(texts[0])), UserStatement)
+        return msgspec.convert(_lower_keys(msgspec.json.decode(statements[0])), UserStatement)
     except JSON_ERRORS as error:
         example = '{"db": "admin", "roles": [{"role": "read", "db": "shop"}]}'
         raise StatementRejected(f"the statement must be JSON such as {example}: {str(error)[:200]}") from None

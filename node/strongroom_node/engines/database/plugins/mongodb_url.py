@@ -80,6 +80,7 @@ def parse_mongodb_url(url: str) -> ConnectionURL:
     password = match["password"] or ""
     template = url[: match.start("password")] + PASSWORD + url[match.end("password") :] if password else url
     address = DatabaseAddress(hosts, unquote(match["database"] or ""), tls, tuple(options.items()))
+    # Vault does not escape the password that it inserts into a MongoDB URL.
     return ConnectionURL(template, address, unquote(match["user"] or ""), unquote(password), is_never_escaped=True)
 
 

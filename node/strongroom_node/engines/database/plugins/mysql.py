@@ -1,7 +1,7 @@
 """MySQL and MariaDB. Each statement commits on its own, so a partially created user is removed explicitly.
 
-A *mark* is a text stored with a database user that names the mount and the lease that created the user. This plugin
-stores no marks.
+An *ownership mark* (`mark`) is a label on a database user that names the mount and the lease that created the user.
+This plugin stores no marks.
 """
 
 import re
@@ -50,7 +50,7 @@ _STATELESS_COMMANDS: Final = ("CREATE USER ", "ALTER USER ", "DROP USER ", "GRAN
 """Commands that leave the session unchanged. Any other, such as USE or SET, may leave state until the next login."""
 _SQL_MODE: Final = "sql_mode = REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', '')"
 """The session setting that enables backslash escapes, which the quoting of values relies on."""
-_END_SESSIONS_PRIVILEGES: Final = "PROCESS and CONNECTION_ADMIN (CONNECTION ADMIN in MariaDB)"
+_KILL_SESSION_PRIVILEGES: Final = "PROCESS and CONNECTION_ADMIN (CONNECTION ADMIN in MariaDB)"
 
 _log = structlog.get_logger("database")
 
@@ -221,10 +221,10 @@ class MySQLSession:
                     if username in usernames:
                         await self._kill_session(int(session_id))
         except StatementRejected as error:
-            _log.warning("sessions of revoked users not terminated", required_privileges=_END_SESSIONS_PRIVILEGES)
+            _log.warning("sessions of revoked users not terminated", required_privileges=_KILL_SESSION_PRIVILEGES)
             reason = "; ".join(error.messages)
             raise StatementRejected(
-                f"end_sessions requires the privileges {_END_SESSIONS_PRIVILEGES}: {reason}"
+                f"end_sessions requires the privileges {_KILL_SESSION_PRIVILEGES}: {reason}"
             ) from None
 
     async def _kill_session(self, session_id: int) -> None:
@@ -234,10 +234,10 @@ class MySQLSession:
             if _get_error_code(error) != _NO_SUCH_SESSION:
                 raise
 
-    async def _query_accounts(self, names: str) -> list[tuple[str, str]] | None:
+    async def _query_accounts(self, quoted_names: str) -> list[tuple[str, str]] | None:
         """Return the (user, host) accounts with these names, or None if `mysql.user` is not readable."""
         try:
-            rows = await self._query(f"SELECT user, host FROM mysql.user WHERE user IN ({names})")  # noqa: S608
+            rows = await self._query(f"SELECT user, host FROM mysql.user WHERE user IN ({quoted_names})")  # noqa: S608
         except Error as error:
             if _get_error_code(error) in _ACCESS_DENIED_CODES:
                 return None

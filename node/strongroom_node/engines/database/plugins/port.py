@@ -44,7 +44,7 @@ class DatabaseAddress:
     """The TLS mode, with the names of PostgreSQL's `sslmode`."""
     settings: tuple[tuple[str, str], ...] = ()
     username_format: str = USERNAME
-    """The name to log in with, where the URL has text around `{{username}}`."""
+    """The template of the login name: `{{username}}` with any prefix or suffix that it has in the URL."""
 
     def format_username(self, username: str) -> str:
         """Return the name with which a user logs in."""

@@ -90,13 +90,18 @@ EXCEPTION WHEN undefined_object OR insufficient_privilege THEN NULL; END $strong
 
 
 class PostgreSQLSession:
-    """A PostgreSQL session. See `port.DatabaseSession`."""
+    """A PostgreSQL session. See `port.DatabaseSession`.
+
+    A `change` holds the statements of one operation on a user. A `mark` is an ownership mark: a comment on a role that
+    names the mount and the lease that created the role.
+    """
 
     def __init__(self, connection: Any, settings: Sequence[Any]) -> None:
         """Wrap a connection. `settings` is the row that `_SERVER_SETTINGS_QUERY` returned."""
         self._connection = connection
-        # A COMMIT that waits for a synchronous standby has no timeout.
-        self.server = ServerInfo(takes_verifier=settings[0] == "scram-sha-256", may_outlast_timeout=bool(settings[1]))
+        accepts_scram_verifier = settings[0] == "scram-sha-256"
+        has_synchronous_standby = bool(settings[1])  # a COMMIT that waits for such a standby has no timeout
+        self.server = ServerInfo(takes_verifier=accepts_scram_verifier, may_outlast_timeout=has_synchronous_standby)
         self.version: int = connection.get_server_version().major
         self._prepared_change: UserChange | None = None
 
@@ -192,10 +197,10 @@ class PostgreSQLSession:
             if removal.change.username in marks and removal.mark in {"", marks[removal.change.username]}
         ]
         try:
-            if custom := [removal for removal in existing if removal.change.statements]:
-                await self._run_custom_removals(custom)
-            if default := [removal for removal in existing if not removal.change.statements]:
-                await UserRevocation(self, default).run()
+            if custom_removals := [removal for removal in existing if removal.change.statements]:
+                await self._run_custom_removals(custom_removals)
+            if default_removals := [removal for removal in existing if not removal.change.statements]:
+                await UserRevocation(self, default_removals).run()
         except StatementRejected:
             await self._send(UserChange(""), "ROLLBACK")  # the session is used again after this error
             raise
@@ -251,7 +256,7 @@ class PostgreSQL:
     """The PostgreSQL plugin. See `port.DatabasePlugin`."""
 
     dialect = POSTGRESQL
-    username_max = 63
+    username_max = 63  # maximum length in bytes
     statement_seconds = CHANGE_TIMEOUT_SECONDS  # the timeout of one statement
     username_template = (
         '{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) }}'

@@ -82,7 +82,7 @@ class UserRevocation:
         users = await self._load_users()
         if not all(user.has_no_login_or_privileges for user in users):
             if error is not None:
-                await self._signal_sessions(users)  # their open transactions may hold the locks
+                await self._signal_sessions(users)  # their open transactions may hold locks that block REVOKE
             error = await self._revoke_access(users, as_grantor=True)
             users = await self._load_users()
         # A session keeps the role that it chose with SET ROLE, even after its user is dropped. Users that cannot log

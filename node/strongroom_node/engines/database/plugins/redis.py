@@ -1,5 +1,6 @@
 """Redis and Valkey, whose users are ACL entries. A statement is one ACL rule.
 
+Other databases store a `mark` with each user, which names the lease that created it. Redis cannot store one.
 The connection's user needs only `+@admin +ping`. Source: https://redis.io/docs/latest/commands/acl-setuser/.
 """
 
@@ -42,7 +43,7 @@ _log = structlog.get_logger("database")
 class RedisSession:
     """A Redis session. See `port.DatabaseSession`."""
 
-    server = ServerInfo(may_outlast_timeout=True)  # Redis cannot time out a command that arrives late
+    server = ServerInfo(may_outlast_timeout=True)  # a delayed command may still run after our timeout
 
     def __init__(self, connection: RedisConnection) -> None:
         self._connection = connection
@@ -61,7 +62,7 @@ class RedisSession:
             raise StatementRejected(message) from None
 
     async def begin(self) -> bool:
-        """Check that the connection is still open."""
+        """Begin a change by checking that the connection is still open. Return True: the session is reusable."""
         try:
             await self._connection.execute("PING")
         except RedisError as error:

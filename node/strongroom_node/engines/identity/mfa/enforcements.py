@@ -71,6 +71,7 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
 
 async def list_names(engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- handler signature
     """List enforcement names, with the settings of each."""
+    # `pace` yields to the event loop periodically, so that a long list does not block other requests.
     enforcements = [enforcement async for enforcement in pace(engine.store.mfa.iter_enforcements())]
     info = {
         enforcement.name: pre_encode_if_many_records(enforcement.describe(engine.system.namespace), len(enforcements))

@@ -62,7 +62,7 @@ async def _delete_method(method_type: str, engine: IdentityEngine, request: Requ
 
 
 _TITLES: Final = {"totp": "TOTP", "duo": "Duo", "okta": "Okta", "pingid": "PingID"}
-_ID: Final = {"method_id": Text("ID of the method.")}
+_METHOD_ID_FIELDS: Final = {"method_id": Text("ID of the method.")}
 
 
 def _declare_method_paths(method_type: str) -> tuple[Path, ...]:
@@ -76,12 +76,12 @@ def _declare_method_paths(method_type: str) -> tuple[Path, ...]:
             update=bind_type(_write_method),
             list=bind_type(_list_methods),
             help=f"Create or list MFA methods of type {method_type}.",
-            response_fields=_ID,
+            response_fields=_METHOD_ID_FIELDS,
             title=f"Add {_TITLES[method_type]}",
         ),
         Path(
             f"mfa/method/{method_type}/{{method_id}}",
-            fields={**FIELDS[method_type], **_ID},
+            fields={**FIELDS[method_type], **_METHOD_ID_FIELDS},
             read=bind_type(_read_method),
             update=bind_type(_write_method),
             delete=bind_type(_delete_method),
@@ -97,7 +97,7 @@ PATHS = (
     Path("mfa/method", list=list_all, help="List all MFA methods."),
     Path(
         "mfa/method/{method_id}",
-        fields=_ID,
+        fields=_METHOD_ID_FIELDS,
         read=read,
         response_fields=responses.MFA_METHOD,
         help="Read an MFA method.",

@@ -136,6 +136,7 @@ _METHOD_AND_ENTITY: Final[dict[str, Field]] = {
 }
 _PASSCODE: Final[dict[str, Field]] = {"passcode": Text("Current passcode.", required=True, secret=True)}
 
+# With `offered_if`, the web UI shows an action only if the caller's token has an entity.
 PATHS = (
     Path(
         "mfa/method/totp/generate",

@@ -39,6 +39,7 @@ async def run_periodic_cleanup(engine: IdentityEngine) -> float:
     """Delete expired grants. Return the time of the next grant expiry or key rotation, whichever is earlier."""
     await grants.delete_expired_grants(engine)
     view = engine.store.oidc
+    # Storage keys start with a time in hex: Unix seconds for a rotation, and minutes for a grant's expiry.
     rotations = [int(entry.partition("/")[0], 16) for entry in view.walk(ROTATION_INDEX, limit=1)]
-    expiries = [(int(minute.rstrip("/"), 16) + 1) * 60 for minute in view.list_page(grants.GRANTS, limit=1)]
+    expiries = [(int(minute.rstrip("/"), 16) + 1) * 60 for minute in view.list_page(grants.GRANT_PREFIX, limit=1)]
     return min((*rotations, *expiries), default=math.inf)

@@ -98,12 +98,12 @@ def _authenticate_client(engine: IdentityEngine, request: Request) -> OIDCClient
         client_id, secret = unquote_plus(client_id), unquote_plus(secret)
     if not client_id:
         raise build_invalid_request_error("client_id parameter is required")
-    named_client = find_client_by_id(engine, client_id)
-    if named_client is None or not hmac.compare_digest(
-        named_client[1].client_secret.encode(), secret.encode(errors="replace")
+    name_and_client = find_client_by_id(engine, client_id)
+    if name_and_client is None or not hmac.compare_digest(
+        name_and_client[1].client_secret.encode(), secret.encode(errors="replace")
     ):
         raise _build_invalid_client_error()
-    return named_client[1]
+    return name_and_client[1]
 
 
 def _check_client_allowed(engine: IdentityEngine, provider: OIDCProvider, client: OIDCClient) -> None:
@@ -169,16 +169,16 @@ def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Gra
     name = request.fields["name"]
     grant = grants.find_grant(engine, ACCESS_TOKEN, request.token) or _find_vault_grant(engine, request.token)
     provider = find_provider(engine, name)
-    client = None if grant is None else find_client_by_id(engine, grant.client_id)
+    name_and_client = None if grant is None else find_client_by_id(engine, grant.client_id)
     if (
         grant is None
-        or client is None
+        or name_and_client is None
         or provider is None
         or grant.provider != name
         or not provider.allows_client(grant.client_id)
     ):
         raise OAuthError("invalid_token", "access token is malformed, expired or from another provider", 401)
-    return grant, client[1]
+    return grant, name_and_client[1]
 
 
 def _find_vault_grant(engine: IdentityEngine, token: str) -> Grant | None:

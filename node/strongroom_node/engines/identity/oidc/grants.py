@@ -16,7 +16,7 @@ from strongroom_node.engines.identity.oidc.records import Grant
 from strongroom_storage.crypto.entropy import random_base62
 from strongroom_storage.transaction import Transaction
 
-GRANTS: Final = "grant/"
+GRANT_PREFIX: Final = "grant/"
 CODE_TTL_SECONDS: Final = 300
 """TTL of an authorization code. RFC 6749 recommends at most ten minutes (section 4.1.2); a client needs seconds."""
 
@@ -39,7 +39,7 @@ def issue_grant(tx: Transaction, token_type: str, grant: Grant, expiry: int) -> 
 
 
 def _build_grant_key(token_type: str, token: str) -> str:
-    return f"{GRANTS}{token[:8]}/{hashlib.sha256(f'{token_type}:{token}'.encode()).hexdigest()}"
+    return f"{GRANT_PREFIX}{token[:8]}/{hashlib.sha256(f'{token_type}:{token}'.encode()).hexdigest()}"
 
 
 def _decode_if_unexpired(packed: bytes | None, now: int) -> Grant | None:
@@ -72,9 +72,9 @@ def find_grant(engine: IdentityEngine, token_type: str, token: str) -> Grant | N
 async def delete_expired_grants(engine: IdentityEngine) -> None:
     """Delete expired grants."""
     current_minute = f"{get_unix_time(engine) // 60:08x}"
-    for minute in engine.store.oidc.list_page(GRANTS, limit=_CLEANUP_MINUTES_MAX):
+    for minute in engine.store.oidc.list_page(GRANT_PREFIX, limit=_CLEANUP_MINUTES_MAX):
         if minute.rstrip("/") >= current_minute:
             return
         with engine.store.oidc.transaction() as tx:
-            tx.delete_tree(GRANTS + minute)
+            tx.delete_tree(GRANT_PREFIX + minute)
         await tx.commit()

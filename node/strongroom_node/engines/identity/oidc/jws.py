@@ -85,11 +85,11 @@ def load_private_key(key: SigningKey) -> Key:
     return _KEY_CLASSES[key.public["alg"][:2]].import_key(private, {"alg": key.public["alg"]})
 
 
-def sign(key: Key, public: dict[str, str], claims: dict[str, Any]) -> str:
+def sign(key: Key, public_jwk: dict[str, str], claims: dict[str, Any]) -> str:
     """Sign the claims as a JWT. RSA takes about a millisecond."""
-    algorithm = public["alg"]
+    algorithm = public_jwk["alg"]
     registry = _Registry(algorithms=[algorithm])
-    return jwt.encode({"alg": algorithm, "kid": public["kid"]}, claims, key, registry=registry, default_type=None)
+    return jwt.encode({"alg": algorithm, "kid": public_jwk["kid"]}, claims, key, registry=registry, default_type=None)
 
 
 def read_key_id(token: str) -> str:
@@ -101,11 +101,11 @@ def read_key_id(token: str) -> str:
         raise TokenInvalid("error parsing token: it is not a signed JWT") from None
 
 
-def verify(public: dict[str, str], token: str) -> dict[str, Any]:
+def verify(public_jwk: dict[str, str], token: str) -> dict[str, Any]:
     """Return a token's claims. Raise TokenInvalid unless this key signed it with the key's own algorithm."""
-    algorithm = public["alg"]
+    algorithm = public_jwk["alg"]
     try:
-        key = _KEY_CLASSES[algorithm[:2]].import_key(dict(public))
+        key = _KEY_CLASSES[algorithm[:2]].import_key(dict(public_jwk))
         return dict(jwt.decode(token, key, registry=_Registry(algorithms=[algorithm])).claims)
     except (JoseError, ValueError, TypeError, RecursionError):
         raise TokenInvalid("the signature is invalid") from None

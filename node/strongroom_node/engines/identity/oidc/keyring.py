@@ -114,20 +114,20 @@ async def rotate_key(
     engine: IdentityEngine, name: str, verification_ttl: int | None = None, *, if_due: bool = False
 ) -> None:
     """Rotate a key now. Raise BadRequest if it does not exist."""
-    before = KEYS.get(engine.store.oidc, name)
-    if before is None:
+    current_key = KEYS.get(engine.store.oidc, name)
+    if current_key is None:
         raise BadRequest(f'no named key found at "{name[:100]}"')
-    (new_key_pair,) = await generate_key_pairs(engine, before.algorithm, 1)
+    (new_key_pair,) = await generate_key_pairs(engine, current_key.algorithm, 1)
     now = get_unix_time(engine)
     with engine.store.oidc.transaction() as tx:
-        before = KEYS.get(tx, name)
+        current_key = KEYS.get(tx, name)
         if (
-            before is not None
-            and before.algorithm == new_key_pair.public["alg"]
-            and not (if_due and before.next_rotation_time > now)
+            current_key is not None
+            and current_key.algorithm == new_key_pair.public["alg"]
+            and not (if_due and current_key.next_rotation_time > now)
         ):
-            ttl = before.verification_ttl if verification_ttl is None else verification_ttl
-            KEYS.put(tx, name, before, build_rotated_key(before, new_key_pair, now, ttl))
+            ttl = current_key.verification_ttl if verification_ttl is None else verification_ttl
+            KEYS.put(tx, name, current_key, build_rotated_key(current_key, new_key_pair, now, ttl))
     await tx.commit()
 
 

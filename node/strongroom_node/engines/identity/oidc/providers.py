@@ -83,6 +83,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     """List providers with their settings. With `allowed_client_id`, list only those that this client may use."""
     client_id = request.get("allowed_client_id", "")
     names = PROVIDERS.names(engine.store.oidc, *request.page)
+    # `pace` yields to the event loop periodically, so that a long list does not block other requests.
     named_providers = ((name, find_provider(engine, name)) async for name in pace(names))
     key_info = {
         name: pre_encode_if_many_records(_describe_provider(engine, name, provider), len(names))

@@ -121,18 +121,18 @@ def _verify_signature(engine: IdentityEngine, token: str) -> dict[str, Any]:
     if len(token) > 2 * TOKEN_BYTES_MAX:
         raise TokenInvalid("the token is too long")
     key_id = read_key_id(token)
-    public = next((public for public in _list_public_keys(engine) if public["kid"] == key_id), None)
-    if public is None:
+    public_key = next((jwk for jwk in _list_public_keys(engine) if jwk["kid"] == key_id), None)
+    if public_key is None:
         raise TokenInvalid("unable to validate the token signature: its key is unknown or has expired")
-    return verify(public, token)
+    return verify(public_key, token)
 
 
 def _list_public_keys(engine: IdentityEngine) -> list[dict[str, str]]:
     now = get_unix_time(engine)
     return [
-        public
+        jwk
         for name in KEYS.names(engine.store.oidc)
-        for public in keyring.require_named_key(engine, name).iter_public_keys(now)
+        for jwk in keyring.require_named_key(engine, name).iter_public_keys(now)
     ]
 
 

@@ -14,7 +14,7 @@ from strongroom_node.engines.pki.acme.records import (
     ACMEAccount,
     ExternalAccountBinding,
     build_thumbprint_index_key,
-    is_id,
+    is_valid_id,
     load_acme_config,
     schedule_deletion,
 )
@@ -53,7 +53,7 @@ async def new_account(acme_request: ACMERequest) -> Response:
     thumbprint_key = build_thumbprint_index_key(acme_request.key.thumbprint(), acme_request.directory)
     with acme_request.engine.view.transaction() as tx:
         existing_id = tx.get(thumbprint_key)
-        if existing_id is None and acme_request.data.get("onlyReturnExisting") is True:
+        if existing_id is None and acme_request.payload.get("onlyReturnExisting") is True:
             raise ACMEProblem("accountDoesNotExist", "no account exists for this key")
         account_id = random_base62(ID_CHARACTERS) if existing_id is None else existing_id.decode()
         account = _create_account(tx, acme_request, account_id) if existing_id is None else ACCOUNTS.get(tx, account_id)
@@ -77,8 +77,8 @@ def _create_account(tx: Transaction, acme_request: ACMERequest, account_id: str)
         thumbprint=acme_request.key.thumbprint(),
         directory=acme_request.directory,
         created=acme_request.engine.now(),
-        contact=_parse_contacts(acme_request.data),
-        eab_id=_verify_and_consume_eab(tx, acme_request, acme_request.data.get("externalAccountBinding")),
+        contact=_parse_contacts(acme_request.payload),
+        eab_id=_verify_and_consume_eab(tx, acme_request, acme_request.payload.get("externalAccountBinding")),
     )
     ACCOUNTS.put(tx, account_id, None, account)
     if not account.eab_id:
@@ -114,7 +114,7 @@ def _verify_and_consume_eab(tx: Transaction, acme_request: ACMERequest, document
             raise ACMEProblem("externalAccountRequired", "this server requires an external account binding")
         return ""
     eab_id = parse_jws(document).header.get("kid") if isinstance(document, dict) else None
-    binding = EXTERNAL_ACCOUNT_BINDINGS.get(tx, eab_id) if isinstance(eab_id, str) and is_id(eab_id) else None
+    binding = EXTERNAL_ACCOUNT_BINDINGS.get(tx, eab_id) if isinstance(eab_id, str) and is_valid_id(eab_id) else None
     if binding is None or binding.directory != acme_request.directory:
         raise ACMEProblem("unauthorized", "external account binding not found for this directory")
     verify_eab(document, binding.secret, acme_request.key, f"{acme_request.base_url}/new-account")
@@ -135,9 +135,11 @@ async def read_or_update_account(acme_request: ACMERequest) -> Response:
     """Return an account, update its contacts, or permanently deactivate it."""
     if acme_request.account is None or acme_request.request.fields["kid"] != acme_request.account_id:
         raise ACMEProblem("unauthorized", "the URL belongs to another account")
-    changes: dict[str, Any] = {"contact": _parse_contacts(acme_request.data)} if "contact" in acme_request.data else {}
-    if "status" in acme_request.data:
-        if acme_request.data["status"] != "deactivated":
+    changes: dict[str, Any] = (
+        {"contact": _parse_contacts(acme_request.payload)} if "contact" in acme_request.payload else {}
+    )
+    if "status" in acme_request.payload:
+        if acme_request.payload["status"] != "deactivated":
             raise ACMEProblem("malformed", "status can only be set to deactivated")
         changes["status"] = "deactivated"
     account = acme_request.account
@@ -150,7 +152,7 @@ async def read_or_update_account(acme_request: ACMERequest) -> Response:
 
 async def roll_over_key(acme_request: ACMERequest) -> Response:
     """Roll over an account's key (RFC 8555, section 7.3.5). The new key signs the inner JWS."""
-    inner_jws = parse_jws(acme_request.data)
+    inner_jws = parse_jws(acme_request.payload)
     key, data = parse_jwk(inner_jws.header.get("jwk")), inner_jws.decode_payload()
     verify_signature(inner_jws, key)
     account_url = f"{acme_request.base_url}/account/{acme_request.account_id}"

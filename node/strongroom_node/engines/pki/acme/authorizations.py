@@ -53,7 +53,7 @@ def _describe_challenge(
 async def read_or_deactivate_authorization(acme_request: ACMERequest) -> Response:
     """Return an authorization, or deactivate it if the payload requests that."""
     authorization_id, authorization = _load_authorization(acme_request)
-    if acme_request.data.get("status") == "deactivated" and authorization.status in {"pending", "valid"}:
+    if acme_request.payload.get("status") == "deactivated" and authorization.status in {"pending", "valid"}:
         authorization = await _update_authorization(acme_request, authorization_id, authorization, status="deactivated")
     challenge_types = (
         (authorization.attempted_challenge,) if authorization.status == "valid" else list_challenge_types(authorization)

@@ -16,7 +16,7 @@ from cryptography.hazmat import asn1
 
 from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.engines.pki.acme.records import Config, Identifier
-from strongroom_node.engines.pki.acme.targets import may_connect
+from strongroom_node.engines.pki.acme.targets import is_allowed_validation_target
 from strongroom_node.engines.pki.x509.name_syntax import parse_ip_address
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, ensure_parsed
@@ -110,7 +110,11 @@ async def resolve_allowed_addresses(name: str, config: Config) -> list[str]:
     if not candidates:
         raise ACMEProblem("dns", f"{name} did not resolve to an IP address")
     ranges = (config.validation_cidrs, config.challenge_permitted_ip_ranges, config.challenge_excluded_ip_ranges)
-    allowed = [address for address in list(dict.fromkeys(candidates))[:ADDRESSES_MAX] if may_connect(address, *ranges)]
+    allowed = [
+        address
+        for address in list(dict.fromkeys(candidates))[:ADDRESSES_MAX]
+        if is_allowed_validation_target(address, *ranges)
+    ]
     if not allowed:
         raise ACMEProblem(
             "connection",

@@ -20,7 +20,7 @@ from strongroom_node.engines.pki.acme.service import (
     SIGN_VERBATIM_POLICY,
     build_directory_url,
     get_directory_path,
-    new_nonce,
+    issue_nonce,
     require_jws,
 )
 from strongroom_node.engines.pki.engine import ROLES, PKIEngine
@@ -66,7 +66,7 @@ async def read_nonce(engine: PKIEngine, request: Request) -> Response | None:
     return _build_nonce_response(engine, request, 204)
 
 
-async def head_nonce(engine: PKIEngine, request: Request) -> Response | None:
+async def handle_nonce_head(engine: PKIEngine, request: Request) -> Response | None:
     """Return a new nonce for a HEAD request."""
     return _build_nonce_response(engine, request, 200)
 
@@ -74,7 +74,7 @@ async def head_nonce(engine: PKIEngine, request: Request) -> Response | None:
 def _build_nonce_response(engine: PKIEngine, request: Request, status: int) -> Response:
     base_url = build_directory_url(engine, get_directory_path(request))
     headers = {
-        "Replay-Nonce": new_nonce(engine),
+        "Replay-Nonce": issue_nonce(engine),
         "Cache-Control": "no-store",
         "Link": f'<{base_url}/directory>;rel="index"',
     }
@@ -214,7 +214,11 @@ def _build_paths() -> Iterator[Path]:
             f"{prefix}directory", read=read_directory, help="Read the ACME directory.", **unauthenticated_options
         )
         yield Path(
-            f"{prefix}new-nonce", read=read_nonce, head=head_nonce, help="Get a nonce.", **unauthenticated_options
+            f"{prefix}new-nonce",
+            read=read_nonce,
+            head=handle_nonce_head,
+            help="Get a nonce.",
+            **unauthenticated_options,
         )
         yield Path(
             f"{prefix}renewal-info/{{certificate}}",

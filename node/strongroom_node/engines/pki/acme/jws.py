@@ -1,4 +1,4 @@
-"""Parsing and verification of JWS-signed requests (RFC 8555, section 6.2). Pure."""
+"""Parsing and verification of JWS-signed requests (RFC 8555, section 6.2). No I/O."""
 
 import hmac
 from typing import Any, Final, NamedTuple

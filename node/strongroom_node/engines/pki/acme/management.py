@@ -6,7 +6,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.pki.acme.orders import compute_status
-from strongroom_node.engines.pki.acme.records import ACCOUNTS, ORDERS, ACMEAccount, Order, is_id
+from strongroom_node.engines.pki.acme.records import ACCOUNTS, ORDERS, ACMEAccount, Order, is_valid_id
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.revocation import find_stored_certificate
 from strongroom_node.engines.pki.x509.serials import format_serial
@@ -62,7 +62,7 @@ async def set_account_status(engine: PKIEngine, request: Request) -> Response | 
 
 
 def _load_account(store: StorageView | Transaction, key_id: str) -> ACMEAccount:
-    account = ACCOUNTS.get(store, key_id) if is_id(key_id) else None
+    account = ACCOUNTS.get(store, key_id) if is_valid_id(key_id) else None
     if account is None:
         raise NotFound(f"ACME key id {key_id[:64]} did not exist")
     return account

@@ -1,4 +1,4 @@
-"""Nonces that any node can issue and verify: a timestamp, random bytes and a MAC under the mount's key. Pure."""
+"""Nonces that any node can issue and verify: a timestamp, random bytes and a MAC under the mount's key. No I/O."""
 
 import hmac
 from typing import Final

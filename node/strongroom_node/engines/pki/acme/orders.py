@@ -66,8 +66,8 @@ REQUESTER_PREFIX: Final = "acme:"
 
 async def new_order(acme_request: ACMERequest) -> Response:
     """Create an order. Identifiers that the role does not allow are rejected now, before any validation."""
-    identifiers = _parse_identifiers(acme_request.data)
-    validity = [str(acme_request.data.get(field) or "") for field in ("notBefore", "notAfter")]
+    identifiers = _parse_identifiers(acme_request.payload)
+    validity = [str(acme_request.payload.get(field) or "") for field in ("notBefore", "notAfter")]
     await _evaluate_order(acme_request, identifiers, ValidityRequest(0, *validity), CertificateRequest())
     expires = acme_request.engine.now() + ORDER_TTL_SECONDS
     authorization_ids = [random_base62(ID_CHARACTERS) for _ in identifiers]
@@ -137,7 +137,7 @@ async def _evaluate_order(
     cert_request: CertificateRequest,
     problem_type: str = "rejectedIdentifier",
 ) -> ApprovedRequest:
-    """Check an order against the directory's role. Raises an ACMEProblem of the type `problem_type`."""
+    """Check an order against the ACME directory's role. Raises an ACMEProblem of the type `problem_type`."""
     _, role, issuer_ref = resolve_directory_role(acme_request.request, acme_request.engine, acme_request.config)
     names = tuple(identifier.value for identifier in identifiers if identifier.type == "dns")
     addresses = tuple(identifier.value for identifier in identifiers if identifier.type == "ip")
@@ -265,6 +265,7 @@ async def finalize_order(acme_request: ACMERequest) -> Response:
     role_and_requester = role_name, f"{REQUESTER_PREFIX}{acme_request.account_id}"
     signing_key = signing_issuer.signer.key
     try:
+        # `sign_certificate` returns a generator of signing steps, which `run_steps` runs to completion.
         issued, store_certificate = await acme_request.engine.run_steps(
             signing_key, sign_certificate(signing_issuer, role, approved, csr.key, role_and_requester)
         )
@@ -310,7 +311,7 @@ async def finalize_order(acme_request: ACMERequest) -> Response:
 async def _parse_order_csr(acme_request: ACMERequest, order: Order) -> CSR:
     """Parse the CSR, which must contain exactly the order's identifiers. Raises ACMEProblem."""
     try:
-        text = encode_pem("CERTIFICATE REQUEST", decode_base64url(str(acme_request.data.get("csr", ""))))
+        text = encode_pem("CERTIFICATE REQUEST", decode_base64url(str(acme_request.payload.get("csr", ""))))
     except Base64Invalid:
         raise ACMEProblem("badCSR", "csr is not valid base64url") from None
     try:
@@ -345,7 +346,8 @@ async def read_certificate(acme_request: ACMERequest) -> Response:
     if packed is None:
         raise ACMEProblem("notFound", "the order has no certificate")
     stored = pki_records.decode_certificate(packed)
-    has_issuer = stored.issuer in acme_request.engine.get_issuer_directory().names
+    issuer_names_by_id = acme_request.engine.get_issuer_directory().names
+    has_issuer = stored.issuer in issuer_names_by_id
     chain = format_chain(acme_request.engine, acme_request.engine.get_issuer(stored.issuer)) if has_issuer else []
     text = "\n".join([encode_pem("CERTIFICATE", stored.certificate), *chain]) + "\n"
     return Response(

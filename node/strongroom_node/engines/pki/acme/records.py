@@ -129,7 +129,7 @@ ORDERS: Final = Records("acme/order/", Order)
 """Keyed by `<account>/<order>`."""
 
 
-def is_id(text: str) -> bool:
+def is_valid_id(text: str) -> bool:
     """Return whether text can identify an account or an EAB. Generated IDs are alphanumeric; Vault's are UUIDs."""
     return _ID.fullmatch(text) is not None
 

@@ -12,7 +12,7 @@ from strongroom_node.engines.pki.acme.service import (
     build_directory_url,
     build_json_response,
     build_problem_response,
-    commit_nonce,
+    consume_nonce,
     get_directory_path,
 )
 from strongroom_node.engines.pki.crl_publisher import REVOKED_PREFIX
@@ -34,11 +34,11 @@ ALLOWED_REVOCATION_REASONS: Final = frozenset({0, 1, 3, 4, 5})
 
 async def revoke(acme_request: ACMERequest) -> Response:
     """Revoke a certificate for the account that ordered it, or for the holder of its private key."""
-    reason = acme_request.data.get("reason", 0)
+    reason = acme_request.payload.get("reason", 0)
     if not isinstance(reason, int) or isinstance(reason, bool) or reason not in ALLOWED_REVOCATION_REASONS:
         raise ACMEProblem("badRevocationReason", f"reason must be one of {sorted(ALLOWED_REVOCATION_REASONS)}")
     try:
-        certificate = ParsedCertificate(decode_base64url(str(acme_request.data.get("certificate", ""))))
+        certificate = ParsedCertificate(decode_base64url(str(acme_request.payload.get("certificate", ""))))
     except (*PARSE_ERRORS, Base64Invalid):
         raise ACMEProblem("malformed", "certificate cannot be parsed") from None
     stored = find_stored_certificate(acme_request.engine, certificate.serial_number)
@@ -49,12 +49,17 @@ async def revoke(acme_request: ACMERequest) -> Response:
             "unauthorized",
             "the request must be signed by the account that ordered the certificate, or with the certificate's key",
         )
-    if acme_request.engine.view.index_of(REVOKED_PREFIX + format_serial_key(certificate.serial_number)):
+    if _is_revoked(acme_request.engine, certificate):
         raise ACMEProblem("alreadyRevoked", "the certificate is already revoked")
     if acme_request.account is None:
-        await commit_nonce(acme_request)
+        await consume_nonce(acme_request)
     await revoke_certificate(acme_request.engine, *stored, reason)
     return build_json_response(acme_request, {})
+
+
+def _is_revoked(engine: PKIEngine, certificate: ParsedCertificate) -> bool:
+    """Return whether a revocation record exists. `index_of` returns 0 for a missing record."""
+    return bool(engine.view.index_of(REVOKED_PREFIX + format_serial_key(certificate.serial_number)))
 
 
 def _is_owner(acme_request: ACMERequest, certificate: ParsedCertificate) -> bool:
@@ -75,13 +80,14 @@ async def read_renewal_info(engine: PKIEngine, request: Request) -> Response:
         authority_key_id = decode_base64url(encoded_key_id)
     except (Base64Invalid, OverflowError):
         stored, authority_key_id = None, b""
-    if stored is None or decode_authority_key_id(stored[0].extensions) != authority_key_id:
+    certificate = None if stored is None else stored[0]
+    if certificate is None or decode_authority_key_id(certificate.extensions) != authority_key_id:
         return build_problem_response(engine, ACMEProblem("notFound", "certificate not found"))
     not_before, not_after = (
-        int(time.timestamp()) for time in (stored[0].not_valid_before_utc, stored[0].not_valid_after_utc)
+        int(time.timestamp()) for time in (certificate.not_valid_before_utc, certificate.not_valid_after_utc)
     )
     start, end = not_after - (not_after - not_before) // 3, not_after - (not_after - not_before) // 12
-    if engine.view.index_of(REVOKED_PREFIX + format_serial_key(stored[0].serial_number)):
+    if _is_revoked(engine, certificate):
         start, end = not_before, not_before + 1
     window = {"suggestedWindow": {"start": format_timestamp(start), "end": format_timestamp(end)}}
     return Response(raw=EncodedResponse(200, msgspec.json.encode(window)), headers={"Retry-After": "21600"})

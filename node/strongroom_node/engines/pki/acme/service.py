@@ -14,7 +14,7 @@ from strongroom_node.engines.pki.acme.records import (
     ACCOUNTS,
     ACMEAccount,
     Config,
-    is_id,
+    is_valid_id,
     load_acme_config,
     schedule_deletion,
 )
@@ -43,7 +43,7 @@ class ACMERequest:
     config: Config
     directory: str
     base_url: str
-    data: dict[str, Any] = field(repr=False)
+    payload: dict[str, Any] = field(repr=False)
     key: Key
     nonce: str
     account_id: str = ""
@@ -83,7 +83,8 @@ def resolve_directory_role(request: Request, engine: PKIEngine, config: Config) 
     role = ROLES.get(engine.view, role_name) if role_name else _VERBATIM_ROLE
     if role is None:
         raise ACMEProblem("malformed", f"role {role_name} does not exist")
-    issuer_ref, issuers = request.fields.get("issuer_ref") or role.issuer_ref, engine.get_issuer_directory()
+    issuer_ref = request.fields.get("issuer_ref") or role.issuer_ref
+    issuers = engine.get_issuer_directory()  # the issuers' IDs and names; unrelated to the ACME directory
     if "*" not in config.allowed_issuers and issuers.find(issuer_ref) not in map(issuers.find, config.allowed_issuers):
         raise ACMEProblem("unauthorized", f"issuer {issuer_ref} may not be used with ACME")
     changes: dict[str, Any] = {"no_store": False, "generate_lease": False, "require_cn": False, "use_csr_sans": True}
@@ -116,7 +117,7 @@ def build_problem_response(engine: PKIEngine, problem: ACMEProblem) -> Response:
     """Build the error response for a problem. It includes a new nonce, so that the client can retry immediately."""
     body = msgspec.json.encode(problem.to_document())
     return Response(
-        raw=EncodedResponse(problem.status, body, PROBLEM_CONTENT_TYPE), headers={"Replay-Nonce": new_nonce(engine)}
+        raw=EncodedResponse(problem.status, body, PROBLEM_CONTENT_TYPE), headers={"Replay-Nonce": issue_nonce(engine)}
     )
 
 
@@ -132,13 +133,13 @@ def build_json_response(
 def build_headers(acme_request: ACMERequest, location: str = "") -> dict[str, str]:
     """Return the headers of a successful ACME response. The mount must be tuned to allow them."""
     headers = {
-        "Replay-Nonce": new_nonce(acme_request.engine),
+        "Replay-Nonce": issue_nonce(acme_request.engine),
         "Link": f'<{acme_request.base_url}/directory>;rel="index"',
     }
     return {**headers, "Location": location} if location else headers
 
 
-def new_nonce(engine: PKIEngine) -> str:
+def issue_nonce(engine: PKIEngine) -> str:
     """Generate a nonce for the client's next request."""
     return generate_nonce(engine.view.get(NONCE_KEY_PATH) or b"", engine.now())
 
@@ -178,7 +179,7 @@ async def _authenticate(engine: PKIEngine, request: Request, *, with_jwk: bool) 
     )
     if account is not None:
         check_eab_policy(acme_request.config, account)
-        await commit_nonce(acme_request)
+        await consume_nonce(acme_request)
     return acme_request
 
 
@@ -190,7 +191,7 @@ def check_eab_policy(config: Config, account: ACMEAccount) -> None:
 
 def _load_account(engine: PKIEngine, kid: str, base_url: str, directory: str) -> tuple[str, ACMEAccount]:
     account_id = kid.removeprefix(f"{base_url}/account/")
-    account = ACCOUNTS.get(engine.view, account_id) if is_id(account_id) else None
+    account = ACCOUNTS.get(engine.view, account_id) if is_valid_id(account_id) else None
     if account is None or account.directory != directory:
         raise ACMEProblem("accountDoesNotExist", "account not found in this directory")
     if account.status != "valid":
@@ -215,7 +216,7 @@ def mark_nonce_used(tx: Transaction, acme_request: ACMERequest) -> None:
     schedule_deletion(tx, f"nonce/{acme_request.nonce}", issued_at + 2 * NONCE_TTL_SECONDS)
 
 
-async def commit_nonce(acme_request: ACMERequest) -> None:
+async def consume_nonce(acme_request: ACMERequest) -> None:
     """Mark a request's nonce as used, in a transaction of its own. Raises ACMEProblem."""
     with acme_request.engine.view.transaction() as tx:
         mark_nonce_used(tx, acme_request)

@@ -18,12 +18,12 @@ _METADATA_ADDRESSES: Final = frozenset(
 """Cloud metadata services outside the link-local ranges, which serve credentials to their machines."""
 
 
-def may_connect(
+def is_allowed_validation_target(
     address: str, exempt: Sequence[str], permitted: Sequence[str] = (), excluded: Sequence[str] = ()
 ) -> bool:
     """Return whether challenge validation may connect to an address.
 
-    Private networks are allowed, because the clients of an internal CA are there. Loopback, link-local and multicast
+    Private networks are allowed, because an internal CA's clients run in them. Loopback, link-local and multicast
     addresses, cloud metadata services and their IPv6 translations are denied unless they are in `exempt`. `permitted`
     and `excluded` only restrict further, so `0.0.0.0/0` in `permitted` does not allow a metadata service.
     """

@@ -7,10 +7,10 @@ from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.conditional import build_conditional_response
 from strongroom_node.engines.pki.crl_publisher import (
     catch_external_key_error,
-    find_delta,
     find_revocation_signer,
+    get_or_sign_delta_crl,
     iter_crl_chunks,
-    load_crl_head,
+    load_crl_manifest,
     map_cas_to_issuers,
     publish_crl,
     publish_delta_crl,
@@ -44,17 +44,17 @@ def _resolve_ca_id(engine: PKIEngine, request: Request) -> str:
     return engine.get_issuer(engine.find_issuer(reference)).ca_id
 
 
-def _compute_crl_size(head: CRLManifest) -> int:
-    entries_size = 0 if head.is_disabled else sum(size for _, size in head.parts)
-    return len(head.header) + entries_size + len(head.trailer)
+def _compute_crl_size(manifest: CRLManifest) -> int:
+    entries_size = 0 if manifest.is_disabled else sum(size for _, size in manifest.parts)
+    return len(manifest.header) + entries_size + len(manifest.trailer)
 
 
 class _CRLStream:
     """A large CRL, streamed from its stored chunks ("parts"). Parts are append-only, but a rebuild may delete them."""
 
-    def __init__(self, engine: PKIEngine, ca_id: str, head: CRLManifest) -> None:
-        self._bytes_left = _compute_crl_size(head)
-        self._chunks = iter_crl_chunks(engine, ca_id, head)
+    def __init__(self, engine: PKIEngine, ca_id: str, manifest: CRLManifest) -> None:
+        self._bytes_left = _compute_crl_size(manifest)
+        self._chunks = iter_crl_chunks(engine, ca_id, manifest)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield the parts in order. Raise Unavailable if one was deleted during the transfer."""
@@ -70,28 +70,31 @@ class _CRLStream:
 
 async def _load_delta(engine: PKIEngine, request: Request) -> bytes:
     """Return the delta CRL in DER, or b"" if the issuer has no CRL."""
-    delta = await find_delta(engine, _resolve_ca_id(engine, request))
+    delta = await get_or_sign_delta_crl(engine, _resolve_ca_id(engine, request))
     return b"" if delta is None else delta.der
 
 
 def _load_complete_crl(engine: PKIEngine, request: Request) -> bytes:
     """Return the complete CRL in DER, or b"" if there is none. Raise BadRequest if it is too large to buffer."""
     ca_id = _resolve_ca_id(engine, request)
-    head = load_crl_head(engine, ca_id) if ca_id else None
-    if head is None:
+    manifest = load_crl_manifest(engine, ca_id) if ca_id else None
+    if manifest is None:
         return b""
-    if _compute_crl_size(head) > PEM_OR_JSON_CRL_BYTES_MAX:
+    if _compute_crl_size(manifest) > PEM_OR_JSON_CRL_BYTES_MAX:
         raise BadRequest(f"the CRL has more than {PEM_OR_JSON_CRL_BYTES_MAX} bytes: fetch it in DER")
-    return b"".join(iter_crl_chunks(engine, ca_id, head))
+    return b"".join(iter_crl_chunks(engine, ca_id, manifest))
 
 
 async def read_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return the complete CRL in DER."""
     ca_id = _resolve_ca_id(engine, request)
-    head = load_crl_head(engine, ca_id) if ca_id else None
-    if head is not None and _compute_crl_size(head) > IN_MEMORY_BYTES_MAX:
+    manifest = load_crl_manifest(engine, ca_id) if ca_id else None
+    if manifest is not None and _compute_crl_size(manifest) > IN_MEMORY_BYTES_MAX:
         return build_conditional_response(
-            engine, request, (ca_id, head.number), lambda: Stream(_CRLStream(engine, ca_id, head), DER_CONTENT_TYPE)
+            engine,
+            request,
+            (ca_id, manifest.number),
+            lambda: Stream(_CRLStream(engine, ca_id, manifest), DER_CONTENT_TYPE),
         )
     return _serve_complete_crl(engine, request, DER_CONTENT_TYPE)
 
@@ -150,8 +153,8 @@ def _encode_pem(der: bytes) -> bytes:
 
 def _serve_complete_crl(engine: PKIEngine, request: Request, content_type: str) -> Response:
     ca_id = _resolve_ca_id(engine, request)
-    head = load_crl_head(engine, ca_id) if ca_id else None
-    version = ca_id, 0 if head is None else head.number
+    manifest = load_crl_manifest(engine, ca_id) if ca_id else None
+    version = ca_id, 0 if manifest is None else manifest.number
     return build_conditional_response(
         engine, request, version, lambda: _build_raw_response(_load_complete_crl(engine, request), content_type)
     )
@@ -159,7 +162,7 @@ def _serve_complete_crl(engine: PKIEngine, request: Request, content_type: str) 
 
 async def _serve_delta(engine: PKIEngine, request: Request, content_type: str) -> Response:
     ca_id = _resolve_ca_id(engine, request)
-    delta = await find_delta(engine, ca_id)
+    delta = await get_or_sign_delta_crl(engine, ca_id)
     number, der = (0, b"") if delta is None else (delta.number, delta.der)
     return build_conditional_response(engine, request, (ca_id, number), lambda: _build_raw_response(der, content_type))
 

@@ -47,19 +47,19 @@ def _build_raw_response(pem: str | None, content_type: str) -> EncodedResponse:
     )
 
 
-async def read_der(engine: PKIEngine, request: Request) -> Response | None:
+async def read_ca_der(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's certificate in DER."""
     pem = _get_default_issuer_pem(engine)
     return build_conditional_response(engine, request, pem, lambda: _build_raw_response(pem, DER_CONTENT_TYPE))
 
 
-async def read_pem(engine: PKIEngine, request: Request) -> Response | None:
+async def read_ca_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's certificate in PEM."""
     pem = _get_default_issuer_pem(engine)
     return build_conditional_response(engine, request, pem, lambda: _build_raw_response(pem, PEM_CONTENT_TYPE))
 
 
-async def read_chain(engine: PKIEngine, request: Request) -> Response | None:
+async def read_ca_chain_pem(engine: PKIEngine, request: Request) -> Response | None:
     """Return the default issuer's chain in PEM."""
     issuer = _find_default_issuer(engine)
     pem = "" if issuer is None else "\n".join(format_chain(engine, issuer))
@@ -79,13 +79,13 @@ def _describe_authority_key_id(certificate: ParsedCertificate) -> dict[str, str]
     return {"authority_key_id": key_id.hex(":")} if key_id else {}
 
 
-async def read_json(engine: PKIEngine, _request: Request) -> Response | None:
+async def read_ca_json(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the default issuer's certificate in a JSON response."""
     issuer = _require_default_issuer(engine)
     return _build_json_response(issuer.pem, **_describe_authority_key_id(issuer.certificate))
 
 
-async def read_chain_json(engine: PKIEngine, _request: Request) -> Response | None:
+async def read_ca_chain_json(engine: PKIEngine, _request: Request) -> Response | None:
     """Return the default issuer's chain in a JSON response."""
     issuer = _require_default_issuer(engine)
     pem = "\n".join(format_chain(engine, issuer))
@@ -167,13 +167,13 @@ def _build_paths() -> Iterable[Path]:
     }
     serial_fields = {"serial": Text("Serial number in hexadecimal, optionally with colons or dashes.")}
     for pattern, handler, fields, help_text in (
-        ("ca", read_der, {}, "Fetch the default issuer's certificate in DER."),
-        ("ca/pem", read_pem, {}, "Fetch the default issuer's certificate in PEM."),
-        ("ca_chain", read_chain, {}, "Fetch the default issuer's chain in PEM."),
-        ("cert/ca", read_json, {}, "Read the default issuer's certificate."),
-        ("cert/ca/raw", read_der, {}, "Fetch the default issuer's certificate in DER."),
-        ("cert/ca/raw/pem", read_pem, {}, "Fetch the default issuer's certificate in PEM."),
-        ("cert/ca_chain", read_chain_json, {}, "Read the default issuer's chain."),
+        ("ca", read_ca_der, {}, "Fetch the default issuer's certificate in DER."),
+        ("ca/pem", read_ca_pem, {}, "Fetch the default issuer's certificate in PEM."),
+        ("ca_chain", read_ca_chain_pem, {}, "Fetch the default issuer's chain in PEM."),
+        ("cert/ca", read_ca_json, {}, "Read the default issuer's certificate."),
+        ("cert/ca/raw", read_ca_der, {}, "Fetch the default issuer's certificate in DER."),
+        ("cert/ca/raw/pem", read_ca_pem, {}, "Fetch the default issuer's certificate in PEM."),
+        ("cert/ca_chain", read_ca_chain_json, {}, "Read the default issuer's chain."),
         ("cert/{serial}", read_certificate, serial_fields, "Read a certificate."),
         ("cert/{serial}/raw", read_certificate_der, serial_fields, "Fetch a certificate in DER."),
         ("cert/{serial}/raw/pem", read_certificate_pem, serial_fields, "Fetch a certificate in PEM."),

@@ -28,7 +28,7 @@ from strongroom_node.engines.pki.issuance import (
 from strongroom_node.engines.pki.paths.root import list_issuer_certificates
 from strongroom_node.engines.pki.paths.topics import TOPICS
 from strongroom_node.engines.pki.paths.urls import NO_AIA_WARNING
-from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, select_block
+from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, require_pem_block
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
@@ -79,6 +79,7 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
     add_subject_key_id(template.extensions, request.get("skid", ""))
     engine.require_active()
     options = RSASignatureOptions(request.get("signature_bits"), request.get("use_pss", False))
+    # `sign_certificate` returns a generator, which `run_steps` runs in a thread or interleaved with other requests.
     issued = await engine.run_steps(
         signing_issuer.signer.key,
         signing_issuer.signer.sign_certificate(template, generate_serial(signing_issuer.now), csr.key, options),
@@ -126,7 +127,8 @@ async def _check_intermediate(
         limits = msgspec.structs.replace(limits, leaf_not_after_behavior="truncate")
     decision = await evaluate_against_role(engine, role, cert_request, "", limits, signing_issuer.now)
     if not isinstance(decision, ApprovedRequest):
-        raise BadRequest(*decision[0])
+        first_violation = decision[0]
+        raise BadRequest(*first_violation)
     return decision
 
 
@@ -150,17 +152,17 @@ async def sign_self_issued(engine: PKIEngine, request: Request) -> Response | No
         not_after=int(root.not_valid_after_utc.timestamp()),
         extensions={**copied_extensions, **encode_url_extensions(signing_issuer.urls)},
     )
-    steps = signing_issuer.signer.sign_certificate(
+    signing_steps = signing_issuer.signer.sign_certificate(
         template, root.serial_number, encode_public_der(root.public_key()), RSASignatureOptions()
     )
-    issued = await engine.run_steps(signing_issuer.signer.key, steps)
+    issued = await engine.run_steps(signing_issuer.signer.key, signing_steps)
     require_unrevoked_issuer(engine.view, signing_issuer.issuer_id)
     return Response(data={"certificate": encode_pem("CERTIFICATE", issued.der), "issuing_ca": issuer.pem})
 
 
 def _parse_root(text: str) -> ParsedCertificate:
     error_text = "certificate could not be PEM-decoded"
-    block = select_block(text, "certificate", CERTIFICATE_LABELS, error_text)
+    block = require_pem_block(text, "certificate", CERTIFICATE_LABELS, error_text)
     try:
         certificate = parse_certificate(block.der)
         get_key_spec(certificate.public_key())

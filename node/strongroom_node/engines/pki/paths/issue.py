@@ -200,7 +200,8 @@ async def _issue_certificate(
     if request.get("dry_run", False):
         return _describe_dry_run(decision)
     if not isinstance(decision, ApprovedRequest):
-        raise BadRequest(*decision[0])
+        first_violation = decision[0]
+        raise BadRequest(*first_violation)
     if csr is None and role.key_type == "rsa" and not role.no_store:
         engine.require_active()  # fail before slow key generation; the write checks again
     secret = (

@@ -26,7 +26,7 @@ from strongroom_node.engines.pki.issuer_store import (
     remove_from_directory,
     rename_in_directory,
 )
-from strongroom_node.engines.pki.pem_input import require_pem_field, select_block
+from strongroom_node.engines.pki.pem_input import require_pem_block, require_pem_field
 from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.keypair import KeySpec
 from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
@@ -59,7 +59,7 @@ def _describe_key(engine: PKIEngine, key_id: str, key: LoadedKey) -> dict[str, A
     return data | {"key_type": keypair.get_key_type(key.signing_key)}
 
 
-async def generate(engine: PKIEngine, request: Request) -> Response | None:
+async def generate_key(engine: PKIEngine, request: Request) -> Response | None:
     """Generate and store a key, or store the reference to an external key."""
     source = request.fields["exported"]
     if source not in {"internal", "exported", "kms"}:
@@ -128,7 +128,7 @@ async def _store_key(engine: PKIEngine, request: Request, key: keypair.SigningKe
 async def import_key(engine: PKIEngine, request: Request) -> Response | None:
     """Import a key."""
     text = require_pem_field(request, "pem_bundle", "data for import")
-    select_block(text, "pem_bundle", keypair.PRIVATE_KEY_PEM_LABELS, "the key cannot be read")
+    require_pem_block(text, "pem_bundle", keypair.PRIVATE_KEY_PEM_LABELS, "the key cannot be read")
     try:
         blocks = [block for block in parse_pem_blocks(text) if block.label in keypair.PRIVATE_KEY_PEM_LABELS]
     except ValueError as error:
@@ -140,7 +140,7 @@ async def import_key(engine: PKIEngine, request: Request) -> Response | None:
     return await _store_key(engine, request, private)
 
 
-async def read(engine: PKIEngine, request: Request) -> Response | None:
+async def read_key(engine: PKIEngine, request: Request) -> Response | None:
     """Return a key's metadata. The private key is never returned."""
     key_id, key = resolve_key(engine, request.fields["key_ref"])
     public: Any = key.signing_key.public_key()
@@ -148,7 +148,7 @@ async def read(engine: PKIEngine, request: Request) -> Response | None:
     return Response(data={**_describe_key(engine, key_id, key), "subject_key_id": identifier})
 
 
-async def rename(engine: PKIEngine, request: Request) -> Response | None:
+async def rename_key(engine: PKIEngine, request: Request) -> Response | None:
     """Rename a key."""
     key_id, key = resolve_key(engine, request.fields["key_ref"])
     with engine.view.transaction() as tx:
@@ -158,7 +158,7 @@ async def rename(engine: PKIEngine, request: Request) -> Response | None:
     return Response(data=_describe_key(engine, key_id, key))
 
 
-async def delete(engine: PKIEngine, request: Request) -> Response | None:
+async def delete_key(engine: PKIEngine, request: Request) -> Response | None:
     """Permanently delete a key. Raises BadRequest if an issuer uses it."""
     key_id = engine.get_key_directory().find(request.fields["key_ref"])
     if key_id is None:
@@ -230,7 +230,7 @@ PATHS = (
     Path(
         "keys/generate/{exported}",
         fields={"exported": Text("`internal`, `exported` to return the private key once, or `kms`."), **KEY_FIELDS},
-        update=generate,
+        update=generate_key,
         response_fields=responses.NEW_KEY,
         help="Generate a key, or register an external key with `kms`.",
         title="Generate a key",
@@ -252,9 +252,9 @@ PATHS = (
             "key_ref": Text("`default`, or the key's id or name.", values_from="keys", label="Key"),
             "key_name": Text("Name of the key."),
         },
-        read=read,
-        update=rename,
-        delete=delete,
+        read=read_key,
+        update=rename_key,
+        delete=delete_key,
         response_fields=responses.KEY,
         help="Read, rename or delete a key.",
     ),

@@ -164,26 +164,27 @@ def _find_issuer(engine: PKIEngine, ocsp_request: ocsp.OCSPRequest) -> LoadedIss
 async def _sign_response(engine: PKIEngine, revocation_signer: RevocationSigner, body: bytes) -> bytes | None:
     """Sign a response. Return None if an external key cannot sign now; the reason is hidden from anonymous clients."""
     signer, options = revocation_signer
+    # `sign_structure` returns a generator of signing steps, which `run_steps` runs to completion.
     if not signer.is_external:
         # Go's OCSP clients cannot verify PSS. So only external keys, which may support nothing else, sign with PSS.
         steps = signer.sign_structure(body, RSASignatureOptions(options.hash_bits))
         return encode_successful_response(await engine.run_steps(signer.key, steps))
-    if engine.ocsp_waiters >= EXTERNAL_WAITERS_MAX:
+    if engine.ocsp_waiter_count >= EXTERNAL_WAITERS_MAX:
         return None
-    engine.ocsp_waiters += 1
+    engine.ocsp_waiter_count += 1
     try:
         async with asyncio.timeout(SIGNING_QUEUE_TIMEOUT_SECONDS):
-            await engine.ocsp_slots.acquire()
+            await engine.ocsp_signing_semaphore.acquire()
     except TimeoutError:
         return None
     finally:
-        engine.ocsp_waiters -= 1
+        engine.ocsp_waiter_count -= 1
     try:
         return encode_successful_response(await engine.run_steps(signer.key, signer.sign_structure(body, options)))
     except RequestError:
         return None
     finally:
-        engine.ocsp_slots.release()
+        engine.ocsp_signing_semaphore.release()
 
 
 PATHS = (

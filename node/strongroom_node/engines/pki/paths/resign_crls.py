@@ -13,7 +13,7 @@ from strongroom_node.engines.pki import responses
 from strongroom_node.engines.pki.crl_publisher import RevocationSigner, get_revocation_signer
 from strongroom_node.engines.pki.engine import CRL_SIGNING, PKIEngine
 from strongroom_node.engines.pki.paths.crl import CRL_PEM_LABEL
-from strongroom_node.engines.pki.pem_input import CRL_LABELS, select_block
+from strongroom_node.engines.pki.pem_input import CRL_LABELS, require_pem_block
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.crl_builder import IncrementalSigner
 from strongroom_node.engines.pki.x509.der import encode_signed, get_member, replace_member
@@ -34,7 +34,10 @@ ENTRIES_MAX: Final = 100_000
 
 _ALGORITHM_MEMBER_INDEX: Final = 1
 _ISSUER_MEMBER_INDEX: Final = 2
-"""Member positions in a TBSCertList. The issuer name is set after encoding, because the library would re-encode it."""
+"""Field positions in the ASN.1 SEQUENCE TBSCertList.
+
+The issuer name is set after encoding, because the library would re-encode it.
+"""
 
 CRLEntries = dict[int, x509.RevokedCertificate]
 Extensions = list[x509.Extension[x509.ExtensionType]]
@@ -59,7 +62,7 @@ def _merge_crls(issuer: ParsedCertificate, texts: list[str]) -> tuple[CRLEntries
     crl_entries: CRLEntries = {}
     warnings = []
     for number, text in enumerate(texts):
-        select_block(text, "crls", CRL_LABELS, f"failed decoding crl {number}")
+        require_pem_block(text, "crls", CRL_LABELS, f"failed decoding crl {number}")
         try:
             (block,) = parse_pem_blocks(text)
             crl = x509.load_der_x509_crl(block.der)
@@ -179,7 +182,8 @@ async def _handle_signing_request(
     body, incremental_signer, warnings = await engine.system.run_long(
         _prepare_crl, revocation_signer, generated_extensions, (now, now + validity_seconds), parse_entries, inputs
     )
-    signature = await engine.run_steps(revocation_signer.signer.key, incremental_signer.sign())
+    signing_steps = incremental_signer.sign()  # a generator, which `run_steps` runs to completion
+    signature = await engine.run_steps(revocation_signer.signer.key, signing_steps)
     der = encode_signed(body, get_member(body, _ALGORITHM_MEMBER_INDEX), signature)
     return Response(
         data={"crl": encode_base64(der) if output_format == "der" else encode_pem(CRL_PEM_LABEL, der) + "\n"},

@@ -21,7 +21,7 @@ from strongroom_node.engines.pki.engine import (
 )
 from strongroom_node.engines.pki.issuer_store import put_issuer
 from strongroom_node.engines.pki.paths.issuers import describe_issuer
-from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, require_pem_field, select_block
+from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, require_pem_block, require_pem_field
 from strongroom_node.engines.pki.records import RevocationRecord
 from strongroom_node.engines.pki.revocation import (
     SERIAL_CONFLICT,
@@ -74,17 +74,18 @@ async def revoke_with_key(engine: PKIEngine, request: Request) -> Response | Non
         blocks = []
     if len(blocks) != 1:
         if text := request.get("private_key", ""):
-            select_block(text, "private_key", keypair.PRIVATE_KEY_PEM_LABELS, _KEY_REQUIRED)
+            # Raises a more specific error if the text is not PEM, or holds something other than a private key.
+            require_pem_block(text, "private_key", keypair.PRIVATE_KEY_PEM_LABELS, _KEY_REQUIRED)
         raise BadRequest(f"{_KEY_REQUIRED}.")
-    private = keypair.parse_private_key(blocks[0])
+    private_key = keypair.parse_private_key(blocks[0])
     try:
-        is_same_key = private.public_key() == certificate.public_key()
+        is_same_key = private_key.public_key() == certificate.public_key()
     except DERInvalid:
         is_same_key = False
     if not is_same_key:
         raise BadRequest(_KEY_MISMATCH)
     # Equal public keys prove nothing: a forged private key can embed any certificate's public key.
-    await engine.run(private, keypair.validate_key_pair, private)
+    await engine.run(private_key, keypair.validate_key_pair, private_key)  # in a thread if the key is slow
     return await _revoke_or_defer(engine, certificate, issuer_id)
 
 
@@ -130,7 +131,7 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Parsed
             raise BadRequest(f"certificate with serial {serial_text[:64]} not found.")
         return match
     text = require_pem_field(request, "certificate", "certificate data")
-    block = select_block(text, "certificate", CERTIFICATE_LABELS, "certificate contains no PEM data")
+    block = require_pem_block(text, "certificate", CERTIFICATE_LABELS, "certificate contains no PEM data")
     try:
         certificate = await engine.system.run_blocking(parse_certificate, block.der)
     except DERInvalid as error:
@@ -145,8 +146,8 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Parsed
 async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
     """Revoke an issuer: it can no longer issue, and its parent CA lists it on a CRL if that CA is in this mount."""
     with engine.view.transaction() as tx:
-        directory = load_directory(tx, ISSUER_DIRECTORY)
-        issuer_id = find_issuer(directory, request.fields["issuer_ref"])
+        issuer_names = load_directory(tx, ISSUER_DIRECTORY)
+        issuer_id = find_issuer(issuer_names, request.fields["issuer_ref"])
         issuer = load_issuer(tx, issuer_id)
         revoked_at = issuer.stored.revoked_at or engine.now()
         if not issuer.stored.revoked_at:

@@ -1,4 +1,7 @@
-"""CA generation: self-signed roots, and CSRs for intermediates that another CA signs."""
+"""CA generation: self-signed roots, and CSRs for intermediates that another CA signs.
+
+The issuer directory and the key directory are indexes that map the IDs of issuers and keys to their names.
+"""
 
 from typing import Any, Final
 
@@ -64,7 +67,8 @@ async def _approve_ca_request(engine: PKIEngine, request: Request, role: Role) -
         engine, role, parse_certificate_request(request, role), "", engine.get_validity_limits(), engine.now()
     )
     if not isinstance(decision, ApprovedRequest):
-        raise BadRequest(*decision[0])
+        first_violation = decision[0]
+        raise BadRequest(*first_violation)
     return decision
 
 
@@ -104,6 +108,7 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     template = reuse_subject_encoding(template, key_der, list_issuer_certificates(engine))
     signer = _create_signer(template, key)
     options = _parse_signing_options(request, signer)
+    # `sign_certificate` returns a generator of signing steps, which `run_steps` runs to completion.
     issued = await engine.run_steps(
         key, signer.sign_certificate(template, generate_serial(engine.now()), key_der, options)
     )

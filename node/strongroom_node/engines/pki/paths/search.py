@@ -176,7 +176,8 @@ def _has_replacement_certificate(
     if not names:
         return False
     own_serial = format_serial_key(certificate.serial_number)
-    earliest_serial_prefix = own_serial[:MINUTE_PREFIX_DIGITS]  # allow for seconds of clock skew between nodes
+    # A serial number starts with its issue time. Comparing only the minute allows for clock skew between nodes.
+    earliest_serial_prefix = own_serial[:MINUTE_PREFIX_DIGITS]
     prefix = f"{NAME_INDEX}{build_name_prefix(names[0])}/"
     if prefix not in latest_serials_by_name:
         serials = [name for name in engine.view.list_page(prefix) if not name.endswith("/")]  # skip subdomains

@@ -213,11 +213,12 @@ def _find_expired_issuers(store: StorageView | Transaction, options: TidyOptions
     """Return the ids of the issuers that tidy removes. The default issuer is never among them."""
     if not options.tidy_expired_issuers:
         return []
-    directory, cutoff = load_directory(store, ISSUER_DIRECTORY), now - options.issuer_safety_buffer
+    issuer_index = load_directory(store, ISSUER_DIRECTORY)  # the issuers' names by ID, and the default issuer's ID
+    cutoff = now - options.issuer_safety_buffer
     return [
         issuer_id
-        for issuer_id in directory.names
-        if issuer_id != directory.default and load_issuer(store, issuer_id).not_after < cutoff
+        for issuer_id in issuer_index.names
+        if issuer_id != issuer_index.default and load_issuer(store, issuer_id).not_after < cutoff
     ]
 
 

@@ -1,4 +1,4 @@
-"""CRL assembly from pre-encoded entries (RFC 5280, section 5). Pure.
+"""CRL assembly from pre-encoded entries (RFC 5280, section 5). No I/O.
 
 The CRL builder of `cryptography` is not used, because it takes 1.3 s for 100,000 entries and needs the private key.
 """
@@ -91,7 +91,7 @@ class IncrementalSigner:
             self._hash.update(chunk)
 
     def sign(self) -> Steps[bytes]:
-        """Sign the accumulated input."""
+        """Return a generator (`Steps`) that signs the accumulated input and returns the signature."""
         data = b"".join(self._chunks) if self._hash is None else self._hash.finalize()
         return self._signer.sign(data, self._algorithm)
 

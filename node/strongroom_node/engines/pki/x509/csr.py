@@ -7,7 +7,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from strongroom_node.engines.pki.batch import Steps
-from strongroom_node.engines.pki.pem_input import CSR_LABELS, select_block
+from strongroom_node.engines.pki.pem_input import CSR_LABELS, require_pem_block
 from strongroom_node.engines.pki.x509 import der
 from strongroom_node.engines.pki.x509.extensions import (
     EXTENSIONS_MAX,
@@ -47,19 +47,22 @@ class CSR(msgspec.Struct, frozen=True):
 
 
 def parse_csr(text: str) -> Steps[CSR]:
-    """Parse a CSR in PEM and verify that its sender has the private key. Raises BadRequest."""
+    """Parse a CSR in PEM and verify that its sender has the private key. Raises BadRequest.
+
+    This is a generator that yields None between expensive steps, and returns the CSR.
+    """
     if not text:
         raise BadRequest('"csr" is empty')
     if len(text) > CSR_BYTES_MAX:
         raise BadRequest(f"the csr is larger than {CSR_BYTES_MAX} bytes")
-    block = select_block(text, "csr", CSR_LABELS, "csr contains no data")
+    block = require_pem_block(text, "csr", CSR_LABELS, "csr contains no data")
     try:
         signed = parse_signed_data(block.der, "the CSR")
         _, name, key_info, *attributes = der.unpack_sequence(
             signed.body, "the CSR", der.INTEGER, der.SEQUENCE, der.SEQUENCE
         )
         subject = DistinguishedName(name.der)
-        _ = subject.attributes
+        _ = subject.attributes  # parse the subject now, to reject a malformed one
         extensions = _parse_requested_extensions(attributes[0]) if attributes else {}
         names = decode_alternative_names(extensions)
         yield None

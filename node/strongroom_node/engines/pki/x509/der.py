@@ -1,4 +1,4 @@
-"""Encode and decode elements of DER (X.690). Pure."""
+"""Encode and decode elements of DER (X.690). No I/O."""
 
 from functools import lru_cache
 from time import gmtime, strftime

@@ -91,7 +91,7 @@ def _is_host(text: str) -> bool:
     return _HOST.fullmatch(text) is not None
 
 
-def is_nonstandard_host(text: str, *, allow_underscore: bool) -> bool:
+def is_lenient_hostname(text: str, *, allow_underscore: bool) -> bool:
     """Like `is_hostname`, but also accept a partial wildcard (`web*.example.com`) and, optionally, underscores."""
     normalized = text.replace("_", "x") if allow_underscore else text
     label, _, parent = normalized.partition(".")

@@ -2,6 +2,8 @@
 
 The `cryptography` library encodes names, extensions and keys. Its builders are not used, because they need the private
 key, which may be external. They also parse each part again, which costs more than the signature.
+
+The signing methods return `Steps`: a generator that yields wherever its scheduler may pause it.
 """
 
 import hashlib

@@ -1,4 +1,4 @@
-"""Build the subject and the extensions of a certificate, in the order and encoding that Vault uses. Pure."""
+"""Build the subject and the extensions of a certificate, in the order and encoding that Vault uses. No I/O."""
 
 from collections.abc import Collection, Iterable
 from ipaddress import ip_address
@@ -91,6 +91,7 @@ class ApprovedRequest(msgspec.Struct, frozen=True, kw_only=True):
     common_name: str
     serial_number: str
     hosts: tuple[str, ...]
+    """DNS SANs."""
     emails: tuple[str, ...]
     addresses: tuple[str, ...]
     """IP SANs."""

@@ -13,7 +13,12 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
 
 from strongroom_node.engines.transit.crypto.derivation import derive_key_bytes
-from strongroom_node.engines.transit.crypto.material import CONTEXT_MISSING, KeyVersion, Random, VersionRecord
+from strongroom_node.engines.transit.crypto.material import (
+    CONTEXT_MISSING_MESSAGE,
+    KeyVersion,
+    RandomBytesFunction,
+    VersionRecord,
+)
 from strongroom_node.engines.transit.key_types import KEY_TYPES, KeyFamily
 from strongroom_node.engines.transit.record import TransitKey
 from strongroom_node.engines.transit.signature_options import SALT_AUTO, SALT_HASH, SignatureOptions
@@ -109,7 +114,7 @@ class SigningVersion(KeyVersion, ABC):
     def _decode_private_key(self) -> PrivateKey:
         return load_private_key(self.stored.secret)
 
-    def for_context(self, key: TransitKey, context: bytes) -> "SigningVersion":  # noqa: ARG002  -- used by subclasses
+    def derive_for_context(self, key: TransitKey, context: bytes) -> "SigningVersion":  # noqa: ARG002 -- for overrides
         """Return the version that signs for a context: this one, unless the key is derived. Raises BadRequest."""
         if key.derived:
             raise BadRequest(f"key derivation not supported for keys of type {key.type}")
@@ -142,7 +147,7 @@ class RSAVersion(SigningVersion):
         plaintext: bytes,
         context: bytes,  # noqa: ARG002
         associated_data: bytes,
-        random: Random = random_bytes,  # noqa: ARG002  -- OpenSSL generates the padding's randomness
+        random: RandomBytesFunction = random_bytes,  # noqa: ARG002  -- OpenSSL generates the padding's randomness
     ) -> bytes:
         """Encrypt a message. Raise BadRequest if it is too long for the key size."""
         _reject_associated_data(key, associated_data)
@@ -338,12 +343,12 @@ class Ed25519Version(SigningVersion):
     def _decode_private_key(self) -> PrivateKey:
         return ed25519.Ed25519PrivateKey.from_private_bytes(self.stored.secret[:SEED_BYTES])
 
-    def for_context(self, key: TransitKey, context: bytes) -> "Ed25519Version":
+    def derive_for_context(self, key: TransitKey, context: bytes) -> "Ed25519Version":
         """Return the key derived for a context, or this version if the key does not use derivation."""
         if not key.derived:
             return self
         if not context:
-            raise BadRequest(CONTEXT_MISSING)
+            raise BadRequest(CONTEXT_MISSING_MESSAGE)
         seed = derive_key_bytes(key.kdf, self.stored.secret, context, SEED_BYTES)
         return Ed25519Version(build_ed25519_record(ed25519.Ed25519PrivateKey.from_private_bytes(seed)))
 

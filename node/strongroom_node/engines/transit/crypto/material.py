@@ -18,13 +18,13 @@ from strongroom_node.engines.transit.signature_options import HASHES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_bytes
 
-CONTEXT_MISSING: Final = (
+CONTEXT_MISSING_MESSAGE: Final = (
     "missing 'context' for key derivation; the key was created using a derived key, which means additional, "
     "per-request information must be included in order to perform operations with the key"
 )
 _TAG_BYTES: Final = 16
 
-Random = Callable[[int], bytes]
+RandomBytesFunction = Callable[[int], bytes]
 
 
 class VersionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -74,7 +74,7 @@ class KeyVersion:
         plaintext: bytes,  # noqa: ARG002
         context: bytes,  # noqa: ARG002
         associated_data: bytes,  # noqa: ARG002
-        random: Random = random_bytes,  # noqa: ARG002
+        random: RandomBytesFunction = random_bytes,  # noqa: ARG002
     ) -> bytes:
         """Encrypt a plaintext. Raise BadRequest if the key type or the input does not allow it.
 
@@ -108,7 +108,12 @@ class CipherVersion(KeyVersion):
         return cipher_class(secret)
 
     def encrypt(
-        self, key: TransitKey, plaintext: bytes, context: bytes, associated_data: bytes, random: Random = random_bytes
+        self,
+        key: TransitKey,
+        plaintext: bytes,
+        context: bytes,
+        associated_data: bytes,
+        random: RandomBytesFunction = random_bytes,
     ) -> bytes:
         """Encrypt a plaintext and return the nonce, ciphertext and tag, concatenated."""
         size = self.key_type.nonce_bytes
@@ -122,7 +127,8 @@ class CipherVersion(KeyVersion):
         else:
             cipher = self._create_cipher(self._derive_key(key, context))
             nonce = random(size)
-        return nonce + cipher.encrypt(nonce, plaintext, associated_data or None)  # None equals b"" and is 1/8 faster
+        # Passing None for empty associated data gives the same result, and is faster by one eighth.
+        return nonce + cipher.encrypt(nonce, plaintext, associated_data or None)
 
     def decrypt(self, key: TransitKey, blob: bytes, context: bytes, associated_data: bytes) -> bytes:
         """Authenticate and decrypt a ciphertext."""
@@ -139,6 +145,6 @@ class CipherVersion(KeyVersion):
 
     def _derive_key(self, key: TransitKey, context: bytes) -> bytes:
         if not context:
-            raise BadRequest(CONTEXT_MISSING)
+            raise BadRequest(CONTEXT_MISSING_MESSAGE)
         size = self.key_type.key_bytes + (NONCE_KEY_BYTES if key.convergent else 0)
         return derive_key_bytes(key.kdf, self.stored.secret, context, size)

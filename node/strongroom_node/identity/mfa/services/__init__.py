@@ -13,5 +13,5 @@ def load_validator(method_type: str) -> FactorValidator:
     """Return the validation function of a method type. Raise KeyError if the type is unknown."""
     if method_type not in _MODULES:
         raise KeyError(method_type)
-    validator: FactorValidator = import_module(f"{__name__}.{method_type}").confirm
+    validator: FactorValidator = import_module(f"{__name__}.{method_type}").validate_factor
     return validator

@@ -25,7 +25,7 @@ _PREAUTH_PATH: Final = "/auth/v2/preauth"
 _AUTH_PATH: Final = "/auth/v2/auth"
 
 
-async def confirm(environment: ServiceEnvironment, settings: DuoSettings, caller: MFAServiceUser) -> None:
+async def validate_factor(environment: ServiceEnvironment, settings: DuoSettings, caller: MFAServiceUser) -> None:
     """Run Duo's preauth check, then authenticate the user by push or passcode if Duo requires it."""
     user_fields = {"username": caller.username}
     preauth_result = get_nested(

@@ -23,14 +23,14 @@ _POLL_INTERVAL_SECONDS: Final = 1.0
 _NOT_FOUND: Final = 404
 
 
-async def confirm(environment: ServiceEnvironment, settings: OktaSettings, caller: MFAServiceUser) -> None:
+async def validate_factor(environment: ServiceEnvironment, settings: OktaSettings, caller: MFAServiceUser) -> None:
     """Send a push notification to the user's device and poll for the result."""
     user_id = await _fetch_user_id(environment, settings, caller.username)
     factors = await _call_api(environment, settings, "GET", f"users/{user_id}/factors")
-    factor = next((_quote_id(item) for item in factors if _is_push(item)), "") if isinstance(factors, list) else ""
-    if not factor:
+    factor_id = next((_quote_id(item) for item in factors if _is_push(item)), "") if isinstance(factors, list) else ""
+    if not factor_id:
         raise FactorRejected("this user has no device enrolled for Okta Verify push")
-    factor_path = f"users/{user_id}/factors/{factor}"
+    factor_path = f"users/{user_id}/factors/{factor_id}"
     response = await _call_api(environment, settings, "POST", f"{factor_path}/verify")
     # Use only the last segment of the poll URL, so that the response cannot direct our API token elsewhere.
     transaction = quote(str(get_nested(response, "_links", "poll", "href") or "").rpartition("/")[2], safe="")

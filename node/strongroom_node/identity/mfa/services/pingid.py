@@ -27,7 +27,7 @@ _SUCCESS_ERROR_ID: Final = 200
 _REGISTRY: Final = jws.JWSRegistry(algorithms=["HS256"], strict_check_header=False)
 
 
-async def confirm(environment: ServiceEnvironment, settings: PingIDSettings, caller: MFAServiceUser) -> None:
+async def validate_factor(environment: ServiceEnvironment, settings: PingIDSettings, caller: MFAServiceUser) -> None:
     """Request a confirmation on the user's device. PingID responds once the user has swiped."""
     request_body = {"spAlias": "web", "userName": caller.username, "authType": "CONFIRM", "clientData": None}
     response = await environment.send_request(

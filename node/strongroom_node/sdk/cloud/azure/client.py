@@ -185,12 +185,12 @@ class AzureClient:
 
     async def call_arm(self, method: str, resource_id: str, api_version: str, **options: Any) -> dict[str, Any]:
         """Call Resource Manager for an unescaped resource ID."""
-        url, tokens = self._locate_resource(resource_id, api_version)
+        url, tokens = self._get_arm_url_and_token_cache(resource_id, api_version)
         return await self.rest.call(method, url, tokens=tokens, **options)
 
     async def list_arm(self, collection_id: str, api_version: str, **options: Any) -> list[dict[str, Any]]:
         """Return all items of a Resource Manager collection."""
-        url, tokens = self._locate_resource(collection_id, api_version)
+        url, tokens = self._get_arm_url_and_token_cache(collection_id, api_version)
         return await self.rest.list_items(url, "value", tokens=tokens, **options)
 
     async def call_key_vault(self, method: str, url: str, **options: Any) -> dict[str, Any]:
@@ -198,7 +198,7 @@ class AzureClient:
         tokens = self.get_token_cache("https://" + (urlsplit(url).hostname or "").partition(".")[2])
         return await self.rest.call(method, f"{url}?api-version={KEY_VAULT_API_VERSION}", tokens=tokens, **options)
 
-    def _locate_resource(self, resource_id: str, api_version: str) -> tuple[str, TokenCache]:
+    def _get_arm_url_and_token_cache(self, resource_id: str, api_version: str) -> tuple[str, TokenCache]:
         base = self.credentials.environment.resource_manager
         return f"{base}{quote_resource_id(resource_id)}?api-version={quote(api_version)}", self.get_token_cache(base)
 

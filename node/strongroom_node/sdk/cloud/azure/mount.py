@@ -135,7 +135,7 @@ class AzureEngine(Engine, Generic[Config]):
 
     @property
     def root_schedule(self) -> RootSchedule:
-        """Return when the client secret is rotated."""
+        """Return the rotation schedule of the client secret."""
         config = self.config_records.get(self.view)
         return RootSchedule() if config is None else config.schedule
 

@@ -64,7 +64,7 @@ def _read_mixed_case_names(mount: SourceMount) -> dict[str, str]:
             name = item.read_json(record).text("name")
             if name != name.lower():
                 names[name.lower()] = name
-            raise Obsolete
+            raise Obsolete  # the index entry itself is not converted
     return names
 
 

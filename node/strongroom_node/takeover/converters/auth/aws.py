@@ -177,6 +177,7 @@ def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[
     if principal.kind == "role":  # EC2 inference reads the instance ID from the session name
         session = f"{principal.name}/{instance_id or 'unknown'}"
         arn = f"arn:{principal.partition}:sts::{principal.account}:assumed-role/{session}"
+    # `lacks_path` marks an ARN that has no IAM path, because Vault stored only the canonical ARN.
     return {"role": read("role_name"), "arn": arn, "user_id": read("client_user_id"), "lacks_path": True}
 
 

@@ -1,4 +1,4 @@
-"""The azure auth method."""
+"""Convert a Vault or OpenBao mount of the Azure auth method."""
 
 from functools import partial
 from typing import Any, Final

@@ -6,7 +6,7 @@ from strongroom_node.takeover.items import Item
 
 
 def reject_workload_identity(fields: JSONFields) -> None:
-    """Raise Omitted if the mount uses a plugin identity token.
+    """Raise Omitted, which excludes the item from the migration, if the mount uses a plugin identity token.
 
     Strongroom does not issue these tokens, so the converted mount would authenticate as a different cloud principal.
     """

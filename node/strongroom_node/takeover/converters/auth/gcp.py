@@ -1,4 +1,4 @@
-"""The gcp auth method."""
+"""Convert a gcp auth mount from Vault's storage. An item that raises `Omitted` is reported and not migrated."""
 
 from functools import partial
 from typing import Any, Final

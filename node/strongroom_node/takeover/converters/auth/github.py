@@ -1,4 +1,4 @@
-"""The github auth method."""
+"""Convert the data of a `github` auth mount from Vault's storage format."""
 
 from typing import Any, Final
 
@@ -24,7 +24,7 @@ def convert(mount: SourceMount) -> None:
             records,
             _read_policies,
             build_key=validate_key,
-            is_essential=True,
+            is_essential=True,  # a mapped policy can deny, so omit the mount if a mapping cannot be converted
         )
 
 
@@ -40,7 +40,7 @@ def _read_config(_item: Item, fields: JSONFields) -> Config:
 
 
 def _read_policies(_item: Item, fields: JSONFields) -> str:
-    fields.ignore("key")  # the name, as it was typed
+    fields.ignore("key")  # the team or user name, as the operator entered it
     return fields.text("value")
 
 

@@ -1,4 +1,4 @@
-"""The ldap auth method."""
+"""Convert the data of an `ldap` auth mount from Vault's storage format."""
 
 from typing import Any, Final
 
@@ -22,7 +22,7 @@ _FIELDS: Final = (
     *("starttls", "tls_max_version", "tls_min_version", "upndomain", "url", "use_token_groups", "userattr", "userdn"),
     *("userfilter", "username_as_alias"),
 )
-_GO_FIELDS: Final = {
+_STORED_NAMES_BY_FIELD: Final = {
     "client_tls_cert": "ClientTLSCert",
     "client_tls_key": "ClientTLSKey",
     "enable_samaccountname_login": "EnableSamaccountnameLogin",
@@ -49,7 +49,7 @@ def convert(mount: SourceMount) -> None:
             records,
             _read_mapping,
             build_key=encode_key_segment,
-            is_essential=True,
+            is_essential=True,  # a mapped policy can deny, so omit the mount if a mapping cannot be converted
         )
 
 
@@ -59,7 +59,9 @@ def _read_config(item: Item, fields: JSONFields) -> Config:
     values: dict[str, Any] = {name: is_true_or_absent(fields, stored) for name, stored in _TRUE_IF_ABSENT.items()}
     values |= {name: fields.integer(name) or None for name in ("connection_timeout", "request_timeout")}  # in seconds
     values |= {name: fields.text(name) for name in ("groupattr", "groupfilter")}  # keep empty values as they are
-    request = build_request_from_record(fields, config.PATHS, "config", *_FIELDS, stored_as=_GO_FIELDS, **values)
+    request = build_request_from_record(
+        fields, config.PATHS, "config", *_FIELDS, stored_as=_STORED_NAMES_BY_FIELD, **values
+    )
     with omit_on_error("its url, TLS settings, userfilter or schema are invalid"):
         converted = config.update_config(Config(token=token), request)
     if fields.text("groupfilter") and check_group_filter(converted.settings):

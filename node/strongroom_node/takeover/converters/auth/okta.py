@@ -26,12 +26,12 @@ def convert(mount: SourceMount) -> None:
 
 
 def _read_config(_item: Item, fields: JSONFields) -> Config:
-    token = read_token_params(fields, "max_ttl", "ttl")
+    token_params = read_token_params(fields, "max_ttl", "ttl")
     production = fields.boolean("is_production") if fields.has("is_production") else None
     names = ("base_url", "bypass_okta_mfa", "organization", "token")
     request = build_request_from_record(fields, config.PATHS, "config", *names, production=production)
     with omit_on_error("its org_name and base_url do not form a hostname"):
-        return config.update_config(Config(token=token), request)
+        return config.update_config(Config(token=token_params), request)
 
 
 def _read_user(_item: Item, fields: JSONFields) -> User:

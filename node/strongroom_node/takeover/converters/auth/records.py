@@ -17,7 +17,10 @@ from strongroom_node.takeover.items import Item
 T = TypeVar("T")
 
 Reader = Callable[[Item, JSONFields], T]
-"""Builds and validates our record from a source record. Raises Omitted."""
+"""Builds and validates a Strongroom record from a record of the source cluster.
+
+The `Item` is the atomic conversion of that one record. Raises Omitted if the record cannot be converted.
+"""
 
 
 def convert_config(mount: SourceMount, key: str, records: Records[T], read: Reader[T]) -> None:

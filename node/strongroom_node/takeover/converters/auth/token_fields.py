@@ -35,7 +35,7 @@ _READERS: Final = {
 
 
 def read_token_params(fields: JSONFields, *legacy: str, stored_as: Mapping[str, str] | None = None) -> TokenParams:
-    """Return the token parameters of a record, validated as the API does. Raises Omitted.
+    """Return the token parameters of a record, validated as in the API. Raises Omitted to skip the record.
 
     Before Vault 1.2 the parameters had no `token_` prefix, and upgrades do not rewrite records. `legacy` lists the
     unprefixed fields of this record type. `stored_as` adds legacy fields that are stored under another name, such as

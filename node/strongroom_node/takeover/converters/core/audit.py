@@ -1,4 +1,7 @@
-"""Convert audit devices. They keep their salts, so that a value has the same HMAC in the old and the new logs."""
+"""Convert the audit devices of a Vault or OpenBao backup for `operator takeover`.
+
+The devices keep their salts, so that a value has the same HMAC in the old and the new logs.
+"""
 
 from msgspec.structs import replace
 
@@ -6,7 +9,13 @@ from strongroom_node.audit.devices.file import PathNotAllowed
 from strongroom_node.audit.devices.registry import create_sink
 from strongroom_node.audit.hashing import SALT_BYTES_MAX
 from strongroom_node.audit.options import parse_entry_format
-from strongroom_node.audit.table import DEVICES_MAX, AuditDevice, DeviceTable, create_device, require_unused_path
+from strongroom_node.audit.table import (
+    DEVICES_MAX,
+    AuditDevice,
+    DeviceTable,
+    create_device,
+    require_device_can_be_added,
+)
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.server.plan import build_audit_restrictions
 from strongroom_node.takeover.context import SourceNamespace
@@ -44,7 +53,7 @@ def _convert_device(namespace: SourceNamespace, fields: JSONFields) -> None:
             device = replace(device, salt=item.read(record))
         _check_device(namespace, device)
         with omit_on_error(f"its path conflicts with another device, or there are more than {DEVICES_MAX}"):
-            require_unused_path(device.path, table.all())
+            require_device_can_be_added(device.path, table.all())
         is_declared = any(stanza.path == device.path for stanza in namespace.conversion.config.audit_devices)
         if fields.text("table") == "audit-config" and not is_declared:
             item.report_change("the new configuration has no audit stanza for it: add one, or use the API")
@@ -57,11 +66,11 @@ def _check_device(namespace: SourceNamespace, device: AuditDevice) -> None:
 
     The error message never includes an option's value, because the value may be a password.
     """
-    rules = build_audit_restrictions(namespace.conversion.config, ServerOptions())
-    device, directories = rules.resolve_device(device)
+    restrictions = build_audit_restrictions(namespace.conversion.config, ServerOptions())
+    device, directories = restrictions.resolve_device(device)
     if not 0 < len(device.salt) <= SALT_BYTES_MAX:
         raise Omitted("its salt has an unsupported size")
-    if device.options.get("prefix") and not rules.allows_prefix:
+    if device.options.get("prefix") and not restrictions.allows_prefix:
         raise Omitted("it has a prefix: set allow_audit_log_prefixing in the new configuration")
     with omit_on_error("its format is not json, or one of its flags is not valid"):
         parse_entry_format(device.options)

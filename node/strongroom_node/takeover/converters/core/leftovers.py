@@ -1,4 +1,4 @@
-"""Handle the source records that no other converter handles.
+"""Handle the Vault storage records that no other converter handles during a takeover (a migration from Vault).
 
 The state of the old nodes is marked as obsolete (no longer needed). Every other record is marked as omitted (not
 converted, and listed in the takeover report).
@@ -39,11 +39,11 @@ _NODE_STATE_KEYS: Final = (
     "sys/counters/",
     "sys/pki-certificate-counts/",
 )
-_UNSUPPORTED_TABLES: Final = (
+_UNSUPPORTED_FEATURES: Final = (
     ("core/plugin-runtime-catalog/", "sys/plugins/runtimes/catalog/", "plugins do not run in containers"),
     ("workflows/", "sys/workflows/manage/", "workflows are not supported"),
 )
-"""The source's prefix, the API's prefix and the reason, for the tables of features that this server lacks."""
+"""For each feature that this server lacks: its storage prefix in Vault, its API prefix and the reason to report."""
 _UNKNOWN_RECORD_REASON: Final = "unrecognized storage record"
 
 
@@ -64,9 +64,9 @@ def discard_node_state(namespace: SourceNamespace) -> None:
                 namespace.discard(record)
 
 
-def omit_unsupported_tables(namespace: SourceNamespace) -> None:
+def omit_unsupported_features(namespace: SourceNamespace) -> None:
     """Omit each record of a feature that this server lacks, and report it under its API path."""
-    for prefix, path, reason in _UNSUPPORTED_TABLES:
+    for prefix, path, reason in _UNSUPPORTED_FEATURES:
         for record in namespace.scan(prefix):
             namespace.omit(path + record.name, reason, record)
 

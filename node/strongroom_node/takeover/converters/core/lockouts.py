@@ -1,4 +1,7 @@
-"""Users who are locked out after failed logins."""
+"""Convert the lockouts of users after failed logins.
+
+`namespace.item(...)` converts one lockout atomically. Raising `Obsolete` in its block drops the lockout.
+"""
 
 import msgspec
 
@@ -19,7 +22,7 @@ def convert_lockouts(namespace: SourceNamespace) -> None:
         # The report names only the mount, because the alias of an AppRole login is its role ID.
         with namespace.item(f"sys/locked-users/{accessor}", "lockouts") as item:
             failed_at = msgspec.json.decode(decompress(item.read(record)), type=int)
-            if mount is None or mount.omission:
+            if mount is None or mount.omission:  # `omission` is the reason why the mount is not migrated
                 raise Obsolete
             locked_until = failed_at + resolve_lockout_settings(conversion.config.user_lockout, mount.entry).duration
             if locked_until <= conversion.now:

@@ -76,7 +76,7 @@ def _convert_executable(conversion: Conversion, item: Item, fields: JSONFields) 
     command = fields.text("command").removeprefix("./")
     if "/" in command:
         raise Omitted("its command is not directly in plugin_directory")
-    sha256 = fields.data("sha256").hex()
+    sha256 = fields.data("sha256").hex()  # `data` decodes a base64 field
     executable = Executable(command=command, sha256=sha256, args=fields.texts("args"), env=fields.texts("env"))
     with omit_on_error("its name is reserved, or it has too many versions"):
         _get_catalog(conversion).update_in_transaction(item.tx, kind, name, partial(_add_version, version, executable))

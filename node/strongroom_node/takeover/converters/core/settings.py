@@ -65,7 +65,7 @@ _SETTINGS: Final[tuple[tuple[str, str, str, Callable[[JSONFields], dict[str, Any
     ("sys/audited-headers-config/audited-headers", "sys/config/auditing", "audited-headers", _read_audited_headers),
     ("sys/uiconfig", "sys/config/ui/headers", "ui-headers", _read_ui_headers),
 )
-"""The source's key, the API's path, the name in `ClusterSettings`, and the reader of each setting."""
+"""For each setting: its storage key in the source, its API path, its name in `ClusterSettings`, and its reader."""
 
 
 def _convert_rotation(namespace: SourceNamespace) -> None:
@@ -77,7 +77,7 @@ def _convert_rotation(namespace: SourceNamespace) -> None:
                 interval_seconds=int(fields.seconds("Interval")),
                 is_enabled=not fields.boolean("Disabled"),
             ).validate()
-    if item.is_converted:  # converted successfully
+    if item.is_converted:
         namespace.conversion.run(namespace.components.barrier.keyring.set_rotation(config))
 
 

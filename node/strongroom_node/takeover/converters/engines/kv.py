@@ -1,4 +1,8 @@
-"""The KV engine, in both versions."""
+"""Conversion of Vault's KV mounts, versions 1 and 2, during a takeover.
+
+An `Item` is a group of source records that are converted or omitted together. Raising `Omitted` skips the item (or,
+outside an item, the mount) and lists it in the takeover report.
+"""
 
 import hashlib
 from functools import partial
@@ -8,9 +12,9 @@ from strongroom_node.engines.kv import custom_metadata, record
 from strongroom_node.engines.kv.author import ACTOR_CHARACTERS_MAX, Author
 from strongroom_node.engines.kv.body import decode_members, validate_secret_json
 from strongroom_node.engines.kv.engine import (
-    CONFIG,
+    CONFIG_STORAGE_KEY,
     METADATA,
-    UNVERSIONED,
+    UNVERSIONED_PREFIX,
     build_data_key,
     generate_secret_id,
     is_versioned,
@@ -41,7 +45,7 @@ def convert(mount: SourceMount) -> None:
         raise Omitted("the option leased_passthrough is not supported")
     for source_record in mount.scan():
         with mount.item(source_record.name, "secrets") as item:
-            item.tx.put(UNVERSIONED + source_record.name, _validate_body(item.read(source_record)))
+            item.tx.put(UNVERSIONED_PREFIX + source_record.name, _validate_body(item.read(source_record)))
 
 
 def _validate_body(body: bytes) -> bytes:
@@ -49,7 +53,7 @@ def _validate_body(body: bytes) -> bytes:
         validate_secret_json(body)
     except BadRequest as error:  # these messages name only the limit
         raise Omitted(str(error)) from error
-    decode_members(body)
+    decode_members(body)  # raises unless the body is a JSON object
     return body
 
 
@@ -60,11 +64,12 @@ def _convert_versioned(mount: SourceMount) -> None:
         with mount.item("config", is_essential=True) as item:
             fields = item.read_protobuf(config_record)
             config = Config(_read_max_versions(fields, 1), fields.boolean(2), fields.microseconds(3))
-            item.tx.put(CONFIG, record.encode(config))
+            item.tx.put(CONFIG_STORAGE_KEY, record.encode(config))
     salt = b""
     for metadata in mount.scan(prefix + "metadata/"):
         salt = salt or _read_salt(mount, prefix)
-        with mount.item(f"{prefix}metadata/{metadata.name}", "secrets") as item:  # path until the name is read
+        # The report lists the item under its storage key until the name of the secret has been read.
+        with mount.item(f"{prefix}metadata/{metadata.name}", "secrets") as item:
             _convert_secret(mount, item, item.read_protobuf(metadata), salt)
     if salt:
         mount.report_change("", "the names of secrets are no longer encrypted in storage")
@@ -100,7 +105,8 @@ def _convert_secret(mount: SourceMount, item: Item, fields: ProtobufFields, salt
     keys = {}
     # Attach every version's data record to the item first, so that it is converted or omitted with the secret.
     for number, version in versions.items():
-        if not version.boolean(3):
+        is_destroyed = version.boolean(3)
+        if not is_destroyed:
             digest = hashlib.sha256(salt + f"{name}|{number}".encode()).hexdigest()
             keys[number] = f"{mount.backend_aware_uuid}/versions/{digest[:3]}/{digest[3:]}"
             if data_record := mount.get(keys[number]):
@@ -168,7 +174,7 @@ def _read_metadata(fields: ProtobufFields, versions: dict[int, ProtobufFields], 
         custom_metadata=custom or None,
         authors={key: _decode_author(encoded) for encoded, key in authors.items()},
         updated_by=updated_by,
-        # The source does not record past deletions, so undo cannot go back before the takeover.
+        # The source does not record past deletions, so an undo cannot restore a state from before the takeover.
         deletions_known_from=now,
     )
 

@@ -64,8 +64,8 @@ def _convert_key(mount: SourceMount, item: Item, name: str) -> None:
         batch = version_records[start : start + _VERSIONS_PER_TRANSACTION]
         item.defer(partial(_put_versions, key, key.first_version + start, batch))
     item.report_write_time(key.creation_times[-1] / MICROSECONDS)
-    if rotation := key.compute_next_rotation():
-        item.report_rotation(rotation / MICROSECONDS)
+    if next_rotation_time := key.compute_next_rotation():
+        item.report_rotation(next_rotation_time / MICROSECONDS)
     if key.convergent:
         item.report_change(
             "with associated_data, new ciphertexts differ from the old ones, so equality lookups fail to match"

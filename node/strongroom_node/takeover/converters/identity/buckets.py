@@ -74,13 +74,13 @@ def require_id(text: str) -> str:
     return text
 
 
-def read_policies(names: tuple[str, ...]) -> dict[str, Any]:
+def build_policy_fields(names: tuple[str, ...]) -> dict[str, Any]:
     """Return the policy fields of an entity or group, without `root` in any spelling."""
     return parse_policy_changes([name for name in names if "root" not in sanitize_policies([name])])
 
 
 def report_root_policy(item: Item, names: tuple[str, ...]) -> None:
-    """Report a change if `read_policies` drops `root`, which old versions of Vault accepted."""
+    """Report a change if `build_policy_fields` drops `root`, which old versions of Vault accepted."""
     if "root" in sanitize_policies(names):
         item.report_change("the root policy is removed from it")
 
@@ -105,7 +105,7 @@ def read_alias(fields: ProtobufFields, owner_id: str, namespace: SourceNamespace
     )
 
 
-def check_limits(record: Entity | Group) -> None:
+def check_name_and_metadata(record: Entity | Group) -> None:
     """Raise Omitted if the API would reject a record's name or metadata."""
     with omit_on_error("its name or its metadata is invalid"):
         validate_name(record.name)

@@ -12,10 +12,23 @@ from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Entity
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.converters.identity import buckets
-from strongroom_node.takeover.converters.identity.mfa import convert_seeds
+from strongroom_node.takeover.converters.identity.mfa import convert_totp_seeds
 from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import ProtobufFields
 from strongroom_storage.transaction import Transaction
+
+# Field numbers of Vault's protobuf message `identity.Entity`. `identity.LocalAliases` also has its aliases in field 1.
+_ALIASES_FIELD: Final = 1
+_ID_FIELD: Final = 2
+_NAME_FIELD: Final = 3
+_METADATA_FIELD: Final = 4
+_CREATION_TIME_FIELD: Final = 5
+_LAST_UPDATE_TIME_FIELD: Final = 6
+_MERGED_ENTITY_IDS_FIELD: Final = 7
+_POLICIES_FIELD: Final = 8
+_BUCKET_KEY_FIELD: Final = 9
+_DISABLED_FIELD: Final = 11
+_NAMESPACE_ID_FIELD: Final = 12
 
 _ALIAS_CONFLICT_REASON: Final = "another entity has the same alias (compared case-insensitively)"
 
@@ -30,20 +43,20 @@ def convert_entities(namespace: SourceNamespace) -> None:
                 local_aliases = buckets.unpack_bucket(mount, local_record)
         with buckets.require_readable(record):
             for entity_id, fields in buckets.unpack_bucket(mount, record).items():
-                if owner := buckets.find_record_namespace(namespace, fields.text(12)):
+                if owner := buckets.find_record_namespace(namespace, fields.text(_NAMESPACE_ID_FIELD)):
                     _convert_entity(owner, fields, local_aliases.get(entity_id) or ProtobufFields(b""))
     mount.discard("packer/local-aliases/buckets/", "casesensitivity")
 
 
 def _convert_entity(namespace: SourceNamespace, fields: ProtobufFields, local_aliases: ProtobufFields) -> None:
     entity = _read_entity(namespace, fields, local_aliases)
-    convert_seeds(namespace, entity.id, fields)
+    convert_totp_seeds(namespace, entity.id, fields)
     with namespace.item(f"identity/entity/id/{entity.id}", "entities") as item:
         item.track(fields)
         item.track(local_aliases)
         tx = item.tx.for_view(namespace.components.identity.view)
-        buckets.check_limits(entity)
-        buckets.report_root_policy(item, fields.texts(8))
+        buckets.check_name_and_metadata(entity)
+        buckets.report_root_policy(item, fields.texts(_POLICIES_FIELD))
         if entities.get_by_name(tx, entity.name):
             raise Omitted("another entity has the same name (compared case-insensitively)")
         if any(entities.get_by_alias(tx, alias.mount_accessor, alias.name) for alias in entity.aliases):
@@ -58,20 +71,20 @@ def _convert_entity(namespace: SourceNamespace, fields: ProtobufFields, local_al
 
 
 def _read_entity(namespace: SourceNamespace, fields: ProtobufFields, local_aliases: ProtobufFields) -> Entity:
-    fields.ignore(9)  # its bucket
-    entity_id = buckets.require_id(fields.text(2))
-    messages = (*fields.messages(1), *local_aliases.messages(1))
+    fields.ignore(_BUCKET_KEY_FIELD)
+    entity_id = buckets.require_id(fields.text(_ID_FIELD))
+    messages = (*fields.messages(_ALIASES_FIELD), *local_aliases.messages(_ALIASES_FIELD))
     aliases = [buckets.read_alias(message, entity_id, namespace) for message in messages]
     return Entity(
         id=entity_id,
-        name=fields.text(3),
-        metadata=fields.text_map(4) or None,
-        disabled=fields.boolean(11),
-        created=fields.microseconds(5),
-        updated=fields.microseconds(6),
-        merged_ids=tuple(map(buckets.require_id, fields.texts(7))),
+        name=fields.text(_NAME_FIELD),
+        metadata=fields.text_map(_METADATA_FIELD) or None,
+        disabled=fields.boolean(_DISABLED_FIELD),
+        created=fields.microseconds(_CREATION_TIME_FIELD),
+        updated=fields.microseconds(_LAST_UPDATE_TIME_FIELD),
+        merged_ids=tuple(map(buckets.require_id, fields.texts(_MERGED_ENTITY_IDS_FIELD))),
         aliases=tuple({alias.id: alias for alias in aliases}.values()),
-        **buckets.read_policies(fields.texts(8)),
+        **buckets.build_policy_fields(fields.texts(_POLICIES_FIELD)),
     )
 
 

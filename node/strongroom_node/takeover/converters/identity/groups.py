@@ -22,6 +22,13 @@ from strongroom_node.takeover.records import Record
 
 DENY_ALL_POLICY: Final = "takeover-deny-all"
 
+# Field numbers in Vault's protobuf message `Group`
+_ID_FIELD: Final = 1
+_POLICIES_FIELD: Final = 3
+_PARENT_IDS_FIELD: Final = 4
+_MEMBER_IDS_FIELD: Final = 5
+_NAMESPACE_ID_FIELD: Final = 13
+
 _MEMBERS_PER_TRANSACTION: Final = 1000
 _ALIAS_CONFLICT_REASON: Final = "another group has the same alias (compared case-insensitively)"
 _FOREIGN_MEMBER_REASON: Final = "it is a member of a group outside its namespace and that namespace's descendants"
@@ -39,9 +46,9 @@ def convert_memberships(namespace: SourceNamespace) -> None:
     lineage = buckets.list_namespace_and_ancestors(namespace)
     for record, fields in _iter_groups(namespace):
         with buckets.require_readable(record):
-            _add_entities(lineage, fields.text(1), fields.texts(5))
-            for parent_id in fields.texts(4):
-                _add_to_parent(lineage, fields.text(1), parent_id)
+            _add_entities(lineage, fields.text(_ID_FIELD), fields.texts(_MEMBER_IDS_FIELD))
+            for parent_id in fields.texts(_PARENT_IDS_FIELD):
+                _add_to_parent(lineage, fields.text(_ID_FIELD), parent_id)
 
 
 def _iter_groups(namespace: SourceNamespace) -> Iterator[tuple[Record, ProtobufFields]]:
@@ -51,7 +58,9 @@ def _iter_groups(namespace: SourceNamespace) -> Iterator[tuple[Record, ProtobufF
         with buckets.require_readable(record):
             messages = buckets.unpack_bucket(mount, record).values()
             own_groups = [
-                fields for fields in messages if buckets.find_record_namespace(namespace, fields.text(13)) is namespace
+                fields
+                for fields in messages
+                if buckets.find_record_namespace(namespace, fields.text(_NAMESPACE_ID_FIELD)) is namespace
             ]
         yield from ((record, fields) for fields in own_groups)
 
@@ -62,8 +71,8 @@ def _convert_group(namespace: SourceNamespace, fields: ProtobufFields) -> None:
     conflicting_group = group.alias and store.get_group_by_alias(group.alias.mount_accessor, group.alias.name)
     with namespace.item(f"identity/group/id/{group.id}", "groups") as item:
         item.track(fields)
-        buckets.check_limits(group)
-        buckets.report_root_policy(item, fields.texts(3))
+        buckets.check_name_and_metadata(group)
+        buckets.report_root_policy(item, fields.texts(_POLICIES_FIELD))
         if group.type not in {"internal", "external"}:
             raise Omitted("its type is not supported")
         if store.get_group_by_name(group.name):
@@ -84,9 +93,9 @@ def _convert_group(namespace: SourceNamespace, fields: ProtobufFields) -> None:
 
 
 def _read_group(namespace: SourceNamespace, fields: ProtobufFields) -> Group:
-    fields.ignore(10)  # its bucket
-    group_id = buckets.require_id(fields.text(1))
-    fields.texts(4)  # `convert_memberships` adds the parents
+    fields.ignore(10)  # the key of the storage packer bucket that holds the group
+    group_id = buckets.require_id(fields.text(_ID_FIELD))
+    fields.texts(_PARENT_IDS_FIELD)  # `convert_memberships` adds the parents
     return Group(
         id=group_id,
         name=fields.text(2),
@@ -96,8 +105,8 @@ def _read_group(namespace: SourceNamespace, fields: ProtobufFields) -> Group:
         updated=fields.microseconds(8),
         modify_index=fields.integer(9) - 1,  # `put` increments it
         alias=buckets.read_alias(fields.message(11), group_id, namespace) if fields.has(11) else None,
-        is_entity_list_set=bool(fields.texts(5)),
-        **buckets.read_policies(fields.texts(3)) if fields.has(3) else {},
+        is_entity_list_set=bool(fields.texts(_MEMBER_IDS_FIELD)),
+        **buckets.build_policy_fields(fields.texts(_POLICIES_FIELD)) if fields.has(_POLICIES_FIELD) else {},
     )
 
 
@@ -110,7 +119,9 @@ def _deny_members(namespace: SourceNamespace, group_id: str, reason: str) -> Non
     with components.identity.view.transaction() as tx:
         if group := groups.get(tx, group_id):
             components.policies.put_in_transaction(tx, DENY_ALL_POLICY, DENY_ALL_TEXT)
-            groups.put(tx, group, replace(group, **buckets.read_policies((*(group.policies or ()), DENY_ALL_POLICY))))
+            groups.put(
+                tx, group, replace(group, **buckets.build_policy_fields((*(group.policies or ()), DENY_ALL_POLICY)))
+            )
     path = f"identity/group/id/{group_id}"
     namespace.omit(path, reason)
     namespace.report_change(path, f"its members are denied all access until you remove its policy {DENY_ALL_POLICY}")

@@ -2,6 +2,8 @@
 
 A record is *omitted* if it cannot be converted. An enforcement is stored even if all
 its methods are omitted, so that the logins that it applies to fail instead of skipping MFA.
+
+`namespace.item(...)` converts one object atomically. Raising `Obsolete` in it drops an object that no client can use.
 """
 
 from base64 import b32decode
@@ -135,8 +137,8 @@ def _convert_enforcement(namespace: SourceNamespace, record: Record) -> None:
         identity_entity_ids=fields.texts(7),
     )
     with owner.item(f"identity/mfa/login-enforcement/{enforcement.name}", "mfa_enforcements") as item:
-        item.claim(record)
-        item.track(fields)
+        item.claim(record)  # the record counts as converted or omitted together with the item
+        item.track(fields)  # omit the item if a non-zero field was not read
     if not item.is_converted:
         enforcement = replace(enforcement, mfa_method_ids=())
     methods = list(filter(None, (_find_method(owner, method_id) for method_id in enforcement.mfa_method_ids)))
@@ -187,7 +189,7 @@ def _put_enforcement(namespace: SourceNamespace, enforcement: Enforcement, metho
         namespace.report_change(path, "it has no method, so the logins that it applies to fail")
 
 
-def convert_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFields) -> None:
+def convert_totp_seeds(namespace: SourceNamespace, entity_id: str, entity: ProtobufFields) -> None:
     """Convert an entity's TOTP seeds. The entity has each seed's settings, and a separate record has its key."""
     for entry in entity.messages(10):
         method_id = entry.text(1)

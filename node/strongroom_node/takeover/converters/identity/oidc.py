@@ -1,4 +1,8 @@
-"""Identity tokens and the OIDC provider: keys, roles, scopes, assignments, clients and providers."""
+"""Convert Vault's identity token and OIDC provider records: keys, roles, scopes, assignments, clients and providers.
+
+Each `mount.item` block converts one object atomically. Raising `Omitted` skips an object that cannot be converted, and
+raising `Obsolete` skips one that no client needs.
+"""
 
 from collections.abc import Callable, Iterable
 from typing import Any, Final, TypeVar

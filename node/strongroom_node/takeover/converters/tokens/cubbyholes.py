@@ -82,6 +82,7 @@ class CubbyholeConverter:
 
 
 def _read_salt(namespace: SourceNamespace) -> bytes:
+    """Decrypt the token store's salt without marking its record as converted. Return b"" if that is not possible."""
     record = namespace.get("sys/token/salt")
     try:
         return b"" if record is None else record.peek()

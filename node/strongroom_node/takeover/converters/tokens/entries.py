@@ -45,7 +45,7 @@ _REDUNDANT_AUTH_FIELDS: Final = (
 def read_live_token(
     namespace: SourceNamespace, item: Item, fields: JSONFields, salted_id: str
 ) -> tuple[TokenEntry, JSONFields]:
-    """Return a token's entry without its key and parent, and its lease's `auth`.
+    """Return the token's entry, with `key` and `parent` still unset, and the `auth` object of its lease.
 
     `salted_id` is the token's salted ID in the source. The lease record becomes part of `item`, so it is converted or
     omitted together with the token. Raises Obsolete for an expired or revoked token.

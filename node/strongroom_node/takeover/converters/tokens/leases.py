@@ -1,8 +1,12 @@
-"""Convert the leases of secrets. Lease IDs are kept; the stored response, which contains the secret, is dropped."""
+"""Convert the leases of secrets. Lease IDs are kept; the stored response, which contains the secret, is dropped.
+
+`namespace.item(...)` converts one lease atomically. Raising `Obsolete` in its block drops a lease that no client can
+use. Raising `Omitted` skips the lease and reports the reason. `mount.omission` is the reason why a mount is skipped.
+"""
 
 from msgspec.structs import replace
 
-from strongroom_node.expiration.owners import GUEST_ORIGIN, get_token_origin
+from strongroom_node.expiration.owners import ANCESTOR_TOKEN_ORIGIN, get_token_origin
 from strongroom_node.expiration.revocation import ERROR_CHARACTERS_MAX
 from strongroom_node.expiration.schedule import ATTEMPTS_MAX, IRREVOCABLE_RETRY_SECONDS
 from strongroom_node.lease_index.index import LeaseIndex
@@ -67,7 +71,7 @@ def _read_lease(mount: SourceMount, item: Item, fields: JSONFields, lease_id: st
         system=converted.system,
         issue_time=source.issue_time,
         expire_time=source.expire_time,
-        due=source.expire_time,
+        due=source.expire_time,  # the time of the next revocation attempt
         last_renewal=last_renewal,
         ttl=secret.seconds("lease"),
         max_ttl=secret.seconds("max_ttl"),
@@ -81,8 +85,8 @@ def _assign_owner(namespace: SourceNamespace, item: Item, lease: Lease, token: s
         claims = vault_tokens.decrypt_batch_token(namespace.store.keyring.terms, token)
         if claims is None:
             return replace(lease, expiry_limit=lease.expire_time)
-        is_guest = claims.entry.namespace != namespace.namespace.token_namespace_id
-        origin = GUEST_ORIGIN if is_guest else get_token_origin(claims.entry)
+        is_ancestor_namespace_token = claims.entry.namespace != namespace.namespace.token_namespace_id
+        origin = ANCESTOR_TOKEN_ORIGIN if is_ancestor_namespace_token else get_token_origin(claims.entry)
         lease = replace(_cap_expiry(lease, claims.entry.expire_time), expiry_limit=claims.entry.expire_time)
         lease = replace(lease, batch_token_origin=origin)
         token = claims.parent_token

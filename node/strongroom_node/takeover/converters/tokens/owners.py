@@ -44,12 +44,13 @@ class OwnerIndex:
         Raises Omitted if neither that namespace nor an ancestor issued the token.
         """
         namespaces = self._conversion.namespaces
-        home = namespaces.get(parse_namespace_suffix(token), namespaces[ROOT_ID])
-        if not namespace.path.startswith(home.path):
+        issuing_namespace = namespaces.get(parse_namespace_suffix(token), namespaces[ROOT_ID])
+        if not namespace.path.startswith(issuing_namespace.path):
             raise Omitted("it belongs to a token of an unrelated namespace")
-        tokens = home.components.tokens
+        tokens = issuing_namespace.components.tokens
         key = tokens.compute_key(token)
-        if tokens.view.index_of("id/" + key):
+        is_stored = tokens.view.index_of("id/" + key) != 0
+        if is_stored:
             return OwnerToken(Outcome.CONVERTED, key)
         record_key = self._record_keys.get(token)
         record = None if record_key is None else namespace.store.get(record_key.decode(errors="surrogateescape"))

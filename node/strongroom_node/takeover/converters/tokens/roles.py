@@ -1,4 +1,4 @@
-"""Token roles."""
+"""Convert the token roles that Vault stored into Strongroom's records."""
 
 from strongroom_node.sdk.parsing.cidr import parse_cidrs
 from strongroom_node.takeover.context import SourceNamespace
@@ -10,7 +10,7 @@ from strongroom_node.tokens.roles import ROLES, TokenRole, validate_role
 
 
 def convert_roles(namespace: SourceNamespace) -> None:
-    """Convert the token roles."""
+    """Convert each token role atomically, as one item of the migration report. An invalid role is omitted."""
     for record in namespace.scan("sys/token/roles/"):
         with namespace.item(f"auth/token/roles/{record.name}", "roles") as item:
             with omit_on_error("its bound CIDRs or its combination of settings are invalid"):
@@ -20,6 +20,7 @@ def convert_roles(namespace: SourceNamespace) -> None:
 
 
 def _read_role(name: str, fields: JSONFields) -> TokenRole:
+    """Build a role from Vault's JSON. `text` reads a string, `texts` a list of strings, and `seconds` a duration."""
     fields.ignore("name")
     token_type = fields.choice("token_type", TOKEN_TYPES)
     return TokenRole(

@@ -37,7 +37,7 @@ class TokenConverter:
         for record in self._namespace.scan(_PREFIX):
             token, parent_token = _peek_ids(record)
             parent = self._find_parent(parent_token)
-            if parent_token and (parent is None or not parent.outcome):
+            if parent_token and (parent is None or parent.outcome == Outcome.PENDING):
                 self._owners.add_unconverted(token, record)
             else:
                 self._convert(record)
@@ -54,7 +54,9 @@ class TokenConverter:
     def _list_pending_ancestors(self, record: Record) -> list[Record]:
         """Return a token's record, followed by those of its pending ancestors, nearest first. A cycle ends the list."""
         chain = {record.number: record}
-        while (parent := self._find_parent(_peek_ids(record)[1])) and parent.record and not parent.outcome:
+        while (
+            (parent := self._find_parent(_peek_ids(record)[1])) and parent.record and parent.outcome == Outcome.PENDING
+        ):
             record = parent.record
             if record.number in chain:
                 break

@@ -344,7 +344,7 @@ async def test_a_request_without_an_authorized_account_writes_nothing(acme, clie
 
 async def test_new_account_consumes_its_nonce(acme):
     client = Client(acme, BASE)
-    client.nonce = nonce = service.new_nonce(acme.engine)
+    client.nonce = nonce = service.issue_nonce(acme.engine)
     assert (await client.register())[0] == 201
     client.nonce = nonce
     assert (await client.register())[1]["type"].endswith("badNonce")
@@ -563,7 +563,7 @@ async def test_concurrent_registrations_with_one_key_create_one_account(acme):
 
 async def test_account_update_does_not_overwrite_a_concurrent_deactivation(acme, client, monkeypatch):
     """Otherwise an attacker with the old key could restore it during the owner's key change."""
-    name, use_nonce = client.kid.rpartition("/")[2], service.commit_nonce
+    name, use_nonce = client.kid.rpartition("/")[2], service.consume_nonce
 
     async def deactivate_concurrently(call):
         await use_nonce(call)
@@ -573,7 +573,7 @@ async def test_account_update_does_not_overwrite_a_concurrent_deactivation(acme,
         await tx.commit()
 
     with monkeypatch.context() as patched:
-        patched.setattr(service, "commit_nonce", deactivate_concurrently)
+        patched.setattr(service, "consume_nonce", deactivate_concurrently)
         assert (await client.post(client.kid, {"contact": ["mailto:x@example.com"]}))[0] == 400
     assert (await client.post("orders"))[0] == 403
 

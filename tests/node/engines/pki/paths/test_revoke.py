@@ -18,7 +18,7 @@ from strongroom_node.engines.pki import records, revocation, run_periodic_work
 from strongroom_node.engines.pki.crl_publisher import (
     PART_BYTES_MAX,
     WEEK_SECONDS,
-    load_crl_head,
+    load_crl_manifest,
     publish_crl,
     put_pending_entry,
 )
@@ -103,10 +103,10 @@ async def test_empty_signed_delta_crl_is_served_while_delta_crls_are_disabled(ca
 
 async def test_concurrent_revocations_share_crl_rebuilds(ca_mount, issue):
     serials = [(await issue())["serial_number"] for _ in range(12)]
-    before = load_crl_head(ca_mount.engine, get_ca_id(ca_mount)).number
+    before = load_crl_manifest(ca_mount.engine, get_ca_id(ca_mount)).number
     await asyncio.gather(*(ca_mount.request("update", "revoke", {"serial_number": serial}) for serial in serials))
     assert len(await read_revoked_serials(ca_mount)) == 12
-    assert load_crl_head(ca_mount.engine, get_ca_id(ca_mount)).number - before < 12
+    assert load_crl_manifest(ca_mount.engine, get_ca_id(ca_mount)).number - before < 12
 
 
 async def test_interrupted_crl_rebuild_is_completed_later(ca_mount, issue, monkeypatch):
@@ -244,7 +244,7 @@ async def test_expired_certificate_is_revoked_only_with_allow_expired_cert_revoc
     assert await read_revoked_serials(ca_mount) == {parse_serial(data)}
 
 
-async def test_expired_certificates_of_the_same_week_each_appear_on_a_crl(ca_mount, issue):
+async def test_revoked_certificates_that_expired_in_the_same_week_each_appear_on_a_crl(ca_mount, issue):
     """The first entry can be pruned once it is published, but the others have not appeared on any CRL yet."""
     certificates = [await issue() for _ in range(3)]
     await ca_mount.request("update", "config/crl", {"allow_expired_cert_revocation": True})
@@ -282,12 +282,12 @@ async def test_delta_crl_lists_revocations_until_the_next_complete_crl(ca_mount,
 
 
 async def test_crl_is_rebuilt_before_it_expires(ca_mount):
-    first = load_crl_head(ca_mount.engine, get_ca_id(ca_mount))
+    first = load_crl_manifest(ca_mount.engine, get_ca_id(ca_mount))
     await run_periodic_work(ca_mount.engine)
-    assert load_crl_head(ca_mount.engine, get_ca_id(ca_mount)) == first
+    assert load_crl_manifest(ca_mount.engine, get_ca_id(ca_mount)) == first
     ca_mount.clock.advance(61 * 3600)
     await run_periodic_work(ca_mount.engine)
-    assert load_crl_head(ca_mount.engine, get_ca_id(ca_mount)).number == first.number + 1
+    assert load_crl_manifest(ca_mount.engine, get_ca_id(ca_mount)).number == first.number + 1
 
 
 async def test_disabled_crl_is_empty_but_retains_revocations(ca_mount, issue):
@@ -320,16 +320,16 @@ async def test_large_crl_is_stored_in_parts_and_streamed(ca_mount, monkeypatch):
         await tx.commit()
         await crl_publisher.publish_crl(ca_mount.engine, name)
         assert await read_revoked_serials(ca_mount) == all_serials
-    assert len(load_crl_head(ca_mount.engine, name).parts) > 20
+    assert len(load_crl_manifest(ca_mount.engine, name).parts) > 20
 
 
 @pytest.mark.integration
-async def test_crl_rebuild_with_entries_in_many_weeks_stays_within_the_transaction_size_limit(ca_mount):
+async def test_crl_rebuild_with_entries_expiring_in_many_weeks_stays_within_the_transaction_size_limit(ca_mount):
     """A rebuild rewrites the last part of each week. Without a limit the transaction would always fail."""
     name, now, weeks = get_ca_id(ca_mount), int(ca_mount.clock()), range(140)
     full = encode_entry(2**150, now) * (PART_BYTES_MAX // len(encode_entry(2**150, now)))
     first = now // WEEK_SECONDS
-    head = load_crl_head(ca_mount.engine, name)
+    head = load_crl_manifest(ca_mount.engine, name)
     part_sizes = tuple((f"{first + week:08x}/0000", len(full)) for week in weeks)
     for week, (key, _) in zip(weeks, part_sizes, strict=True):
         with ca_mount.view.transaction() as tx:
@@ -341,7 +341,7 @@ async def test_crl_rebuild_with_entries_in_many_weeks_stays_within_the_transacti
     await tx.commit()
     await publish_crl(ca_mount.engine, name)
     assert not ca_mount.view.walk(f"list/{name}/new")
-    assert sum(size for _, size in load_crl_head(ca_mount.engine, name).parts) > len(full) * len(weeks)
+    assert sum(size for _, size in load_crl_manifest(ca_mount.engine, name).parts) > len(full) * len(weeks)
 
 
 async def test_revoked_issuer_appears_on_the_parent_crl_and_cannot_issue(ca_mount, issue):

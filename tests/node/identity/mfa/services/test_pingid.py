@@ -3,7 +3,7 @@ import pytest
 from support.fakes.mfa_services import FakePingID, build_response
 
 from strongroom_node.identity.mfa.records import PingIDSettings
-from strongroom_node.identity.mfa.services.pingid import confirm, sign_payload
+from strongroom_node.identity.mfa.services.pingid import sign_payload, validate_factor
 from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.sdk.web import WebRequestFailed
 
@@ -19,10 +19,10 @@ def pingid(clock):
 
 
 async def test_only_an_approved_user_is_accepted(environment, caller, pingid):
-    await confirm(environment(pingid), SETTINGS, caller("ann"))
+    await validate_factor(environment(pingid), SETTINGS, caller("ann"))
     for username in ("bob", "nobody"):
         with pytest.raises(FactorRejected):
-            await confirm(environment(pingid), SETTINGS, caller(username))
+            await validate_factor(environment(pingid), SETTINGS, caller(username))
 
 
 async def test_forged_or_reflected_response_is_rejected(environment, caller, pingid, monkeypatch):
@@ -33,12 +33,12 @@ async def test_forged_or_reflected_response_is_rejected(environment, caller, pin
     for body in (pingid.sign(APPROVAL), unsigned, head + b"." + payload + b".", b"{}", b""):
         monkeypatch.setattr(pingid, "respond", lambda *_, body=body: build_response(200, body))
         with pytest.raises(WebRequestFailed, match="failed to verify the signature"):
-            await confirm(environment(pingid), SETTINGS, caller("ann"))
+            await validate_factor(environment(pingid), SETTINGS, caller("ann"))
     monkeypatch.setattr(pingid, "respond", lambda method, url, headers, body: build_response(200, body))
     with pytest.raises(FactorRejected):
-        await confirm(environment(pingid), SETTINGS, caller("ann"))
+        await validate_factor(environment(pingid), SETTINGS, caller("ann"))
 
 
 async def test_wrong_key_is_reported_as_a_service_failure(environment, caller, pingid):
     with pytest.raises(WebRequestFailed):
-        await confirm(environment(pingid), msgspec.structs.replace(SETTINGS, key=b"x" * 32), caller("ann"))
+        await validate_factor(environment(pingid), msgspec.structs.replace(SETTINGS, key=b"x" * 32), caller("ann"))

@@ -48,7 +48,7 @@ async def test_transit_key_is_converted_with_all_versions_or_reported_as_omitted
     assert "s3cret" not in str(node.report)
 
 
-def test_key_with_an_invalid_name_invalid_wrapping_key_and_mount_with_invalid_config_are_omitted(tmp_path):
+def test_invalid_key_name_wrapping_key_or_mount_config_causes_that_item_to_be_omitted(tmp_path):
     storage = SourceStorage()
     storage.mount("upsert/", "transit").put("config/keys", {"disable_upsert": "yes"})
     mount = storage.mount("transit/", "transit")

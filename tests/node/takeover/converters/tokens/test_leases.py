@@ -5,7 +5,7 @@ from support.harness.node import START
 from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
 from support.takeover.tokens import SECOND, build_batch_token, format_time, put_lease, put_token
 
-from strongroom_node.expiration.owners import GUEST_ORIGIN
+from strongroom_node.expiration.owners import ANCESTOR_TOKEN_ORIGIN
 from strongroom_node.lease_index.lease import encode_lease
 
 pytestmark = pytest.mark.integration
@@ -55,7 +55,7 @@ async def test_lease_in_a_namespace_is_scheduled_to_expire_and_is_revoked_with_i
         assert (lease.expire_time, lease.expiry_limit, lease.batch_token_origin) == (
             START + 600,
             START + 600,
-            GUEST_ORIGIN,
+            ANCESTOR_TOKEN_ORIGIN,
         )
         assert leases.get(unreadable).expiry_limit == START + 3600
         assert node.core.namespaces.ledger.get(tenant.id).leases_due <= START + 600

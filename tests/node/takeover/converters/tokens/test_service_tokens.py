@@ -100,7 +100,7 @@ def test_token_is_omitted_if_its_parent_may_be_an_unreadable_record(tmp_path):
     assert ("tokens" in report["items"], list(list_reasons(report))) == (False, [LOST, "sys/token/id/hz"])
 
 
-async def test_legacy_fields_of_tokens_and_roles_apply(tmp_path):
+async def test_legacy_fields_of_tokens_and_roles_are_converted(tmp_path):
     storage = SourceStorage()
     legacy = {"DisplayName": "old", "NumUses": 2, "CreationTime": 5, "ExplicitMaxTTL": 9 * SECOND}
     old = put_token(storage, id="0-1", type=0, namespace_id="", accessor="", creation_time=0, num_uses=3, **legacy)

@@ -5,7 +5,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from strongroom_node.engines.aws import config, roles, sessions, static_roles, users
-from strongroom_node.engines.aws.engine import LEASE, ROLES, ROOT, AWSLeaseConfig, RootConfig
+from strongroom_node.engines.aws.engine import LEASE, ROLES, ROOT_CONFIG, AWSLeaseConfig, RootConfig
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
 from strongroom_node.takeover.converters.engines.external.wal import omit_wal_entries
 from strongroom_node.takeover.converters.requests import build_request
@@ -31,7 +31,7 @@ def convert(mount: SourceMount) -> None:
     if record := mount.get("config/root"):
         # This item is essential because, without it, the mount would fall back to the node's own AWS credentials.
         with mount.item("config/root", is_essential=True) as item:
-            ROOT.put(item.tx, "", None, _read_root(item.read_json(record)))
+            ROOT_CONFIG.put(item.tx, "", None, _read_root(item.read_json(record)))
     if record := mount.get("config/lease"):
         with mount.item("config/lease", is_essential=True) as item:
             fields = item.read_json(record)
@@ -96,7 +96,7 @@ def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSON
         role,
         access_key=key.text("access_key"),
         secret_key=key.text("secret_key"),
-        changed_at=min(due_at - role.rotation_period, now),
+        changed_at=min(due_at - role.rotation_period, now),  # time of the last rotation
     )
     static_roles.STATIC_ROLES.put(item.tx, static_roles.STATIC_ROLES.key(request), None, role)
     rotate_at = role.changed_at + role.rotation_period if role.access_key else now
@@ -108,10 +108,10 @@ def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> Conve
     lease.internal.ignore("policy")  # a copy of the role
     username = lease.internal.text("username")
     if lease.internal.boolean("is_sts"):
-        return ConvertedLease(sessions.SESSION.name, {})
+        return ConvertedLease(sessions.SESSION_SECRET_TYPE.name, {})
     if not username:
         raise Omitted("the lease has no IAM username")
-    return ConvertedLease(users.USER.name, {"username": username, users.CREATED_AT_KEY: lease.issue_time})
+    return ConvertedLease(users.USER_SECRET_TYPE.name, {"username": username, users.CREATED_AT_KEY: lease.issue_time})
 
 
 CONVERTER: Final = MountConverter(convert, convert_lease)

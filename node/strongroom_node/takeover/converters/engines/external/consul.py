@@ -1,4 +1,4 @@
-"""The Consul engine."""
+"""Convert a Consul secrets engine mount and its leases from Vault's storage."""
 
 from typing import Any, Final
 from uuid import UUID

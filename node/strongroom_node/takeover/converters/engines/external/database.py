@@ -1,4 +1,7 @@
-"""The database engine: connections, roles, static roles and the leases of users."""
+"""Convert a database mount from a Vault backup: connections, roles, static roles and the leases of users.
+
+An `Item` is the atomic conversion of one connection, role or lease. Raising `Omitted` skips and reports the item.
+"""
 
 from functools import lru_cache
 from typing import Any, Final
@@ -62,6 +65,7 @@ def convert(mount: SourceMount) -> None:
     for record in mount.scan("static-role/"):
         with mount.item(f"static-roles/{record.name}", "static_roles") as item:
             _convert_static_role(mount, item, validate_name(record.name), item.read_json(record), static_wal)
+    # A WAL entry that no connection or role has claimed belongs to a completed or superseded rotation.
     root_wal.discard_unclaimed()
     static_wal.discard_unclaimed()
 

@@ -11,12 +11,12 @@ from strongroom_node.engines.gcp import impersonation, keys
 from strongroom_node.engines.gcp.bindings import RESOURCES_MAX, canonicalize_bindings, merge_bindings
 from strongroom_node.engines.gcp.records import (
     ACCESS_TOKEN,
-    ACCOUNT_KEY,
     CONFIG,
     IMPERSONATED_ACCOUNTS,
     IMPORTED_TAG,
     INVENTORIES,
     ROLESETS,
+    SERVICE_ACCOUNT_KEY,
     STATIC_ACCOUNTS,
     AccountInventory,
     Config,
@@ -113,9 +113,9 @@ def _read_managed_account(fields: JSONFields, name: AccountName) -> ManagedAccou
     bindings = merge_bindings((fields.raw("Bindings") or {}).items())  # the roles are the keys of an object
     if len(bindings) > RESOURCES_MAX:
         raise Omitted(f"its bindings reference more than {RESOURCES_MAX} resources")
-    secret_type = fields.choice("SecretType", (ACCESS_TOKEN, ACCOUNT_KEY))
+    secret_type = fields.choice("SecretType", (ACCESS_TOKEN, SERVICE_ACCOUNT_KEY))
     account = ManagedAccount(secret_type=secret_type, project=name.project, email=name.email, bindings=bindings)
-    if secret_type == ACCOUNT_KEY:
+    if secret_type == SERVICE_ACCOUNT_KEY:
         return account
     generator = fields.object("TokenGen")
     generator.ignore("KeyName")  # the key file has the ID too

@@ -6,7 +6,12 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.kubernetes import config, credentials, roles
 from strongroom_node.engines.kubernetes.engine import CONFIG, ROLES, Role
-from strongroom_node.engines.kubernetes.objects import is_namespace, is_object_name, parse_rules, plan_objects
+from strongroom_node.engines.kubernetes.objects import (
+    is_valid_namespace_name,
+    is_valid_object_name,
+    parse_rules,
+    plan_objects,
+)
 from strongroom_node.sdk.reservations import Reservation
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
 from strongroom_node.takeover.converters.engines.external.wal import omit_wal_entries
@@ -75,7 +80,11 @@ def _list_object_paths(internal: JSONFields) -> list[str]:
         raise Omitted("its Kubernetes objects have different names")
     if not name:
         return []
-    if not (is_namespace(namespace) and is_object_name(name) and role.kubernetes_role_type in {"Role", "ClusterRole"}):
+    if not (
+        is_valid_namespace_name(namespace)
+        and is_valid_object_name(name)
+        and role.kubernetes_role_type in {"Role", "ClusterRole"}
+    ):
         raise Omitted("it references an invalid Kubernetes object")
     return [manifest.path for manifest in plan_objects(role, namespace, name, is_cluster_wide=is_cluster_wide)]
 

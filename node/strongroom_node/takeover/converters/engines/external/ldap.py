@@ -20,7 +20,12 @@ from strongroom_node.engines.ldap.records import (
     hash_name,
     validate_nested_name,
 )
-from strongroom_node.engines.ldap.templates import build_template_values, generate_username, plan_account, render_ldif
+from strongroom_node.engines.ldap.templates import (
+    build_template_values,
+    generate_username,
+    render_account_ldifs,
+    render_ldif,
+)
 from strongroom_node.namespaces.names import parse_namespace_suffix
 from strongroom_node.sdk.ldap.entries import normalize_dn
 from strongroom_node.sdk.ldap.ldif import DeleteRecord
@@ -60,7 +65,10 @@ _SHARED_ACCOUNT_REASON: Final = "another role or library set manages the same ac
 
 
 def convert(mount: SourceMount) -> None:
-    """Convert the configuration, the roles and the library sets."""
+    """Convert the configuration, the roles and the library sets of a mount that is migrated from Vault.
+
+    An item is a group of Vault's records that are converted together. Raising `Omitted` skips the item and reports why.
+    """
     if record := mount.get("config"):
         with mount.item("config", is_essential=True) as item:
             _convert_config(mount, item, item.read_json(record))
@@ -128,7 +136,7 @@ def _read_role(fields: JSONFields, name: str, now: float) -> Role:
     )
     with omit_on_error("its username_template or one of its LDIF templates is invalid"):
         username = generate_username(role, name, "token", now)
-        plan_account(role, build_template_values(username, "password", name, "token", (now, now)))
+        render_account_ldifs(role, build_template_values(username, "password", name, "token", (now, now)))
     return role
 
 

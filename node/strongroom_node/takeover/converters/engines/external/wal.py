@@ -15,7 +15,7 @@ STATIC_ROTATION_WAL_KIND: Final = "staticRotationKey"
 
 
 class WALEntry(NamedTuple):
-    """A WAL entry. `data` is not checked for unread fields, because it holds no access restrictions."""
+    """A WAL entry. The takeover may ignore unknown fields in `data`, because none of them restricts access."""
 
     record: Record
     kind: str
@@ -67,9 +67,9 @@ class InterruptedRotations:
         entries = [entry for entry in self._entries.get(name, ()) if is_current(entry.data)]
         if not entries:
             return JSONFields(None)
-        newest = max(entries, key=lambda entry: entry.created)
-        item.claim(newest.record)
-        return newest.data
+        latest = max(entries, key=lambda entry: entry.created)
+        item.claim(latest.record)
+        return latest.data
 
     def discard_unclaimed(self) -> None:
         """Mark the unclaimed entries as obsolete: their rotations were completed or superseded."""

@@ -16,7 +16,7 @@ from strongroom_node.engines.pki.acme.records import (
     Config,
     ExternalAccountBinding,
     build_thumbprint_index_key,
-    is_id,
+    is_valid_id,
 )
 from strongroom_node.engines.pki.acme.service import NONCE_KEY_BYTES, NONCE_KEY_PATH
 from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, PKIEngine
@@ -85,8 +85,8 @@ def _read_acme_directory(fields: JSONFields) -> str:
 def _read_binding(binding_id: str, fields: JSONFields) -> ExternalAccountBinding:
     fields.ignore("key-id")
     fields.ignore_if_default("key-type", "hs")
-    secret = fields.data("private-bytes")
-    if not secret or not is_id(binding_id):
+    secret = fields.data("private-bytes")  # `data` decodes a base64 field
+    if not secret or not is_valid_id(binding_id):
         raise Omitted("it has no key, or its ID is invalid")
     return ExternalAccountBinding(
         secret=secret, directory=_read_acme_directory(fields), created=int(fields.time("created-on"))
@@ -97,7 +97,7 @@ def _convert_account(item: Item, account_id: str, fields: JSONFields) -> None:
     fields.ignore("terms-of-service-agreed")
     with omit_on_error("the type or size of its key is not supported"):
         key = parse_jwk(decode_json(fields.data("jwk")))
-    if not is_id(account_id) or not fields.text("status"):
+    if not is_valid_id(account_id) or not fields.text("status"):
         raise Omitted("it has no status, or its ID is invalid")
     binding = fields.raw("eab")
     account = ACMEAccount(

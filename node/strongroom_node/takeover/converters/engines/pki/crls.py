@@ -93,14 +93,14 @@ def _convert_crl(mount: SourceMount, engine: PKIEngine, ca_id: str, last_number:
     listed_keys = _iter_pending_keys(mount, ca_id, complete_crl.parsed) if complete_crl else ()
     # The next CRL number is derived from the stored CRLs, so copy them only if one has the last number used.
     if complete_crl and highest_number >= last_number and all(len(crl.der) <= DER_BYTES_MAX for crl in old_crls):
-        head = CRLManifest(
+        manifest = CRLManifest(
             number=complete_crl.number,
             this_update=complete_crl.this_update,
             next_update=complete_crl.next_update,
             header=complete_crl.der,
             trailer=b"",
         )
-        import_crl(engine, ca_id, head, listed_keys)
+        import_crl(engine, ca_id, manifest, listed_keys)
         if delta_crl:
             delta_record = DeltaCRL(
                 number=delta_crl.number,
@@ -139,5 +139,5 @@ def _iter_pending_keys(mount: SourceMount, ca_id: str, crl: x509.CertificateRevo
         serial = format_serial_key(entry.serial_number)
         if packed := mount.view.get(REVOKED_PREFIX + serial):
             key = build_pending_key(ca_id, records.decode_revocation(packed).not_after, serial)
-            if mount.view.index_of(key):
+            if mount.view.index_of(key):  # 0 if the key does not exist
                 yield key

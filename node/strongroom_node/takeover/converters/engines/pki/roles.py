@@ -52,7 +52,7 @@ def _read_role(fields: JSONFields) -> Role:
         serial_number_source=fields.text("serial_number_source") or "json-csr",
         signature_bits=fields.integer("signature_bits"),
         ttl=int(fields.seconds("ttl_duration", "ttl", "lease")),
-        unused_key_bits=0,
+        unused_key_bits=0,  # set by `validate_role` if the key type has no configurable size
     )
 
 
