@@ -66,7 +66,7 @@ class PrefixScope:
         cached = self._generations.get(name)
         if cached is not None and cached[0] == epoch:
             return cached[1]
-        generation = self._barrier.root_view.index_of(self._prefix + CHANGE_MARKER_PREFIX + name)
+        generation = self._barrier.root_view.get_modify_index(self._prefix + CHANGE_MARKER_PREFIX + name)
         if generation:  # after a snapshot restore, the generation must change even if the marker's index does not
             generation += self._barrier.keys.store_replacement_count << _INDEX_BITS
         self._generations[name] = (epoch, generation)

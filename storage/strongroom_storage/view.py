@@ -62,7 +62,7 @@ class StorageView:
         """Return the value at a path, or None. Raises FrameInvalid if the record cannot be decrypted."""
         return self._barrier.read(encode_key(self.prefix + path))
 
-    def index_of(self, path: str) -> int:
+    def get_modify_index(self, path: str) -> int:
         """Return the index of a path's last change, or 0 if it is absent. Nothing is decrypted."""
         self._barrier.require_unsealed()
         record = self._backend.get(encode_key(self.prefix + path))
@@ -200,6 +200,7 @@ add_deprecated_aliases(
     all_read="is_format_readable",
     forget="evict",
     get_checked="get_cached",
+    index_of="get_modify_index",
     table="load_records",
     within="sub_view",
 )

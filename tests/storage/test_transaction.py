@@ -127,9 +127,9 @@ async def test_transaction_spans_views_in_one_commit(vault: Any) -> None:
         other.put("config", b"2")
         assert other.list_page() == ["config"]
     index = await tx.commit()
-    assert vault.barrier.view("core/mounts/").index_of("u") == index
-    assert vault.barrier.view("logical/u/").index_of("config") == index
-    assert vault.barrier.view("logical/u/").index_of("absent") == 0
+    assert vault.barrier.view("core/mounts/").get_modify_index("u") == index
+    assert vault.barrier.view("logical/u/").get_modify_index("config") == index
+    assert vault.barrier.view("logical/u/").get_modify_index("absent") == 0
     assert vault.barrier.generation("mounts") == 1
 
 

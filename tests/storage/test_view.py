@@ -51,7 +51,7 @@ async def test_overlong_path_is_rejected(vault: Any) -> None:
     view = vault.barrier.view("m/")
     for attempt in (
         view.get,
-        view.index_of,
+        view.get_modify_index,
         view.size_of,
         view.list_page,
         view.walk,
@@ -191,7 +191,7 @@ async def test_table_decodes_only_changed_records(vault: Any) -> None:
     after = view.load_records("t/", decode, before)
     assert decoded == [b"w"]
     assert {key for key in before.keys() | after.keys() if before.get(key) != after.get(key)} == {"007", "008"}
-    assert after["007"] == (0, view.index_of("t/007"), "w")
+    assert after["007"] == (0, view.get_modify_index("t/007"), "w")
     vault.barrier.on_store_replaced()  # the same index may now belong to a different record
     assert len(view.load_records("t/", decode, after)) == len(decoded) - 1 == 299
 

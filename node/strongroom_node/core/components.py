@@ -93,7 +93,7 @@ class Components:
     usage: NamespaceUsage
     sync: sync_store.SyncStore
     external_keys: ExternalKeyService
-    hold: TakeoverHold
+    takeover_hold: TakeoverHold
     """Blocks changes to external systems after `operator takeover`, until an operator activates the cluster."""
     _node: NodeServices | None
 
@@ -136,9 +136,11 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     plugins = PluginCatalog(scope, services, node.installed_plugins)
     router = Router(mounts, plugins.create_engine, node.path_tables, node.engine_close_tasks)
     router.on_all_closed.append(services.external_keys.close_backends)
-    secrets = LeasedSecrets(mounts, router, node.hold)
+    secrets = LeasedSecrets(mounts, router, node.takeover_hold)
     leases = LeaseStore(scope, index, tokens, now, secrets)
-    task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=node.hold.is_on_hold)
+    task_runner = TaskRunner(
+        services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=node.takeover_hold.is_on_hold
+    )
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
     plugins.register(build_token_engine_type(tokens, support))
@@ -177,7 +179,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
         usage=NamespaceUsage(node.counters, namespace.id, scope.view, mounts, now),
         sync=services.sync,
         external_keys=services.external_keys,
-        hold=node.hold,
+        takeover_hold=node.takeover_hold,
         _node=node if namespace.is_root else None,
     )
 
@@ -233,14 +235,16 @@ def _build_engine_services(
         login_pool=PoolShare(node.login_pool, tokens.namespace.tenant),
         api_address=node.config.api_addr.rstrip("/"),
         undo_window=node.config.undo_window,
-        intents=IntentStore(scope, index, tokens, node.now, node.require_primary, node.hold.require_no_hold),
+        intents=IntentStore(
+            scope, index, tokens, node.now, node.require_primary, node.takeover_hold.require_no_takeover_hold
+        ),
         tasks=tasks,
         sync=sync_store.SyncStore(*sync_views, tasks, lambda: mounts.all()["sys/"].accessor, node.now),
         external_systems=connections,
         external_keys=external_keys,
         acl_resolver=acl_resolver,
         namespace=tokens.namespace,
-        hold=node.hold,
+        takeover_hold=node.takeover_hold,
         wrapping=wrapping,
         events=ScopedEventSender(node.event_log, tokens.namespace),
         external_plugins=external.ExternalCatalog(

@@ -41,10 +41,14 @@ _decode_state: Final = msgspec.msgpack.Decoder(TakeoverState).decode
 
 
 def is_rejected_on_hold(engine_type: EngineType, path: Path, operation: Operation) -> bool:
-    """Return whether the hold rejects an operation before its handler runs. See `Path.works_on_hold`."""
+    """Return whether the hold rejects an operation before its handler runs. See `Path.allowed_during_takeover_hold`."""
     if operation in LISTS or (operation in _READS and not path.side_effects and path.where is not Where.ACTIVE):
         return False
-    return engine_type.has_external_systems if path.works_on_hold is None else not path.works_on_hold
+    return (
+        engine_type.has_external_systems
+        if path.allowed_during_takeover_hold is None
+        else not path.allowed_during_takeover_hold
+    )
 
 
 class TakeoverHold:
@@ -62,7 +66,7 @@ class TakeoverHold:
         state = self.get_state()
         return state is not None and not state.activated_at
 
-    def require_no_hold(self) -> None:
+    def require_no_takeover_hold(self) -> None:
         """Raise ClusterOnHold if the cluster has not been activated yet."""
         if self.is_on_hold():
             raise ClusterOnHold

@@ -115,7 +115,7 @@ class LoginProcessor:
     def _get_record_indexes(self, mount: Mount, records: Iterable[str]) -> dict[str, int]:
         """Return the log index of the last change to each of a mount's records; 0 for a missing record."""
         view = self._components.scope.view(mount.storage_prefix)
-        return {key: view.index_of(key) for key in records}
+        return {key: view.get_modify_index(key) for key in records}
 
     async def _resolve_entity(self, login: Login, route: Route) -> str:
         """Return the caller's entity ID, creating the entity if needed; "" without an alias.

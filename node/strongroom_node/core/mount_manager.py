@@ -24,7 +24,7 @@ def require_removable(components: Components, mount: Mount) -> None:
 
     A cluster that was converted from a Vault backup is on hold until it is activated, and changes no external system.
     """
-    if not components.hold.is_on_hold():
+    if not components.takeover_hold.is_on_hold():
         return
     lease = components.leases.find_first(mount.path)
     if lease is not None and components.secrets.is_blocked_by_hold(lease):

@@ -275,7 +275,7 @@ class Pipeline:
         handler = declaration.rebuild_response if request.written else declaration.handlers.get(request.operation)
         if handler is None:
             raise UnsupportedOperation(verbs=declaration.verbs)
-        if route.has_external_systems or declaration.works_on_hold is False:
+        if route.has_external_systems or declaration.allowed_during_takeover_hold is False:
             self._check_hold(request, route, declaration)
         if request.data:
             request.fields = coerce_fields(declaration.fields, request.data, request.fields)
@@ -302,7 +302,9 @@ class Pipeline:
 
     def _check_hold(self, request: Request, route: Route, declaration: Path) -> None:
         """Enforce the hold: after a migration from Vault, the cluster changes no external system until activated."""
-        if self._components.hold.is_on_hold() and is_rejected_on_hold(route.type, declaration, request.operation):
+        if self._components.takeover_hold.is_on_hold() and is_rejected_on_hold(
+            route.type, declaration, request.operation
+        ):
             raise ClusterOnHold
 
     def _recheck_route(self, request: Request, route: Route | None) -> Route:

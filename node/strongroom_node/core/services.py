@@ -58,7 +58,7 @@ class NodeServices:
         self.audit, self.metrics, self.buckets = audit, metrics, buckets
         self.require_active, self.now = require_active, now
         self.monotonic = monotonic
-        self.hold = TakeoverHold(barrier)  # blocks external changes after a migration; see `require_primary`
+        self.takeover_hold = TakeoverHold(barrier)
         self.quotas = QuotaStore(barrier, now, buckets)
         self.engine_pool = ThreadPool("engine", ENGINE_THREADS)
         self.long_work_pool = ThreadPool("long", ENGINE_THREADS)
@@ -95,7 +95,7 @@ class NodeServices:
         self.barrier.fence.require_unfenced()
         await self.require_active()
         self.barrier.fence.require_unfenced()
-        self.hold.require_no_hold()
+        self.takeover_hold.require_no_takeover_hold()
 
     def close(self) -> None:
         """Stop the thread pools."""

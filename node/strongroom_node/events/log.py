@@ -115,7 +115,7 @@ class EventLog:
     @property
     def is_recording(self) -> bool:
         """Return whether events are recorded."""
-        return self.view.index_of(_HEAD) > 0
+        return self.view.get_modify_index(_HEAD) > 0
 
     def get_position(self) -> str:
         """Return the position after the latest committed event, or "" if recording is off."""
@@ -134,7 +134,7 @@ class EventLog:
         stored = self.view.get(key)
         if stored is None:
             raise EventsLost
-        return LoggedEvent(decode_event(stored), self.view.index_of(key))
+        return LoggedEvent(decode_event(stored), self.view.get_modify_index(key))
 
     async def wait_for_change(self, position: str) -> None:
         """Wait until the latest position differs from `position`. Only the core process is notified of writes."""

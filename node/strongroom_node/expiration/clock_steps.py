@@ -10,7 +10,7 @@ from typing import Final
 
 from strongroom_node.lease_index.index import PAGE_SIZE, build_due_key
 from strongroom_node.lease_index.lease import DECODE_ERRORS
-from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_storage.view import StorageView
 
 CLOCK_STEP_SECONDS_MIN: Final = 30.0
@@ -26,7 +26,7 @@ async def iter_future_dated_entries(view: StorageView, prefix: str, now: float) 
     """Yield each index entry of scheduled work whose write time is in the future, and how many seconds ahead it is."""
     after = build_due_key(now, "").rstrip("/")
     while entries := view.walk(prefix.rstrip("/"), after, PAGE_SIZE):
-        async for entry in pace(entries):  # yields to the event loop periodically
+        async for entry in iter_time_sliced(entries):
             try:
                 seconds_ahead = int(view.get(prefix + entry) or 0) - now
             except (ValueError, *DECODE_ERRORS):

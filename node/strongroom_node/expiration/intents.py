@@ -84,9 +84,9 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
 class IntentStore:
     """Prepares leases before their secrets are created. `now` returns Unix seconds.
 
-    `require_active` raises NotActive unless this node is confirmed as the active node. `require_no_hold` raises
-    ClusterOnHold while the cluster is on hold: it has taken over a Vault cluster's data, but may not change external
-    systems until it is activated.
+    `require_active` raises NotActive unless this node is confirmed as the active node. `require_no_takeover_hold`
+    raises ClusterOnHold while the cluster is on hold: it has taken over a Vault cluster's data, but may not change
+    external systems until it is activated.
     """
 
     def __init__(
@@ -96,12 +96,12 @@ class IntentStore:
         tokens: TokenStore,
         now: Callable[[], float],
         require_active: Callable[[], Awaitable[None]],
-        require_no_hold: Callable[[], None],
+        require_no_takeover_hold: Callable[[], None],
     ) -> None:
         self.index = index
         self.tokens = tokens
         self.require_active = require_active
-        self.require_no_hold = require_no_hold
+        self.require_no_takeover_hold = require_no_takeover_hold
         self._scope = scope
         self._now = now
 
@@ -185,7 +185,7 @@ class LeaseIntent:
         """Store the intent before the secret is created."""
         if self._intent_lease is not None:
             raise Internal("the intent has already been started")
-        self._intents.require_no_hold()
+        self._intents.require_no_takeover_hold()
         intent_lease = replace(
             self._lease,
             intent=self._pending_creation,

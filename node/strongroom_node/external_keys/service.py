@@ -59,7 +59,7 @@ class ExternalKeyService:
         config = CONFIGS.get(self.view, name)
         if config is None:
             raise BadRequest(f'config "{name}" does not exist')
-        version = self.view.index_of(CONFIGS.prefix + name), config
+        version = self.view.get_modify_index(CONFIGS.prefix + name), config
         if name not in self._backends or self._backends[name][0] != version:
             try:
                 provider = await load_provider(config.plugin)

@@ -96,7 +96,7 @@ class ClusterCAStore:
     @property
     def index(self) -> int:
         """Return the log index of the last change to the CAs, or 0 if there are none. Raises BarrierSealed."""
-        return self._view.index_of(_PATH)
+        return self._view.get_modify_index(_PATH)
 
     @property
     def all(self) -> tuple[StoredCA, ...]:

@@ -104,7 +104,7 @@ def list_members(source: IndexReader, group_id: str) -> list[str]:
 
 def has_member(view: StorageView, group_id: str, entity_id: str) -> bool:
     """Return whether an entity is a direct member of a group."""
-    return keys.is_id(entity_id) and view.index_of(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}") > 0
+    return keys.is_id(entity_id) and view.get_modify_index(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}") > 0
 
 
 def count_members(view: StorageView, group_id: str) -> int:

@@ -72,7 +72,7 @@ class ImportedLockouts:
     async def delete(self, namespace_id: str, accessor: str, alias: str) -> None:
         """Delete a user's lockout if it is stored, so that no later active node loads it."""
         key = _build_key(namespace_id, build_user_key(accessor, alias))
-        is_stored = self._view.index_of(key) != 0
+        is_stored = self._view.get_modify_index(key) != 0
         if is_stored:
             with self._view.transaction() as tx:
                 tx.delete(key)

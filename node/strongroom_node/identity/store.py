@@ -16,7 +16,7 @@ from strongroom_node.policy.template import AliasContext, GroupContext, Identity
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.validation import lower_case
-from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, micros
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
 from strongroom_storage.cache_budget import CacheBudget
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
@@ -100,7 +100,7 @@ class IdentityStore:
 
     def now(self) -> int:
         """Return the current time in microseconds since the epoch."""
-        return micros(self._clock())
+        return seconds_to_micros(self._clock())
 
     # --- queries from the request pipeline -----------------------------------------------------------
 
@@ -378,7 +378,9 @@ class IdentityStore:
         if cached is not None and cached.generation == self._generation:
             return cached.resolved
         entity = self.get_entity(entity_id)
-        membership_index = 0 if entity is None else self.view.index_of(keys.ENTITY_MEMBERSHIP_MARKER + entity.id)
+        membership_index = (
+            0 if entity is None else self.view.get_modify_index(keys.ENTITY_MEMBERSHIP_MARKER + entity.id)
+        )
         if cached is None or cached.entity is not entity or cached.membership_index != membership_index:
             cached = _CacheEntry(
                 entity, membership_index, _UNKNOWN_ENTITY if entity is None else self._resolve_entity(entity)

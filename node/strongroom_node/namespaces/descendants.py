@@ -281,7 +281,7 @@ class Descendants:
                     f'the namespace "{record.path}" syncs secrets to a cloud: delete its sync destinations with '
                     "purge=true first, or use force to leave the remote secrets in place"
                 )
-            if self._tree.node.hold.is_on_hold():
+            if self._tree.node.takeover_hold.is_on_hold():
                 require_deletable(self._tree.open(record.id).components)
             self._store.put(tx, replace(record, tainted=True, is_forced=record.is_forced or force))
             self._tree.ledger.set_due(tx, record.id, WorkKind.LEASES, DUE_IMMEDIATELY)

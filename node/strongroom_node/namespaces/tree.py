@@ -37,7 +37,7 @@ class NamespaceRuntime:
         self.logins = LoginProcessor(components)
         # After a migration from a Vault backup, the cluster is on hold until an operator activates it.
         self.periodic = PeriodicRunner(
-            components.mounts, components.router.get_route, is_on_hold=components.hold.is_on_hold
+            components.mounts, components.router.get_route, is_on_hold=components.takeover_hold.is_on_hold
         )
         self.admission = None if components.namespace.is_root else TenantAdmission(node, lineage)
         self.pipeline = (

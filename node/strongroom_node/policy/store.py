@@ -100,7 +100,7 @@ class PolicyStore:
 
     def get_index(self, name: str) -> int:
         """Return the Raft index of a policy's last change, or 0 if it is not stored."""
-        return self._acl_policies.index_of(name.lower())
+        return self._acl_policies.get_modify_index(name.lower())
 
     async def write(self, name: str, text: str) -> Policy:
         """Create or replace a policy, given in HCL, JSON or base64. Raises BadRequest."""

@@ -166,7 +166,7 @@ class QuotaStore:
         if (packed := self._view.get(_RULES_PREFIX + name)) is not None:
             rule = _decode_rate_limit(packed)
             self._rules[name] = DecodedRecord(
-                self._store_replacement_count, self._view.index_of(_RULES_PREFIX + name), rule
+                self._store_replacement_count, self._view.get_modify_index(_RULES_PREFIX + name), rule
             )
             self._limits.add(rule)
 

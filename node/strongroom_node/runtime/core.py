@@ -34,7 +34,7 @@ from strongroom_node.runtime.host import HostServices
 from strongroom_node.runtime.request_path import build_request_dispatcher
 from strongroom_node.runtime.usage_service import UsageService
 from strongroom_node.sdk.errors import Sealed
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.service import ReplicationService
 from strongroom_node.watch.protocol import NO_LONGER_ACTIVE, RESTORED, SEALED, NodeState
@@ -301,7 +301,7 @@ class Core:
         await write_initial_records(components.mounts, components.settings, self.config.cluster_name, self.now())
         await components.policies.ensure_defaults()
         self.mount_manager.warn_of_tainted_mounts()
-        self.duties.start("hold", components.hold.warn_until_activated)
+        self.duties.start("hold", components.takeover_hold.warn_until_activated)
         self.duties.start("expiration", components.expiration.run)
         self.duties.start("namespaces", self.namespaces.scheduler.run)
         self.duties.start("maintenance", self._maintain_keyring)
@@ -443,7 +443,7 @@ class Core:
         """Return the body of `sys/leader`. Raises Sealed."""
         if self.seal_manager.is_sealed:
             raise Sealed
-        status = self.cluster.get_leader_status(format_micros(micros(self.active_since)))
+        status = self.cluster.get_leader_status(format_micros(seconds_to_micros(self.active_since)))
         if self.cluster.are_reads_failing and not status["is_self"]:  # the last known leader is now unreachable
             status |= {"leader_address": "", "leader_cluster_address": ""}
         if self.replication.store.state.is_secondary:

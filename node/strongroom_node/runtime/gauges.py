@@ -49,7 +49,7 @@ def collect_readings_without_scan(core: "Core") -> Iterable[MetricReading]:
     try:
         status = core.components.barrier.keyring.status()
         mounts = core.components.mounts.all()
-        is_on_hold = core.components.hold.is_on_hold()
+        is_on_hold = core.components.takeover_hold.is_on_hold()
     except StorageError:  # the node was sealed meanwhile
         return
     yield MetricReading("core.on_hold", 1.0 if is_on_hold else 0.0)

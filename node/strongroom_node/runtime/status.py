@@ -23,7 +23,7 @@ def get_node_info(components: Components, *, is_removed: bool = False) -> NodeIn
         cluster_name=cluster.get("name", ""),
         cluster_id=cluster.get("id", ""),
         is_removed=is_removed,
-        is_on_hold=not components.barrier.is_sealed and components.hold.is_on_hold(),
+        is_on_hold=not components.barrier.is_sealed and components.takeover_hold.is_on_hold(),
     )
 
 

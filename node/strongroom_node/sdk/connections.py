@@ -19,7 +19,7 @@ password. Any other outcome means that the system responded. Translate driver er
 
 Revocations and tasks need no `require_reachable`: they have their own retry schedule.
 
-    ENGINE = EngineType(..., connections=lambda engine: CONFIG.names(engine))
+    ENGINE = EngineType(..., list_external_systems=lambda engine: CONFIG.names(engine))
 
 lists the systems that a mount is configured for, so that they are reported before their first call. A node discards
 this health state when it stops being active. `retry_revocations` lets the next request try the system immediately.

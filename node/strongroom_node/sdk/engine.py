@@ -89,7 +89,12 @@ class SecretType:
 
 
 @renamed_fields(
-    make="create", is_case_blind="is_case_insensitive", alias_of_login="get_login_alias", role_of_login="get_login_role"
+    make="create",
+    is_case_blind="is_case_insensitive",
+    alias_of_login="get_login_alias",
+    role_of_login="get_login_role",
+    connections="list_external_systems",
+    periodic_on_hold="periodic_during_takeover_hold",
 )
 @dataclass(frozen=True, slots=True)
 class EngineType:
@@ -124,7 +129,7 @@ class EngineType:
     work: `math.inf` for never, or None for the next run. Outside the root namespace it runs only at that time, and
     within a minute of any write, so that an idle namespace need not be loaded.
     """
-    connections: Callable[[Any], Iterable[str]] | None = None
+    list_external_systems: Callable[[Any], Iterable[str]] | None = None
     """Returns the names of the external systems that a mount is configured for; see `sdk/connections.py`."""
     built_in_mount_only: bool = False
     """Whether this is a singleton, such as `sys/`, that operators cannot mount."""
@@ -135,7 +140,7 @@ class EngineType:
     It must be idempotent, and leave records that are valid if the mount is restored. A RequestError is logged, and the
     mount is disabled anyway, so its message should name what remains.
     """
-    periodic_on_hold: Callable[[Any], Awaitable[float | None]] | None = None
+    periodic_during_takeover_hold: Callable[[Any], Awaitable[float | None]] | None = None
     """Replaces `periodic` while the cluster is on hold after a migration from Vault (see `SecretType.is_local`).
 
     It returns the time at which `periodic` next has work. It must change no external system and rotate no key.
@@ -159,4 +164,4 @@ class EngineType:
         """Return whether this is a secrets engine whose declarations show that it may change an external system."""
         if self.is_auth or self.built_in_mount_only:
             return False
-        return self.has_external_secrets or bool(self.connections or self.tasks or self.tear_down)
+        return self.has_external_secrets or bool(self.list_external_systems or self.tasks or self.tear_down)

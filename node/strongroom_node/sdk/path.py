@@ -64,6 +64,10 @@ class Where(Enum, metaclass=AliasedEnumType):
     listing="locate_listing",
     refine="resolve_declaration",
     arbitrary="accepts_any_fields",
+    works_on_hold="allowed_during_takeover_hold",
+    offered_if="ui_shown_if",
+    topics="form_sections",
+    unlisted="ui_hidden",
 )
 @dataclass(frozen=True, slots=True)
 class Path:
@@ -168,11 +172,12 @@ class Path:
     streams: bool = False
     """Whether the request or the response of a path below `sys/` is unbounded in size or duration, so that a worker
     passes the connection to the core process. It may have one placeholder, at its end."""
-    works_on_hold: bool | None = None
+    allowed_during_takeover_hold: bool | None = None
     """Whether writes, and reads with `side_effects` or `Where.ACTIVE`, are handled during the hold after a takeover.
 
     The hold lasts from the conversion of a Vault backup until an operator activates the cluster.
-    With True, a handler must call `system.require_no_hold` before it stores anything that leads to an external change.
+    With True, a handler must call `system.require_no_takeover_hold` before it stores anything that leads to an
+    external change.
     None means False in an engine that `has_external_systems`, and True in any other."""
     resolve_declaration: Callable[[Any, Request], Awaitable["Path"]] | None = None
     """Returns the actual `Path` before authentication, for an engine whose paths are known only at run time."""
@@ -186,16 +191,16 @@ class Path:
     By default, an action uses its `help`, and any other path uses the words of its pattern."""
     button: str = ""
     """The label of the button that runs an action; by default the first word of the title."""
-    topics: Mapping[str, str] | None = None
+    form_sections: Mapping[str, str] | None = None
     """The sections of a long form. Maps each section's title to space-separated glob patterns of field names."""
     columns: tuple[str, ...] = ()
     """The item fields that the web UI shows as columns of a list; by default the first of the item's common fields."""
-    offered_if: tuple[Mapping[str, bool | tuple[str, ...]], ...] = ()
+    ui_shown_if: tuple[Mapping[str, bool | tuple[str, ...]], ...] = ()
     """The web UI offers this action on an item if any condition holds. On an item's own path, the action is delete.
 
     A condition maps field names to a boolean (whether the field is set) or to the accepted values. A name refers to a
     field of the item or, with the prefix `token.`, of the caller's token."""
-    unlisted: bool = False
+    ui_hidden: bool = False
     """Whether the web UI omits links to the path, because it duplicates another path or is meant for programs."""
     shown_once: bool = False
     """Whether the secret fields of the response cannot be read again. A response with a lease needs no declaration."""
@@ -298,11 +303,15 @@ class Hints(TypedDict, total=False):
 
     title: str
     button: str
-    topics: Mapping[str, str]
+    form_sections: Mapping[str, str]
     columns: tuple[str, ...]
+    ui_shown_if: tuple[Mapping[str, bool | tuple[str, ...]], ...]
+    ui_hidden: bool
+    shown_once: bool
+    # The deprecated names of `form_sections`, `ui_shown_if` and `ui_hidden`.
+    topics: Mapping[str, str]
     offered_if: tuple[Mapping[str, bool | tuple[str, ...]], ...]
     unlisted: bool
-    shown_once: bool
 
 
 class PathTable:

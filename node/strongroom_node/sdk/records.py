@@ -27,7 +27,8 @@ This declares two paths: `roles` lists names with pagination, and `roles/<name>`
 - The engine reads a role with `ROLES.get(engine.view, name)`, or with `ROLES.get(tx, name)` inside a transaction.
 - A singleton record has no name and no list: `Records("config", Config).paths("config", ...)`.
 - A write that must await something (another server, key generation) needs its own handler, passed as `write`. It awaits
-  first and finishes with `await ROLES.change(engine, request, build_record)`. Other handlers can be replaced too.
+  first and finishes with `await ROLES.update_from_request(engine, request, build_record)`. Other handlers can be
+  replaced too.
 - Dependent writes, and checks that can veto a change, belong in `on_change`, which runs in the transaction.
 - A new field of a stored record needs a default, because every later version must decode records that lack it.
 - `tests/support/suites/record_suite.py` has an example of each record type, and tests them all.
@@ -42,8 +43,8 @@ from typing import Any, Final, Generic, TypeVar, Unpack
 
 import msgspec
 
-from strongroom_node.sdk.concurrency.pacing import pace
-from strongroom_node.sdk.deprecation import keep_released_names, renamed_fields, renamed_parameters
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.deprecation import keep_released_names, renamed_fields, renamed_members, renamed_parameters
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field
 from strongroom_node.sdk.names.validation import list_stored_spellings, validate_name
@@ -68,6 +69,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 @renamed_fields(folder="prefix")
+@renamed_members(change="update_from_request")
 class Records(Generic[T]):
     """One record type under a storage prefix. A `prefix` without a trailing slash is the key of a singleton record."""
 
@@ -138,7 +140,7 @@ class Records(Generic[T]):
     async def load_all(self, view: StorageView) -> dict[str, T]:
         """Return all records by key like `all`, and let other requests run meanwhile. The result is not a snapshot."""
         keys = (*view.list_page(self.prefix), *self._built_in)
-        return {key: record async for key in pace(keys) if (record := self.get(view, key)) is not None}
+        return {key: record async for key in iter_time_sliced(keys) if (record := self.get(view, key)) is not None}
 
     def key(self, request: Request) -> str:
         """Return the key of the record that a request names. Raises UnsupportedPath for an invalid name."""
@@ -164,7 +166,7 @@ class Records(Generic[T]):
         return self.get(view, self.keys(engine, view, self.key(request))[0])
 
     @renamed_parameters(decide="build_record")
-    async def change(self, engine: Any, request: Request, build_record: RecordBuilder[T]) -> T:
+    async def update_from_request(self, engine: Any, request: Request, build_record: RecordBuilder[T]) -> T:
         """Apply `build_record` to the record that a request names, then store and return the result."""
         key = self.key(request)
         with self._view(engine).transaction() as tx:
@@ -194,7 +196,14 @@ class Records(Generic[T]):
         """Return whether the record that a request names exists."""
         return self.find(engine, request) is not None
 
-    @renamed_parameters(answer="response_fields", decide="build_record")
+    @renamed_parameters(
+        answer="response_fields",
+        decide="build_record",
+        works_on_hold="allowed_during_takeover_hold",
+        topics="form_sections",
+        offered_if="ui_shown_if",
+        unlisted="ui_hidden",
+    )
     def paths(
         self,
         pattern: str,
@@ -212,7 +221,7 @@ class Records(Generic[T]):
         response_fields: Mapping[str, Field] | None = None,
         setting: bool = True,
         watchable: bool = False,
-        works_on_hold: bool | None = None,
+        allowed_during_takeover_hold: bool | None = None,
         **hints: Unpack[Hints],
     ) -> tuple[Path, ...]:
         """Return the path that lists the names, and the path that reads, writes and deletes a record.
@@ -227,17 +236,17 @@ class Records(Generic[T]):
         With `watchable`, clients can watch both paths through `sys/watch`. The records must then be in the engine's own
         view, and the responses must depend only on the records.
 
-        `works_on_hold` allows writes during the hold, the period after a takeover in which the cluster changes no
-        external system. It is True by default unless the engine has its own `write` or `delete`.
+        `allowed_during_takeover_hold` allows writes during the hold, the period after a takeover in which the cluster
+        changes no external system. It is True by default unless the engine has its own `write` or `delete`.
         """
         is_collection = self.prefix.endswith("/")
         update = write if build_record is None else partial(self._write, build_record)
         if self._count_max and update is not None:
             update = partial(self._write_within_limit, update)
         has_default_delete = delete in {None, self.delete}
-        if works_on_hold is None and (write is None or build_record is not None) and has_default_delete:
-            works_on_hold = True
-        record_path = Path(
+        if allowed_during_takeover_hold is None and (write is None or build_record is not None) and has_default_delete:
+            allowed_during_takeover_hold = True
+        record_path = Path(  # type: ignore[misc]  # `renamed_parameters` has replaced the deprecated hints
             pattern,
             fields=fields,
             read=read if describe is None else partial(self._read, describe),
@@ -248,7 +257,7 @@ class Records(Generic[T]):
             setting=setting and describe is not None,
             rebuild_response=self._rebuild_response if build_record is not None and has_default_delete else None,
             locate_record=self.locate if watchable else None,
-            works_on_hold=works_on_hold,
+            allowed_during_takeover_hold=allowed_during_takeover_hold,
             help=help,
             **hints,
         )
@@ -271,7 +280,7 @@ class Records(Generic[T]):
         return await write(engine, request)
 
     async def _write(self, build_record: RecordBuilder[T], engine: Any, request: Request) -> Response | None:
-        await self.change(engine, request, build_record)
+        await self.update_from_request(engine, request, build_record)
         return None
 
     async def _rebuild_response(self, engine: Any, request: Request) -> Response | None:

@@ -43,7 +43,11 @@ class EventSender(Protocol):
 
 
 @renamed_members(
-    intend="prepare_intent", connection="get_health_tracker", retry_removals="retry_revocations", task="get_task"
+    intend="prepare_intent",
+    connection="get_health_tracker",
+    retry_removals="retry_revocations",
+    task="get_task",
+    require_no_hold="require_no_takeover_hold",
 )
 class SystemView(Protocol):
     """The node's services for an engine, scoped to one mount."""
@@ -142,10 +146,10 @@ class SystemView(Protocol):
     async def require_active(self) -> None:
         """Raise NotActive or ClusterOnHold unless this node may change external systems. Needs a quorum round trip."""
 
-    def require_no_hold(self) -> None:
+    def require_no_takeover_hold(self) -> None:
         """Raise ClusterOnHold if the cluster was migrated from Vault and is not activated yet.
 
-        This state is called the hold. See `Path.works_on_hold`.
+        This state is called the hold. See `Path.allowed_during_takeover_hold`.
         """
 
     async def retry_revocations(self, system: str = "") -> None:

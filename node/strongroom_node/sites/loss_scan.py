@@ -14,7 +14,7 @@ from strongroom_cluster.shipping.local_keys import is_replicated_key, merge_repl
 from strongroom_cluster.shipping.timelines import Position
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY, parse_due_key
 from strongroom_node.lease_index.lease import Lease, decode_lease
-from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations
 from strongroom_node.sites.object_names import APIPathResolver, split_namespace
@@ -148,7 +148,7 @@ class _RevocationCollector:
 
         The new primary needs them, because an engine deletes an object only if such a record assigns it to the lease.
         """
-        async for full_key in pace(self._engine_keys if self._lease_ids else ()):
+        async for full_key in iter_time_sliced(self._engine_keys if self._lease_ids else ()):
             if (value := self._barrier.read(full_key)) is not None and value in self._lease_ids:
                 namespace_id, key = split_namespace(full_key.decode())
                 self._revocations[namespace_id].reservations.append((key, value.decode()))

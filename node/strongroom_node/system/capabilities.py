@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Any
 
 from strongroom_node.core.components import Components
 from strongroom_node.policy.acl import ACL
-from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import StringList, Text, Unsupported
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
@@ -59,7 +59,7 @@ def _parse_paths(request: Request) -> list[str]:
 async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list[str]) -> Response:
     descendants = engine.components.descendants
     data: dict[str, Any] = {}
-    async for path in pace(paths):  # yields to the event loop periodically
+    async for path in iter_time_sliced(paths):
         namespace_id, relative_path = descendants.locate(path.removeprefix("/"))
         with descendants.keep_open(namespace_id) as components:
             resolver = components.acl_resolver

@@ -12,7 +12,7 @@ from strongroom_node.core.components import Components
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Field, Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -77,8 +77,8 @@ class _Reviewer:
             },
             "request_display_name": pending.display_name,
             "reason": pending.requester.reason,
-            "creation_time": format_micros(micros(pending.requester.time)),
-            "expire_time": format_micros(micros(pending.expire_time)),
+            "creation_time": format_micros(seconds_to_micros(pending.requester.time)),
+            "expire_time": format_micros(seconds_to_micros(pending.expire_time)),
             "authorizations": [
                 _describe_participant(approver)
                 for approver in pending.authorizations
@@ -101,7 +101,7 @@ class _Reviewer:
 
 
 def _describe_participant(participant: Participant) -> dict[str, str]:
-    time = format_micros(micros(participant.time))
+    time = format_micros(seconds_to_micros(participant.time))
     return {"entity_id": participant.entity_id, "entity_name": participant.entity_name, "time": time}
 
 

@@ -5,7 +5,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from strongroom_node.policy.acl import INLINE_COMPILE_BYTES_MAX
-from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.sdk.path import Path, allow_in_namespaces
@@ -34,7 +34,7 @@ async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
         else None
     )
     mounts = components.mounts.all()
-    async for path in pace(sorted(mounts)):
+    async for path in iter_time_sliced(sorted(mounts)):
         mount = mounts[path]
         is_public = mount.config.listing_visibility == "unauth"
         if acl is None:

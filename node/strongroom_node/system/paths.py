@@ -127,8 +127,8 @@ def declare_system_type(runtime: NamespaceRuntime, core: "Core | None", shared: 
         create=lambda context: SystemEngine(context, runtime, core if is_root else None, shared),
         paths=PATHS if is_root else TENANT_PATHS,
         periodic=_run_periodic_work,
-        periodic_on_hold=_run_periodic_work,
-        connections=lambda engine: engine.components.external_keys.list_connection_names(),
+        periodic_during_takeover_hold=_run_periodic_work,
+        list_external_systems=lambda engine: engine.components.external_keys.list_connection_names(),
         tasks=(sync.TASK,),
         built_in_mount_only=True,
     )

@@ -9,7 +9,7 @@ import msgspec
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response, build_plain_response
@@ -58,7 +58,7 @@ async def read_seal_backend_status(engine: "SystemEngine", _request: Request) ->
     unreachable_seconds = seal_manager.seal_unreachable_seconds
     health: dict[str, object] = {"healthy": not unreachable_seconds}
     if unreachable_seconds:
-        health["unhealthy_since"] = format_micros(micros(engine.components.now() - unreachable_seconds))
+        health["unhealthy_since"] = format_micros(seconds_to_micros(engine.components.now() - unreachable_seconds))
     backend = {"name": seal_manager.key_store.seal.kind, "configured": True, "disabled": False, **health}
     return build_plain_response({**health, "backends": [backend], "fully_wrapped": True})
 

@@ -10,7 +10,7 @@ import structlog
 
 from strongroom_node.expiration.tasks import HOLD_RECHECK_SECONDS
 from strongroom_node.sdk.errors import NotFound
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -24,15 +24,15 @@ _log = structlog.get_logger("core")
 
 async def read_takeover(engine: "SystemEngine", _request: Request) -> Response:
     """Return the state and the report. Raises NotFound if no takeover created this cluster."""
-    hold = engine.components.hold
+    hold = engine.components.takeover_hold
     state = hold.get_state()
     if state is None:
         raise NotFound
     return Response(
         data={
             "state": "active" if state.activated_at else "held",
-            "converted_at": format_micros(micros(int(state.converted_at))),
-            "activated_at": format_micros(micros(int(state.activated_at))) if state.activated_at else None,
+            "converted_at": format_micros(seconds_to_micros(int(state.converted_at))),
+            "activated_at": format_micros(seconds_to_micros(int(state.activated_at))) if state.activated_at else None,
             **hold.read_report(),
         }
     )
@@ -40,7 +40,7 @@ async def read_takeover(engine: "SystemEngine", _request: Request) -> Response:
 
 async def activate_cluster(engine: "SystemEngine", _request: Request) -> None:
     """End the hold, and start the revocations and tasks that have waited in any namespace."""
-    await engine.components.hold.activate(engine.components.now())
+    await engine.components.takeover_hold.activate(engine.components.now())
     _log.info("cluster activated after a takeover")
     engine.components.expiration.wake()
     # The ledger records when each namespace next has work. Work that the hold postponed becomes due now.

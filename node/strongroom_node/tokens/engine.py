@@ -360,7 +360,7 @@ PATHS: Final = (
         namespace_from=NamespaceFrom.CALLER,
         help="Renew the caller's token.",
         title="Renew your token",
-        offered_if=({"token.renewable": True},),
+        ui_shown_if=({"token.renewable": True},),
     ),
     Path(
         "renew-accessor", fields={**_ACCESSOR, **_INCREMENT}, update=renew_accessor, help="Renew a token by accessor."
@@ -418,7 +418,7 @@ ENGINE = EngineType(
     create=_reject_direct_creation,
     paths=PATHS,
     periodic=delete_expired_vault_batch_keys,
-    periodic_on_hold=delete_expired_vault_batch_keys,
+    periodic_during_takeover_hold=delete_expired_vault_batch_keys,
     is_auth=True,
     built_in_mount_only=True,
     help="The token credential backend is always enabled and built in.",

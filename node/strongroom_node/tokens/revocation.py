@@ -195,7 +195,7 @@ class TokenTree:
         after = ""
         while names := self._cubbyholes.list_page(after=after, limit=TRANSACTION_COST_MAX):
             for name in names:
-                if self._view.index_of("id/" + name.rstrip("/")) == 0:  # the token does not exist
+                if self._view.get_modify_index("id/" + name.rstrip("/")) == 0:  # the token does not exist
                     removed_count += await self._remove_cubbyhole(name.rstrip("/"))
             await asyncio.sleep(0)
             after = names[-1]

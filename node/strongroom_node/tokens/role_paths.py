@@ -23,7 +23,7 @@ async def write_role(engine: TokenEngine, request: Request) -> Response | None:
         warnings.extend(role_warnings)
         return role
 
-    await ROLES.change(engine, request, apply_changes)
+    await ROLES.update_from_request(engine, request, apply_changes)
     return Response(warnings=warnings) if warnings else None
 
 

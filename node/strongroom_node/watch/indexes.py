@@ -42,7 +42,7 @@ def compute_index(engine: Engine, declaration: Path, captures: Mapping[str, str]
     if keys is None or isinstance(keys, int):
         return keys, 1
     keys = (keys,) if isinstance(keys, str) else keys
-    return max(map(engine.view.index_of, keys), default=0), len(keys)
+    return max(map(engine.view.get_modify_index, keys), default=0), len(keys)
 
 
 def compute_listing_index(engine: Engine, declaration: Path, captures: Mapping[str, str]) -> tuple[int | None, int]:

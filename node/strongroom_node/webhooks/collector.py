@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from strongroom_node.core.services import NodeServices
 from strongroom_node.events.log import EventsLost, LoggedEvent
-from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.webhooks.store import (
     EVENTS_LOST,
     NO_POSITION,
@@ -70,7 +70,7 @@ class EventCollector:
             if not events:
                 await self._wait_for_events()
                 continue
-            selected = [logged async for logged in pace(events) if webhook.selector.matches(logged.event)]
+            selected = [logged async for logged in iter_time_sliced(events) if webhook.selector.matches(logged.event)]
             self._position = events[-1].event.id
             self._skipped_count += len(events)
             if selected or self._skipped_count >= SKIPPED_EVENTS_MAX:

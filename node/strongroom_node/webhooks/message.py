@@ -11,7 +11,7 @@ from strongroom_node.events.event import Event
 from strongroom_node.events.formats import encode_json
 from strongroom_node.events.log import LoggedEvent
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 
 FORMATS: Final = ("standard", "text")
 
@@ -70,7 +70,7 @@ def encode_body(logged: LoggedEvent, body_format: str, cluster_name: str, cluste
         return msgspec.json.encode({"text": format_text(event, cluster_name)})
     cloud_event = msgspec.Raw(encode_json(logged, cluster_id))
     return msgspec.json.encode(
-        {"type": event.type, "timestamp": format_micros(micros(event.time)), "data": cloud_event}
+        {"type": event.type, "timestamp": format_micros(seconds_to_micros(event.time)), "data": cloud_event}
     )
 
 

@@ -71,7 +71,7 @@ class WebhookSender:
 
     async def run(self) -> None:
         """Send events until the webhook is deleted."""
-        while self._node.hold.is_on_hold():  # noqa: ASYNC110 -- reads the store
+        while self._node.takeover_hold.is_on_hold():  # noqa: ASYNC110 -- reads the store
             await asyncio.sleep(HOLD_POLL_SECONDS)
         client = WebClient()
         try:

@@ -257,7 +257,7 @@ async def test_raft_records_of_the_current_cluster_override_those_of_the_archive
     assert view.get("authorities") == b"today's"
     assert view.walk("nodes/") == ["new"]
     assert view.get("nodes/new") == b"there"
-    assert view.index_of("nodes/new") == 1000
+    assert view.get_modify_index("nodes/new") == 1000
 
 
 async def test_current_cluster_ca_is_not_carried_into_an_archive_with_another_root_key(stage):

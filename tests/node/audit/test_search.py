@@ -9,7 +9,7 @@ from strongroom_node.audit import search
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.search import SearchQuery, search_device
 from strongroom_node.audit.table import AuditDevice
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 
 START = 1_700_000_000
 
@@ -17,7 +17,7 @@ START = 1_700_000_000
 def format_records(number, path, padding=0):
     request = {"id": str(number), "operation": "read", "path": path, "data": {"path": "kv/a", "x": "s3cret" * padding}}
     auth = {"display_name": "ann", "client_token": "s3cret", "policy_results": {"allowed": True}}
-    record = {"time": format_micros(micros(START + 60 * number)), "auth": auth, "request": request}
+    record = {"time": format_micros(seconds_to_micros(START + 60 * number)), "auth": auth, "request": request}
     lines = (json.dumps({**record, "type": kind}, separators=(",", ":")) for kind in ("request", "response"))
     return "".join(f"@{line}\n" for line in lines)
 
@@ -58,7 +58,7 @@ def test_search_filters_by_prefix_and_time_range(log, monkeypatch):
     monkeypatch.setattr(search, "BLOCK_BYTES", 1000)
     (page,) = search_pages(log, "kv/a*", start_time=START + 60 * 50, end_time=START + 60 * 55)
     assert list_ids([page]) == [55, 54, 52, 51]
-    assert page.searched_from > format_micros(micros(START + 60 * 40))
+    assert page.searched_from > format_micros(seconds_to_micros(START + 60 * 40))
 
 
 def test_login_is_reported_as_allowed_although_it_has_no_policy_results(log):

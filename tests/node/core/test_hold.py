@@ -178,14 +178,20 @@ async def do_nothing(*_arguments):
 
 @pytest.mark.parametrize(
     "declaration",
-    [{"connections": lambda _engine: ()}, {"tear_down": do_nothing}, {"secrets": (SecretType("a", do_nothing),)}],
+    [
+        {"list_external_systems": lambda _engine: ()},
+        {"tear_down": do_nothing},
+        {"secrets": (SecretType("a", do_nothing),)},
+    ],
     ids=lambda declaration: next(iter(declaration)),
 )
 async def test_takeover_hold_blocks_paths_of_an_engine_that_uses_external_systems_unless_they_set_works_on_hold(
     node, declaration
 ):
     path = Path("new", update=do_nothing, delete=do_nothing, read=do_nothing, side_effects=True)
-    await mount_plugin(node, paths=(path, replace(path, pattern="declared", works_on_hold=True)), **declaration)
+    await mount_plugin(
+        node, paths=(path, replace(path, pattern="declared", allowed_during_takeover_hold=True)), **declaration
+    )
     await start_hold(node)
     for operation in ("update", "delete", "read"):
         await expect_hold(node, operation, "plugin/new")

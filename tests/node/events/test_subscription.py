@@ -42,7 +42,7 @@ async def test_write_is_delivered_as_a_cloud_event_with_its_index_and_no_value(n
         event = await subscriber.receive()
     cluster_id, mount = node.core.components.settings.cluster_id(), node.core.components.mounts.get("secret/")
     index_header = {"X-Vault-Index": event["data"]["event"]["metadata"].pop("vault_index")}
-    write_index = node.core.store.barrier.root_view.index_of(mount.storage_prefix + "metadata/app")
+    write_index = node.core.store.barrier.root_view.get_modify_index(mount.storage_prefix + "metadata/app")
     assert parse_required_index(index_header, lambda: cluster_id).index == write_index
     metadata = {"modified": "true", "operation": "data-write", "current_version": "1", "oldest_version": "0"}
     plugin = {"mount_class": "secret", "mount_accessor": mount.accessor, "mount_path": "secret/", "plugin": "kv"}

@@ -71,9 +71,9 @@ async def test_outage_causes_only_two_storage_writes_per_lease(harness, owner):
     lease_id = (await harness.lease(owner, system="pg", ttl=10)).secret.lease_id
     start = harness.clock()
     await run_until(harness, start + 11)
-    held = harness.index.view.index_of("id/" + lease_id)
+    held = harness.index.view.get_modify_index("id/" + lease_id)
     await run_until(harness, start + 30 * MINUTE)
-    assert harness.index.view.index_of("id/" + lease_id) == held
+    assert harness.index.view.get_modify_index("id/" + lease_id) == held
     outage.unreachable.clear()
     await run_until(harness, start + 31 * MINUTE + 1)
     assert harness.leases.get_stored(lease_id) is None

@@ -6,7 +6,7 @@ from support.harness.namespaces import create_namespaces, create_token, list_key
 from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 
 WINDOW_SECONDS = 3600.0
 MOVE = {"from": "kv/team/", "to": "kv/shop/"}
@@ -29,7 +29,7 @@ async def list_secrets(node):
 
 @pytest.mark.parametrize("home", ["", "a/"])
 async def test_undo_move_and_trash_restore_change_only_their_own_namespace(node, home):
-    token, before = await create_token(node, home), format_micros(micros(node.time))
+    token, before = await create_token(node, home), format_micros(seconds_to_micros(node.time))
     node.time += 1
     await node.request("delete", "a/kv/metadata/team/db", token)
     await node.request("update", "a/sys/undo", token, path="kv/", to=before)

@@ -275,7 +275,7 @@ async def test_no_plugin_starts_on_a_secondary_site_or_before_a_migrated_cluster
         patch.setattr(node.core.store.barrier.fence, "prefixes", ())
         with pytest.raises(WriteFenced):
             await engine.load_openapi()
-    await node.core.components.hold.start({}, node.now())
+    await node.core.components.takeover_hold.start({}, node.now())
     assert isinstance(await node.expect_error("list", "fake/items"), ClusterOnHold)
     await node.core.periodic.run_hooks()
     assert b'"/sys/mounts"' in (await node.request("read", "sys/internal/specs/openapi")).raw.body

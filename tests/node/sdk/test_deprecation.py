@@ -69,6 +69,8 @@ def run_import(statement):
         ("concurrency.loading", "load", "concurrency.loading.import_in_thread"),
         ("loading", "load", "concurrency.loading.import_in_thread"),
         ("parsing.byte_count", "count", "parsing.byte_count.count_byte_up_to"),
+        ("concurrency.pacing", "pace", "concurrency.pacing.iter_time_sliced"),
+        ("timestamps", "micros", "parsing.timestamps.seconds_to_micros"),
         ("marks", "count", "parsing.byte_count.count_byte_up_to"),
     ],
 )
@@ -167,6 +169,12 @@ def test_every_moved_module_is_importable_under_its_old_name_without_a_file():
         (Path, ["roles"], "again", "rebuild_response", print),
         (Path, ["roles"], "unrecorded", "unaudited_fields", frozenset({"key"})),
         (Path, ["roles"], "opaque", "usage_omits_path_params", True),
+        (Path, ["roles"], "works_on_hold", "allowed_during_takeover_hold", True),
+        (Path, ["roles"], "offered_if", "ui_shown_if", ({"exportable": True},)),
+        (Path, ["roles"], "topics", "form_sections", {"Keys": "key_*"}),
+        (Path, ["roles"], "unlisted", "ui_hidden", True),
+        (EngineType, ["notes", "", Engine], "connections", "list_external_systems", print),
+        (EngineType, ["notes", "", Engine], "periodic_on_hold", "periodic_during_takeover_hold", print),
         (EngineType, ["notes", ""], "make", "create", Engine),
         (Schedule, [], "line", "expression", "0 3 * * *"),
     ],
@@ -254,6 +262,8 @@ def test_overriding_the_deprecated_tells_case_property_sets_has_case_sensitive_n
         ((SystemView, MountSystemView), "connection", "get_health_tracker"),
         ((SystemView, MountSystemView), "intend", "prepare_intent"),
         ((SystemView, MountSystemView), "retry_removals", "retry_revocations"),
+        ((SystemView, MountSystemView), "require_no_hold", "require_no_takeover_hold"),
+        ((Records,), "change", "update_from_request"),
         ((SystemView, MountSystemView), "task", "get_task"),
         ((HealthTracker, ExternalSystem), "require", "require_reachable"),
         ((Intent, LeaseIntent), "settle", "issue_lease"),
@@ -320,3 +330,14 @@ def test_passwords_constructor_still_accepts_the_keywords_of_earlier_releases():
 def test_response_constructor_still_accepts_the_flat_and_missing_keywords():
     assert build_top_level_response({"a": 1}) == Response(data={"a": 1}, flat=True)
     assert build_not_found_response(warnings=["gone"]) == Response(warnings=["gone"], missing=True)
+
+
+def test_records_paths_accepts_the_deprecated_hints():
+    records = Records("role/", Account)
+    with pytest.warns(DeprecationWarning, match="is deprecated") as warnings:
+        *_, path = records.paths(
+            "role/{name}", fields={"name": Text()}, help="", read=print, topics={"Keys": "key_*"}, unlisted=True
+        )
+    assert path.form_sections == {"Keys": "key_*"}
+    assert path.ui_hidden
+    assert {warning.filename for warning in warnings} == {__file__}

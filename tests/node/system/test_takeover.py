@@ -16,7 +16,7 @@ from strongroom_storage.errors import StoreCorrupt
 async def test_cluster_without_a_takeover_has_no_report_and_nothing_to_activate(node):
     assert isinstance(await node.expect_error("read", "sys/takeover"), NotFound)
     assert isinstance(await node.expect_error("update", "sys/takeover/activate"), BadRequest)
-    assert not node.core.components.hold.is_on_hold()
+    assert not node.core.components.takeover_hold.is_on_hold()
 
 
 @pytest.mark.integration
@@ -31,12 +31,12 @@ async def test_converted_cluster_is_on_hold_and_serves_the_takeover_report(tmp_p
 
 async def test_takeover_report_may_exceed_the_maximum_record_size(node):
     report = {"omitted": [f"{number:0500}" for number in range(VALUE_BYTES_MAX // 400)]}
-    await node.core.components.hold.start(report, node.time)
+    await node.core.components.takeover_hold.start(report, node.time)
     assert (await node.request("read", "sys/takeover")).data["omitted"] == report["omitted"]
 
 
 async def test_activation_needs_sudo_in_the_root_namespace_and_can_be_repeated(node):
-    hold = node.core.components.hold
+    hold = node.core.components.takeover_hold
     await hold.start({}, node.time)
     await node.policy("writer", 'path "sys/takeover/activate" { capabilities = ["update"] }')
     error = await node.expect_error("update", "sys/takeover/activate", await node.token("writer"))
@@ -60,14 +60,14 @@ async def test_status_metric_and_log_report_on_hold_until_the_takeover_is_activa
         )
         return seal_status.get("on_hold"), node.core.build_health_status().get("on_hold"), "On Hold" in rows, gauge
 
-    await node.core.components.hold.start({}, node.time)
+    await node.core.components.takeover_hold.start({}, node.time)
     assert read_indicators() == (True, True, True, 1)
     with capture_logs() as logs:
         node.core.active_duties.restart()
         await wait_until(lambda: any("on hold" in entry["event"] for entry in logs))
     await node.request("update", "sys/takeover/activate")
     assert read_indicators() == (None, None, False, 0)
-    await node.core.components.hold.warn_until_activated()
+    await node.core.components.takeover_hold.warn_until_activated()
 
 
 async def test_releases_without_the_takeover_hold_reject_converted_file_storage(tmp_path, monkeypatch):

@@ -16,7 +16,7 @@ from support.harness.node import running_node
 from support.suites.acl_oracle import oracle_deciding_pattern
 
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 
 pytestmark = pytest.mark.integration
 
@@ -103,7 +103,7 @@ class Case:
             await node.request("update", f"kv/metadata/{name}", custom_metadata={"owner": "ops"})
         await node.request("delete", "kv/data/a/b/history")
         await put(node, "kv/a/b/history", "new")
-        self.before_changes = format_micros(micros(node.time + 1))
+        self.before_changes = format_micros(seconds_to_micros(node.time + 1))
         node.time += 2
         for name in ("a/changed", "b/created"):
             await put(node, f"kv/{name}", "new")

@@ -190,7 +190,7 @@ async def test_gap_in_the_event_log_is_reported_and_event_recording_resumes(hook
 
 
 async def test_no_event_is_sent_during_the_takeover_hold(hook):
-    await hook.node.core.components.node.hold.start({}, hook.node.time)
+    await hook.node.core.components.node.takeover_hold.start({}, hook.node.time)
     await hook.create()
     await hook.write_secrets("a")
     await hook.wait_for_status(state="held", queued=1)

@@ -54,7 +54,7 @@ async def test_sealed_barrier_rejects_every_operation(vault: Any) -> None:
     for attempt in (
         lambda: view.get("k"),
         lambda: view.get("absent"),
-        lambda: view.index_of("k"),
+        lambda: view.get_modify_index("k"),
         lambda: view.get_cached("k", bytes),
         lambda: view.get_cached("absent", bytes),
         view.list_page,
@@ -191,12 +191,12 @@ async def test_store_replacement_invalidates_cached_records(vault: Any) -> None:
     before = vault.records()
     await vault.put("a/k", b"second")
     assert view.get_cached("k", bytes) == b"second"
-    index = view.index_of("k")
+    index = view.get_modify_index("k")
     # The same index with different content, as in a snapshot of a diverged history.
     stored = before[b"a/k"]
     vault.replace_records({**before, b"a/k": index.to_bytes(8, "big") + stored[8:]})
     vault.barrier.on_store_replaced()
-    assert view.index_of("k") == index
+    assert view.get_modify_index("k") == index
     assert view.get_cached("k", bytes) == b"first"
     assert view.get("k") == b"first"
 

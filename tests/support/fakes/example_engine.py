@@ -127,7 +127,7 @@ def _parse_config(before: Config | None, request: Request) -> Config:
 
 
 async def _configure(engine: ExampleEngine, request: Request) -> Response | None:
-    await CONFIG.change(engine, request, _parse_config)
+    await CONFIG.update_from_request(engine, request, _parse_config)
     await engine.system.retry_revocations()
     return None
 
@@ -180,5 +180,5 @@ ENGINE: Final = EngineType(
         Path("creds/{name}", read=_create_account, where=Where.ACTIVE, help="Create an account."),
     ),
     secrets=(ACCOUNT,),
-    connections=lambda engine: [] if CONFIG.get(engine.view) is None else [""],
+    list_external_systems=lambda engine: [] if CONFIG.get(engine.view) is None else [""],
 )

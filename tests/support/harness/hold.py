@@ -12,7 +12,7 @@ DAY = 86400
 
 
 async def start_hold(node):
-    await node.core.components.hold.start({}, node.core.now())
+    await node.core.components.takeover_hold.start({}, node.core.now())
 
 
 async def run_all_work(node, seconds=0.0):

@@ -137,7 +137,7 @@ class System:
     async def require_active(self) -> None:
         pass
 
-    def require_no_hold(self) -> None:
+    def require_no_takeover_hold(self) -> None:
         pass
 
     async def retry_revocations(self, system: str = "") -> None:
@@ -239,7 +239,7 @@ class Mounted:
 
     def record_indexes(self, login: Login) -> list[int]:
         """Return the value that the core compares during a login's MFA wait. A change cancels the login."""
-        return [self.view.index_of(key) for key in login.records]
+        return [self.view.get_modify_index(key) for key in login.records]
 
 
 def json_of(response: Response) -> Any:

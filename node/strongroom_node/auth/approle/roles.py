@@ -5,7 +5,7 @@ from typing import Any, Final
 from strongroom_node.auth.approle.engine import ROLE_ID_CHARACTERS_MAX, ROLES, AppRoleEngine, Role
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Name, StringList, Text
-from strongroom_node.sdk.parsing.cidr import parse_blocks
+from strongroom_node.sdk.parsing.cidr import parse_cidr_blocks
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -44,7 +44,7 @@ def describe_role(role: Role) -> dict[str, Any]:
 def apply_role_fields(role: Role, request: Request) -> Role:
     """Return the role updated with the request's fields. Raise BadRequest for invalid values or combinations."""
     cidrs = request.fields.get("secret_id_bound_cidrs", request.fields.get("bound_cidr_list"))
-    blocks = role.secret_id_bound_cidrs if cidrs is None else parse_blocks(cidrs)
+    blocks = role.secret_id_bound_cidrs if cidrs is None else parse_cidr_blocks(cidrs)
     role = apply_request_fields(
         role, request, secret_id_bound_cidrs=blocks, token=parse_token_params(request, role.token)
     )
@@ -89,7 +89,7 @@ def _update_existing_role(before: Role | None, request: Request) -> Role:
 
 async def update_role(engine: AppRoleEngine, request: Request) -> Response | None:
     """Update an existing role."""
-    await ROLES.change(engine, request, _update_existing_role)
+    await ROLES.update_from_request(engine, request, _update_existing_role)
     return None
 
 
@@ -123,7 +123,7 @@ PATHS = (
         help="Manage roles.",
         list_help="List roles.",
         columns=("token_policies", "token_ttl", "secret_id_ttl"),
-        topics={"Role ID and secret IDs": "role_id *secret_id*"},
+        form_sections={"Role ID and secret IDs": "role_id *secret_id*"},
     ),
     Path(
         "role/{role_name}/role-id",

@@ -16,8 +16,8 @@ from strongroom_node.auth.approle.secret_id_store import (
 )
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Duration, Field, Int, KeyValue, Map, StringList, Text
-from strongroom_node.sdk.parsing.cidr import is_within, parse_blocks
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.cidr import is_within, parse_cidr_blocks
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -96,7 +96,7 @@ def _build_record(role: Role, request: Request, now: float, ttl_max: float) -> S
 
 
 def _parse_cidr_subset(request: Request, field: str, role_cidrs: tuple[str, ...]) -> tuple[str, ...]:
-    blocks = parse_blocks(request.get(field, []))
+    blocks = parse_cidr_blocks(request.get(field, []))
     for block in blocks:
         if not is_within(block, role_cidrs):
             raise BadRequest(f"{field} contains {block}, which is not a subset of the role's CIDR blocks")
@@ -189,9 +189,9 @@ def _find_key_by_accessor(engine: AppRoleEngine, request: Request) -> str:
 def _describe_secret_id(secret: SecretID) -> dict[str, Any]:
     return {
         "cidr_list": list(secret.bound_cidrs),
-        "creation_time": format_micros(micros(secret.created)),
-        "expiration_time": format_micros(micros(secret.expires)) if secret.expires else _GO_ZERO_TIME,
-        "last_updated_time": format_micros(micros(secret.updated)),
+        "creation_time": format_micros(seconds_to_micros(secret.created)),
+        "expiration_time": format_micros(seconds_to_micros(secret.expires)) if secret.expires else _GO_ZERO_TIME,
+        "last_updated_time": format_micros(seconds_to_micros(secret.updated)),
         "metadata": secret.metadata,
         "secret_id_accessor": secret.accessor,
         "secret_id_num_uses": secret.uses_left,
@@ -237,7 +237,7 @@ PATHS = (
         response_fields=_CREATE_RESPONSE_FIELDS,
         help="Generate a secret ID, or list the accessors of existing ones.",
         title="Generate a secret ID",
-        offered_if=({"bind_secret_id": True},),
+        ui_shown_if=({"bind_secret_id": True},),
         shown_once=True,
     ),
     Path(
@@ -246,7 +246,7 @@ PATHS = (
         update=register_custom,
         response_fields=_CREATE_RESPONSE_FIELDS,
         help="Register a custom secret ID.",
-        offered_if=({"bind_secret_id": True},),
+        ui_shown_if=({"bind_secret_id": True},),
     ),
     Path(
         "role/{role_name}/secret-id/lookup",

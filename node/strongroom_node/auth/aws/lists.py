@@ -12,7 +12,7 @@ from strongroom_node.auth.aws.engine import AWSAuthEngine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Text
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64, decode_base64url, encode_base64url
-from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -103,7 +103,7 @@ async def run_periodic_tidy(engine: AWSAuthEngine) -> float:
 
 
 async def _remove_expired(engine: AWSAuthEngine, list_name: str, buffer_seconds: float) -> None:
-    cutoff_hex = f"{micros(max(0.0, engine.system.now() - buffer_seconds)):016x}"
+    cutoff_hex = f"{seconds_to_micros(max(0.0, engine.system.now() - buffer_seconds)):016x}"
     while True:
         expired = [
             key for key in engine.view.walk(f"{EXPIRY_INDEX}{list_name}/", limit=PAGE_SIZE) if key[:16] <= cutoff_hex
@@ -133,7 +133,7 @@ def _build_entry_key(list_name: str, name: str) -> str:
 
 
 def _build_expiry_key(list_name: str, expires_at: float, name: str) -> str:
-    return f"{EXPIRY_INDEX}{list_name}/{micros(expires_at):016x}/{encode_base64url(name.encode())}"
+    return f"{EXPIRY_INDEX}{list_name}/{seconds_to_micros(expires_at):016x}/{encode_base64url(name.encode())}"
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -149,15 +149,15 @@ async def _read_entry(list_name: str, engine: AWSAuthEngine, request: Request) -
     if entry is None:
         return None
     data = {
-        "creation_time": format_micros(micros(entry.created)),
-        "expiration_time": format_micros(micros(entry.expires)),
+        "creation_time": format_micros(seconds_to_micros(entry.created)),
+        "expiration_time": format_micros(seconds_to_micros(entry.expires)),
     }
     if list_name == ACCESS_LIST:
         data |= {
             "role": entry.role,
             "client_nonce": entry.nonce,
             "pending_time": entry.pending_time,
-            "last_updated_time": format_micros(micros(entry.updated)),
+            "last_updated_time": format_micros(seconds_to_micros(entry.updated)),
         }
         return Response(data={**data, "disallow_reauthentication": entry.disallow_reauthentication})
     return Response(data=data)
@@ -211,7 +211,7 @@ def declare_list_paths(list_name: str, add_entry: AddEntryCallback | None = None
                 list=partial(_list_entries, list_name),
                 help=f"List {description}.",
                 title=title,
-                unlisted=is_old_name,
+                ui_hidden=is_old_name,
             ),
             Path(
                 f"{name}/{{name+}}",
@@ -239,7 +239,7 @@ def declare_list_paths(list_name: str, add_entry: AddEntryCallback | None = None
                 delete=TIDY_CONFIGS[list_name].delete,
                 help="Configure the periodic deletion of expired entries.",
                 title=f"{title} tidy settings",
-                unlisted=is_old_name,
+                ui_hidden=is_old_name,
             ),
             Path(
                 f"tidy/{name}",
@@ -247,7 +247,7 @@ def declare_list_paths(list_name: str, add_entry: AddEntryCallback | None = None
                 update=partial(_tidy_now, list_name),
                 help="Delete expired entries now.",
                 title=f"Tidy the {title.lower()}",
-                unlisted=is_old_name,
+                ui_hidden=is_old_name,
             ),
         ]
     return tuple(paths)

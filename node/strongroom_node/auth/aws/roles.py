@@ -67,7 +67,7 @@ async def write(engine: AWSAuthEngine, request: Request) -> Response | None:
             raise BadRequest("the role was modified concurrently; retry the request")
         return msgspec.structs.replace(role, principal_ids=ids)
 
-    await ROLES.change(engine, request, apply_resolved_ids)
+    await ROLES.update_from_request(engine, request, apply_resolved_ids)
     return None
 
 
@@ -185,6 +185,9 @@ PATHS = (
         help="Manage roles, which map principals or instances to policies.",
         list_help="List roles.",
         columns=("auth_type", "token_policies"),
-        topics={"Constraints": "bound_*", "EC2 instances": "inferred_* *_instance_migration disallow_* role_tag"},
+        form_sections={
+            "Constraints": "bound_*",
+            "EC2 instances": "inferred_* *_instance_migration disallow_* role_tag",
+        },
     ),
 )

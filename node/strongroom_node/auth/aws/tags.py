@@ -143,7 +143,7 @@ PATHS = (
         update=create_tag,
         help="Create a role tag, which further restricts a role for an instance.",
         title="Create a role tag",
-        offered_if=({"role_tag": True},),  # the web UI shows this action only for a role with `role_tag` set
+        ui_shown_if=({"role_tag": True},),
     ),
     *declare_list_paths(DENY_LIST, deny_tag),
 )

@@ -41,7 +41,7 @@ def update_role(before: Role | None, request: Request) -> Role:
 
 async def _write_role(engine: AzureAuthEngine, request: Request) -> Response | None:
     """Store a role. As in Vault, it may lack a principal and a group, but then no login succeeds."""
-    role = await ROLES.change(engine, request, update_role)
+    role = await ROLES.update_from_request(engine, request, update_role)
     if not role.has_valid_identity_bindings:
         return Response(warnings=[f"every login will fail: {UNBOUND_IDENTITY_MESSAGE}"])
     if (*role.bound_service_principal_ids, *role.bound_group_ids) == ("*",) and not role.binds_resource:

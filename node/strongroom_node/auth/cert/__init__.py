@@ -14,6 +14,6 @@ ENGINE = EngineType(
     has_stateless_login=True,
     renew_login=login.renew,
     periodic=revocation.refresh_crls,
-    periodic_on_hold=revocation.refresh_crls,
+    periodic_during_takeover_hold=revocation.refresh_crls,
     help="A role trusts CAs or a single certificate, and sets constraints that client certificates must meet.",
 )

@@ -7,7 +7,7 @@ from cryptography import x509
 from strongroom_node.auth.cert.ocsp import OCSPCache
 from strongroom_node.auth.cert.records import CONFIG, CRLS, ROLES, Config, Role, StoredCRL
 from strongroom_node.auth.cert.trust import TrustAnchors
-from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.crypto.certificates import read_certificates
 from strongroom_node.sdk.engine import Engine, MountContext
 
@@ -40,7 +40,7 @@ class CertEngine(Engine):
 
     async def load_roles(self) -> dict[str, LoadedRole]:
         """Return all roles by name."""
-        roles = {name: self.get_role(name) async for name in pace(ROLES.names(self.view), cost=5)}
+        roles = {name: self.get_role(name) async for name in iter_time_sliced(ROLES.names(self.view), cost=5)}
         return {name: role for name, role in roles.items() if role is not None}
 
     def load_crls(self) -> dict[str, StoredCRL]:

@@ -88,5 +88,5 @@ PATHS = ROLES.paths(
     help="Manage roles, which define the certificates that may log in.",
     list_help="List roles.",
     title="Trusted certificate",
-    topics={"Constraints": "allowed_* required_*", "OCSP": "ocsp_*"},
+    form_sections={"Constraints": "allowed_* required_*", "OCSP": "ocsp_*"},
 )

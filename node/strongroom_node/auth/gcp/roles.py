@@ -153,7 +153,9 @@ def _list_warnings(role: Role) -> list[str]:
 
 
 async def _write_role(build_record: RecordBuilder[Role], engine: GCPAuthEngine, request: Request) -> Response | None:
-    role = await ROLES.change(engine, request, lambda before, request: validate_role(build_record(before, request)))
+    role = await ROLES.update_from_request(
+        engine, request, lambda before, request: validate_role(build_record(before, request))
+    )
     warnings = _list_warnings(role)
     return Response(warnings=warnings) if warnings else None
 
@@ -210,7 +212,7 @@ PATHS = (
         help="Add or remove the service accounts of an iam role.",
         title="Change the service accounts",
         button="Save",
-        offered_if=({"type": ("iam",)},),
+        ui_shown_if=({"type": ("iam",)},),
     ),
     Path(
         "role/{name}/labels",
@@ -223,6 +225,6 @@ PATHS = (
         help="Add or remove the labels of a gce role.",
         title="Change the labels",
         button="Save",
-        offered_if=({"type": ("gce",)},),
+        ui_shown_if=({"type": ("gce",)},),
     ),
 )

@@ -51,7 +51,7 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
         token = parse_token_params(request, None if stored_config is None else stored_config.token)
         return Config(organization=organization, organization_id=organization_id, base_url=base_url, token=token)
 
-    await CONFIG.change(engine, request, build_config)
+    await CONFIG.update_from_request(engine, request, build_config)
     return Response(warnings=[warning]) if warning else None
 
 

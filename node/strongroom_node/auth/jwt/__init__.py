@@ -16,7 +16,6 @@ ENGINE = EngineType(
     get_login_role=oidc.resolve_login_role,
     renew_login=login.renew,
     periodic=oidc.run_periodic_cleanup,
-    # Replaces `periodic` while a cluster that was migrated from Vault awaits activation.
-    periodic_on_hold=oidc.run_periodic_cleanup,
+    periodic_during_takeover_hold=oidc.run_periodic_cleanup,
     help="A role defines which JWTs are accepted, which claim identifies the user, and which policies are granted.",
 )

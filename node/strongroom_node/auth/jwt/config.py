@@ -68,7 +68,7 @@ async def write(engine: JWTEngine, request: Request) -> Response | None:
     for failure in await asyncio.gather(*checks, return_exceptions=True):
         if failure is not None:
             raise failure
-    await CONFIG.change(engine, request, lambda _before, _request: config)
+    await CONFIG.update_from_request(engine, request, lambda _before, _request: config)
     return Response(warnings=warnings) if warnings else None
 
 
@@ -183,5 +183,5 @@ PATHS = CONFIG.paths(
     write=write,
     response_fields={"unsupported_critical_cert_extensions": StringList("Always empty.")},
     help="Configure the source of signing keys and the OIDC client.",
-    topics={"OIDC": "oidc_* provider_config namespace_in_state", "Signing keys": "jwks_* jwt_*"},
+    form_sections={"OIDC": "oidc_* provider_config namespace_in_state", "Signing keys": "jwks_* jwt_*"},
 )

@@ -82,7 +82,7 @@ async def _confirm_direct_login(engine: JWTEngine, request: Request) -> Response
         method = "post" if is_post else "get"
         return pages.build_confirmation_page(pending_login.role, pending_login.client_address, method, fields)
     login = await exchange.redeem_code(engine, issuer, pending_login, role, code, id_token)
-    confirmed = ConfirmedLogin(login, engine.view.index_of(ROLES.prefix + pending_login.role))
+    confirmed = ConfirmedLogin(login, engine.view.get_modify_index(ROLES.prefix + pending_login.role))
     with engine.view.transaction() as tx:
         # A second user who opens the same link must not replace the first.
         if tx.get(pending_login.storage_key) is not None or tx.get(pending_login.result_key) is not None:
@@ -122,7 +122,7 @@ def _load_confirmed_login(engine: JWTEngine, pending_login: OAuthState) -> Login
     if stored is None:
         raise BadRequest(PENDING)
     confirmed = msgspec.msgpack.decode(stored, type=ConfirmedLogin)
-    require_unchanged(confirmed.role_index, engine.view.index_of(ROLES.prefix + pending_login.role))
+    require_unchanged(confirmed.role_index, engine.view.get_modify_index(ROLES.prefix + pending_login.role))
     return confirmed.login
 
 

@@ -85,7 +85,7 @@ async def write(engine: JWTEngine, request: Request) -> Response | None:
             f"this callback_mode requires storage format {_CALLBACK_MODE_FORMAT}, which not all nodes of this cluster"
             " support yet: upgrade them first"
         )
-    role = await ROLES.change(engine, request, update_role)
+    role = await ROLES.update_from_request(engine, request, update_role)
     return Response(warnings=[VERBOSE_LOGGING_WARNING]) if role.verbose_oidc_logging else None
 
 
@@ -158,7 +158,7 @@ PATHS = ROLES.paths(
     help="Manage roles.",
     list_help="List roles.",
     columns=("role_type", "user_claim", "token_policies"),
-    topics={
+    form_sections={
         "Claims": "bound_* *claim*",
         "Clock skew": "*_leeway",
         "OIDC": "*oidc* callback_mode poll_interval max_age",

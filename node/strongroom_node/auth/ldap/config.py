@@ -55,7 +55,7 @@ def update_config(before: Config | None, request: Request) -> Config:
 
 async def write(engine: LDAPEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the directory."""
-    config = await CONFIG.change(engine, request, update_config)
+    config = await CONFIG.update_from_request(engine, request, update_config)
     warnings = (check_group_filter(config.settings), check_password_policy(engine.system, config.password_policy))
     return build_warning_response("; ".join(filter(None, warnings))) if any(warnings) else None
 
@@ -67,5 +67,5 @@ PATHS = CONFIG.paths(
     write=write,
     response_fields=SCHEDULED_ROTATION_FIELDS,
     help="Configure the LDAP connection and the token parameters.",
-    topics={"User search": "user* discoverdn upndomain enable_sam* case_*", "Group search": "*group*"},
+    form_sections={"User search": "user* discoverdn upndomain enable_sam* case_*", "Group search": "*group*"},
 )

@@ -100,7 +100,7 @@ PATHS = (
     Path(
         "config/rotate-root",
         update=rotate_root,
-        works_on_hold=False,
+        allowed_during_takeover_hold=False,
         help="Rotate the password of binddn to a random one.",
         title="Rotate the bind password",
     ),

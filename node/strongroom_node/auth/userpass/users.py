@@ -32,7 +32,7 @@ async def write(engine: UserpassEngine, request: Request) -> Response | None:
         user = user or User(password_hash=b"")
         return _apply_token_params(msgspec.structs.replace(user, password_hash=new_hash or user.password_hash), request)
 
-    await USERS.change(engine, request, update_user)
+    await USERS.update_from_request(engine, request, update_user)
     return None
 
 
@@ -41,7 +41,7 @@ async def write_password(engine: UserpassEngine, request: Request) -> Response |
     new_hash = await _resolve_password_hash(engine, request)
     if new_hash is None:
         raise BadRequest(_PASSWORD_MISSING_MESSAGE)
-    await USERS.change(
+    await USERS.update_from_request(
         engine, request, lambda user, _: msgspec.structs.replace(_require_user(user), password_hash=new_hash)
     )
     return None
@@ -49,7 +49,9 @@ async def write_password(engine: UserpassEngine, request: Request) -> Response |
 
 async def write_policies(engine: UserpassEngine, request: Request) -> Response | None:
     """Set a user's policies."""
-    await USERS.change(engine, request, lambda user, request: _apply_token_params(_require_user(user), request))
+    await USERS.update_from_request(
+        engine, request, lambda user, request: _apply_token_params(_require_user(user), request)
+    )
     return None
 
 

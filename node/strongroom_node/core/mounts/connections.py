@@ -187,7 +187,7 @@ def _list_system_names(route: Route) -> tuple[str, ...]:
     Return no names if the mount's configuration is unreadable. Requests to the mount report that error.
     """
     try:
-        return () if route.type.connections is None else tuple(route.type.connections(route.engine))
+        return () if route.type.list_external_systems is None else tuple(route.type.list_external_systems(route.engine))
     except (StorageError, msgspec.DecodeError):
         return ()
 

@@ -59,7 +59,7 @@ class PeriodicRunner:
             route = self._get_route(mount)
             if route.type.periodic is None:
                 return math.inf
-            hook = route.type.periodic_on_hold if self._is_on_hold() else route.type.periodic
+            hook = route.type.periodic_during_takeover_hold if self._is_on_hold() else route.type.periodic
             if hook is None:
                 return 0.0  # the cluster is on hold after a takeover; the hook runs once the cluster is activated
             async with asyncio.timeout(HOOK_TIMEOUT_SECONDS):

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from strongroom_node.core.mounts.engine_cleanup import close_in_background
 from strongroom_node.core.mounts.table import MountTable, build_no_route_error
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
-from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import RequestError, Sealed
 from strongroom_node.sdk.internal.named_paths import NamedPath, index_named_paths
@@ -188,7 +188,7 @@ class Router:
     async def load_all_engines(self) -> None:
         """Create the engines of all mounts. Unlike `iter_routes`, yield to the event loop after each new engine."""
         open_count = len(self._routes)
-        async for _ in pace(self.iter_routes(), cost=0.2):
+        async for _ in iter_time_sliced(self.iter_routes(), cost=0.2):
             if len(self._routes) != open_count:
                 open_count = len(self._routes)
                 await asyncio.sleep(0)

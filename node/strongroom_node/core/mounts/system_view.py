@@ -51,7 +51,7 @@ class EngineServices:
     external_systems: ExternalSystems
     acl_resolver: ACLResolver
     namespace: Namespace
-    hold: TakeoverHold
+    takeover_hold: TakeoverHold
     wrapping: ResponseWrapper
     external_plugins: ExternalCatalog
     external_keys: ExternalKeyService
@@ -59,7 +59,11 @@ class EngineServices:
 
 
 @renamed_members(
-    intend="prepare_intent", connection="get_health_tracker", retry_removals="retry_revocations", task="get_task"
+    intend="prepare_intent",
+    connection="get_health_tracker",
+    retry_removals="retry_revocations",
+    task="get_task",
+    require_no_hold="require_no_takeover_hold",
 )
 class MountSystemView:
     """Implements `sdk.system.SystemView` for one mount."""
@@ -170,9 +174,9 @@ class MountSystemView:
         """Raise NotActive unless this node is confirmed as the active node, or ClusterOnHold."""
         await self._services.intents.require_active()
 
-    def require_no_hold(self) -> None:
+    def require_no_takeover_hold(self) -> None:
         """Raise ClusterOnHold while changes to external systems are suspended after a takeover from Vault."""
-        self._services.hold.require_no_hold()
+        self._services.takeover_hold.require_no_takeover_hold()
 
     async def retry_revocations(self, system: str = "") -> None:
         """Probe an external system at the next request, and retry the revocation of its irrevocable leases now."""

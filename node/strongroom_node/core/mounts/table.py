@@ -198,7 +198,7 @@ class MountTable:
         return (
             self._child_namespace_names is not None
             and name.isascii()
-            and bool(self._child_namespace_names.index_of(name))
+            and bool(self._child_namespace_names.get_modify_index(name))
         )
 
 

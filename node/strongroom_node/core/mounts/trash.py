@@ -43,7 +43,7 @@ class MountTrash:
 
     def contains(self, accessor: str) -> bool:
         """Return whether the mount with this accessor is in the trash."""
-        return self._view.index_of(accessor) > 0
+        return self._view.get_modify_index(accessor) > 0
 
     def put(self, tx: Transaction, entry: TrashedMount) -> None:
         """Write an entry in the caller's transaction, which may belong to any storage view."""

@@ -16,7 +16,7 @@ ENGINE = EngineType(
     secrets=(USER_SECRET_TYPE, SESSION_SECRET_TYPE),
     tasks=(root_rotation.TASK, static_roles.TASK),
     # A configured mount has one external system, AWS, whose name is "".
-    connections=lambda engine: () if ROOT_CONFIG.get(engine.view) is None else ("",),
+    list_external_systems=lambda engine: () if ROOT_CONFIG.get(engine.view) is None else ("",),
     help="With the credentials in config/root, the engine creates an IAM user for each lease and deletes "
     "it when the lease expires, or requests temporary credentials from STS. A role selects the "
     "credential type and its permissions.",

@@ -49,7 +49,7 @@ def update_root(before: RootConfig | None, request: Request) -> RootConfig:
 
 
 async def _write_root(engine: AWSSecretsEngine, request: Request) -> Response | None:
-    await ROOT_CONFIG.change(engine, request, update_root)
+    await ROOT_CONFIG.update_from_request(engine, request, update_root)
     await engine.system.retry_revocations()
     return None
 
@@ -97,7 +97,7 @@ PATHS = (
         describe=_describe_root,
         write=_write_root,
         setting=False,  # the access key can be written only together with its secret key
-        works_on_hold=True,
+        allowed_during_takeover_hold=True,
         help="Configure the root credentials.",
         title="Root credentials",
     ),

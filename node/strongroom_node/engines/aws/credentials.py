@@ -52,7 +52,7 @@ PATHS = tuple(
         },
         side_effects=True,
         help="Generate credentials for a role.",
-        unlisted=prefix == "sts",
+        ui_hidden=prefix == "sts",
         title="Generate credentials",
     )
     for prefix in ("creds", "sts")

@@ -138,8 +138,7 @@ PATHS = ROLES.paths(
     help="Manage roles.",
     list_help="List roles.",
     columns=("credential_type", "role_arns"),
-    # Sections of the web UI's form, each with glob patterns of its field names.
-    topics={
+    form_sections={
         "IAM users": "iam_* user_path permissions_boundary_arn",
         "Sessions": "*_sts_ttl mfa_serial_number external_id session_tags",
     },

@@ -13,7 +13,7 @@ ENGINE = EngineType(
     secrets=(credentials.SERVICE_PRINCIPAL, credentials.PASSWORD),
     tasks=(*azure_rotation.TASKS, cleanup.TASK),
     # A configured mount has one connection, whose name is empty.
-    connections=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
+    list_external_systems=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
     tear_down=roles.tear_down,
     help="For each lease, the engine creates a service principal with a role's Azure roles and groups, "
     "or adds a password to an existing application.",

@@ -50,7 +50,7 @@ PATHS = (
         exists=CONFIG.exists,
         response_fields=CONFIG_RESPONSE,
         setting=True,
-        works_on_hold=True,
+        allowed_during_takeover_hold=True,
         help="Configure the subscription, and the credentials with which the engine calls Azure.",
     ),
 )

@@ -2,8 +2,8 @@
 
 Such an application has no lease. Its record and its cleanup task are stored before Azure is changed, so the task
 removes whatever the stored role does not reference: the entire application, or the grants of a failed write.
-A grant is an Azure role assignment or a group membership. `require_no_hold` rejects changes in Azure while a cluster
-that was migrated from Vault has not been activated.
+A grant is an Azure role assignment or a group membership. `require_no_takeover_hold` rejects changes in Azure while a
+cluster that was migrated from Vault has not been activated.
 """
 
 from collections.abc import Awaitable, Callable
@@ -31,7 +31,7 @@ async def _write_role(engine: AzureSecretsEngine, request: Request) -> Response 
         before = ROLES.get(engine.view, name)
         role = update_role(before or Role(), request)
         if role.persist_app:
-            engine.system.require_no_hold()
+            engine.system.require_no_takeover_hold()
         client, subscription_id = (
             engine.get_client(),
             engine.require_setting(CONFIG.get(engine.view), "subscription_id"),
@@ -87,7 +87,7 @@ async def _delete_role(engine: AzureSecretsEngine, request: Request) -> Response
             role = ROLES.get(tx, name)
             application = APPLICATIONS.get(tx, role.application_name) if role and role.application_name else None
             if application is not None:
-                engine.system.require_no_hold()
+                engine.system.require_no_takeover_hold()
             if role is not None:
                 ROLES.put(tx, name, role, None)
             if role is not None and application is not None:
@@ -152,7 +152,7 @@ PATHS = ROLES.paths(
     write=_write_role,
     delete=_delete_role,
     has_create=True,
-    works_on_hold=True,
+    allowed_during_takeover_hold=True,
     help="Manage roles, which define the Azure roles and groups of service principals, or name an application.",
     list_help="List roles.",
     columns=("application_object_id", "ttl"),

@@ -10,7 +10,7 @@ ENGINE = EngineType(
     create=ConsulEngine,
     paths=(*config.PATHS, *roles.PATHS, *credentials.PATHS),
     secrets=(credentials.TOKEN,),
-    connections=lambda engine: () if ACCESS_CONFIG.get(engine.view) is None else ("",),
+    list_external_systems=lambda engine: () if ACCESS_CONFIG.get(engine.view) is None else ("",),
     help="With the token in config/access, the engine creates a Consul token with a role's policies, roles and "
     "identities for each lease, and deletes it when the lease expires.",
 )

@@ -70,7 +70,7 @@ async def _write_config(engine: ConsulEngine, request: Request) -> Response | No
     if not config.token:
         is_same_agent = before is not None and (before.address, before.scheme) == (config.address, config.scheme)
         config = replace(config, token=before.token if before and is_same_agent else await _bootstrap(engine, config))
-    await ACCESS_CONFIG.change(engine, request, lambda _before, _request: config)
+    await ACCESS_CONFIG.update_from_request(engine, request, lambda _before, _request: config)
     await engine.system.retry_revocations()
     return Response(warnings=warnings) if warnings else None
 
@@ -93,7 +93,7 @@ PATHS = ACCESS_CONFIG.paths(
     write=_write_config,
     describe=lambda config: {"address": config.address, "scheme": config.scheme},
     setting=False,  # a write replaces the certificates, which a read omits
-    works_on_hold=True,
+    allowed_during_takeover_hold=True,
     help="Configure the connection to Consul.",
     title="Connection",
 )

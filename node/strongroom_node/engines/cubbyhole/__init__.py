@@ -67,7 +67,7 @@ def secret_exists(engine: CubbyholeEngine, request: Request) -> bool:
     path, token_entry = _get_path(request), request.auth
     if not path or token_entry is None or token_entry.type != "service":
         return True
-    modify_index = engine.view.index_of(engine.build_storage_path(request, path))
+    modify_index = engine.view.get_modify_index(engine.build_storage_path(request, path))
     return modify_index > 0
 
 

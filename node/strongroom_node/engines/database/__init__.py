@@ -12,9 +12,9 @@ ENGINE = EngineType(
     paths=(*connections.PATHS, *roles.PATHS, *credentials.PATHS, *static_roles.PATHS, *root.PATHS, *unleased.PATHS),
     tasks=(static_roles.ROTATION_TASK, root.ROTATION_TASK),
     secrets=(credentials.USER_SECRET,),
-    connections=lambda engine: CONFIGS.names(engine.view),
+    list_external_systems=lambda engine: CONFIGS.names(engine.view),
     periodic=DatabaseEngine.close_idle_sessions,
-    periodic_on_hold=DatabaseEngine.close_idle_sessions,
+    periodic_during_takeover_hold=DatabaseEngine.close_idle_sessions,
     help="Applications request a database user and password instead of storing one. The user is deleted "
     "when its lease expires. Static roles rotate the passwords of existing users.",
 )

@@ -94,6 +94,6 @@ PATHS = (
         side_effects=True,
         help="Read the password of a connection's root user. It is rotated an hour later.",
         title="Read the root password",
-        offered_if=({"hide_root": False},),
+        ui_shown_if=({"hide_root": False},),
     ),
 )

@@ -130,7 +130,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         skip_import_rotation = request.get("skip_import_rotation", config.skip_static_role_import_rotation)
         needs_initial_rotation = is_new and not (may_skip_rotation and skip_import_rotation)
         if needs_initial_rotation:
-            engine.system.require_no_hold()  # a cluster migrated from Vault must be activated first
+            engine.system.require_no_takeover_hold()
         if is_new:
             account = Account(
                 username=role.username, password="" if needs_initial_rotation else request.get("password", "")
@@ -290,7 +290,7 @@ PATHS = (
         delete=_delete,
         has_create=True,
         watchable=True,
-        works_on_hold=True,  # also served while a cluster that was migrated from Vault awaits activation
+        allowed_during_takeover_hold=True,
         help="Manage static roles, whose passwords are rotated automatically.",
         list_help="List static roles.",
         columns=("db_name", "username", "rotation_period"),

@@ -18,7 +18,7 @@ ENGINE = EngineType(
     secrets=(keys.KEY_SECRET_TYPE,),
     tasks=(*gcp_mount.TASKS, cleanup.TASK),
     tear_down=cleanup.clean_up_mount,
-    connections=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
+    list_external_systems=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
     help="A roleset has a service account that the engine creates and binds to IAM roles. Static and impersonated "
     "accounts use existing service accounts. Each issues access tokens, or keys that are deleted when "
     "their lease expires.",

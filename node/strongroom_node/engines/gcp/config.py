@@ -31,6 +31,6 @@ PATHS = CONFIG.paths(
     describe=_describe_config,
     response_fields={"service_account_email": Text("Always empty."), **CONSTANT_RESPONSE_FIELDS},
     write=_write_config,
-    works_on_hold=True,  # allowed while a cluster migrated from Vault awaits activation
+    allowed_during_takeover_hold=True,
     help="Configure the credentials for calls to GCP, and TTLs.",
 )

@@ -45,7 +45,7 @@ async def _write_account(engine: GCPSecretsEngine, request: Request) -> Response
         with engine.track_request(OPERATION_CREATE):
             existing = await fetch_existing_account(engine, email, previous.project)
         account = ImpersonatedAccount(project=existing.project_id, email=existing.email, token_scopes=scopes, ttl=ttl)
-        await IMPERSONATED_ACCOUNTS.change(engine, request, lambda _previous, _request: account)
+        await IMPERSONATED_ACCOUNTS.update_from_request(engine, request, lambda _previous, _request: account)
     return None
 
 
@@ -95,7 +95,7 @@ PATHS = (
         response_fields={"service_account_project": Text("Project of the service account.")},
         write=_write_account,
         has_create=True,
-        works_on_hold=True,  # allowed while a cluster migrated from Vault awaits activation
+        allowed_during_takeover_hold=True,
         help="Manage impersonated accounts, which issue access tokens without a key.",
         list_help="List impersonated accounts.",
     ),

@@ -227,8 +227,8 @@ def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:
         },
         help="Create a service account key, which is deleted when its lease expires.",
         title="Generate a key",
-        offered_if=({"secret_type": (SERVICE_ACCOUNT_KEY,)},),
-        unlisted=not pattern.startswith(prefix),
+        ui_shown_if=({"secret_type": (SERVICE_ACCOUNT_KEY,)},),
+        ui_hidden=not pattern.startswith(prefix),
     )
 
 

@@ -68,7 +68,7 @@ async def _write_roleset(engine: GCPSecretsEngine, request: Request) -> Response
         if not roleset.bindings:
             raise BadRequest("bindings are required for a role set")
         if before is not None and canonicalize_bindings(before.bindings) == canonicalize_bindings(roleset.bindings):
-            await ROLESETS.change(engine, request, lambda _before, _request: roleset)
+            await ROLESETS.update_from_request(engine, request, lambda _before, _request: roleset)
             return build_response(warnings)
         return build_response(warnings + await _replace_account(engine, name, roleset))
 
@@ -126,6 +126,6 @@ PATHS = (
         where=Where.ACTIVE,
         help="Rotate the service account key that is used to generate access tokens.",
         title="Rotate the key",
-        offered_if=({"secret_type": ("access_token",)},),
+        ui_shown_if=({"secret_type": ("access_token",)},),
     ),
 )

@@ -76,6 +76,6 @@ PATHS = (
         where=Where.ACTIVE,
         help="Rotate the service account key that is used to generate access tokens.",
         title="Rotate the key",
-        offered_if=({"secret_type": ("access_token",)},),
+        ui_shown_if=({"secret_type": ("access_token",)},),
     ),
 )

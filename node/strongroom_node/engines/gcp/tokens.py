@@ -34,9 +34,8 @@ def declare_token_path(pattern: str, prefix: str, handler: Handler) -> Path:
         },
         help="Generate an OAuth access token.",
         title="Generate an access token",
-        # The web UI shows this action only for accounts that issue access tokens, and hides duplicate paths.
-        offered_if=() if prefix == "impersonated-account" else ({"secret_type": (ACCESS_TOKEN,)},),
-        unlisted=not pattern.startswith(prefix),
+        ui_shown_if=() if prefix == "impersonated-account" else ({"secret_type": (ACCESS_TOKEN,)},),
+        ui_hidden=not pattern.startswith(prefix),
     )
 
 

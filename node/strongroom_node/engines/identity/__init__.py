@@ -39,7 +39,7 @@ def declare_identity_engine(
         create=lambda context: IdentityEngine(context, store, find_mount, auth_types, find_vault_grant),
         paths=PATHS,
         periodic=run_periodic_work,
-        periodic_on_hold=run_periodic_cleanup,
+        periodic_during_takeover_hold=run_periodic_cleanup,
         built_in_mount_only=True,
         help="A login creates an entity with an alias. Operators assign names, metadata and policies to "
         "entities and groups.",

@@ -6,7 +6,7 @@ from typing import Any, Final
 from strongroom_node.identity.keys import encode_name, lowercase_name, unpack_pair
 from strongroom_node.identity.records import Alias, Entity, Group
 from strongroom_node.identity.store import IdentityStore
-from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
@@ -113,7 +113,9 @@ async def list_record_names(engine: IdentityEngine, request: Request, index_pref
     view = engine.store.view
     after, limit = request.page
     page = view.list_page(index_prefix, encode_name(after) if after else "", limit)
-    return listing([unpack_pair(value)[1] async for key in pace(page) if (value := view.get(index_prefix + key))])
+    return listing(
+        [unpack_pair(value)[1] async for key in iter_time_sliced(page) if (value := view.get(index_prefix + key))]
+    )
 
 
 def describe_policies(record: Entity | Group) -> list[str]:

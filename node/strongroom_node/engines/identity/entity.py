@@ -17,7 +17,7 @@ from strongroom_node.engines.identity.engine import (
 )
 from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Entity
-from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Ignored, KeyValue, StringList, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros
@@ -148,7 +148,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     """List entity IDs, with the name and aliases of each entity."""
     ids = engine.store.view.list_page(keys.ENTITY, *request.page)
     info = {}
-    async for entity_id in pace(ids):  # periodically yields to the event loop
+    async for entity_id in iter_time_sliced(ids):
         entity = engine.store.read_entity_uncached(entity_id)
         if entity is not None:
             aliases = [summarize_alias(engine, alias) for alias in entity.aliases]

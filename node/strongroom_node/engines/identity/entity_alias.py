@@ -13,7 +13,7 @@ from strongroom_node.engines.identity.engine import (
 )
 from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Alias, Entity
-from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, KeyValue, Text
 from strongroom_node.sdk.path import Path
@@ -121,7 +121,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
         "name",
     )
     info = {}
-    async for alias_id in pace(ids):  # yields to the event loop periodically
+    async for alias_id in iter_time_sliced(ids):
         owner_id = engine.store.view.get(keys.ALIAS + alias_id)
         alias = (
             None if owner_id is None else _find_alias(engine.store.read_entity_uncached(owner_id.decode()), alias_id)
@@ -147,7 +147,7 @@ _FIELDS: Final[dict[str, Field]] = {
 
 
 def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
-    is_deprecated = prefix == "alias"  # these paths are `unlisted`: the web UI does not link to them
+    is_deprecated = prefix == "alias"
     return (
         Path(
             prefix,
@@ -156,10 +156,14 @@ def _declare_alias_paths(prefix: str) -> tuple[Path, ...]:
             response_fields=responses.ALIAS,
             help="Create or update an entity alias.",
             title="Create an entity alias",
-            unlisted=is_deprecated,
+            ui_hidden=is_deprecated,
         ),
         Path(
-            f"{prefix}/id", fields=PAGE_FIELDS, list=list_ids, help="List entity aliases by ID.", unlisted=is_deprecated
+            f"{prefix}/id",
+            fields=PAGE_FIELDS,
+            list=list_ids,
+            help="List entity aliases by ID.",
+            ui_hidden=is_deprecated,
         ),
         Path(
             f"{prefix}/id/{{id}}",

@@ -17,7 +17,7 @@ from strongroom_node.engines.identity.engine import (
 )
 from strongroom_node.identity import groups, keys
 from strongroom_node.identity.records import Group
-from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, pace, pre_encode_if_many_records
+from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, KeyValue, StringList, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros
@@ -148,7 +148,7 @@ async def _precheck_member_entities(engine: IdentityEngine, request: Request, fi
         return
     with store.view.transaction() as tx:
         group = find(tx)
-    async for entity_id in pace(member_ids):
+    async for entity_id in iter_time_sliced(member_ids):
         is_member = group is not None and groups.has_member(store.view, group.id, entity_id)
         if not is_member and not groups.has_entity((store.view, *store.ancestors), entity_id):
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')

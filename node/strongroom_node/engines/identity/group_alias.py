@@ -8,7 +8,7 @@ from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine, describe_alias, validate_name
 from strongroom_node.identity import entities, groups, keys
 from strongroom_node.identity.records import Group
-from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Text
 from strongroom_node.sdk.path import Path
@@ -97,7 +97,7 @@ async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
     ids = engine.store.view.list_page(keys.GROUP_ALIAS, *request.page)
     listed_fields = ("canonical_id", "mount_accessor", "mount_path", "mount_type", "name")
     info = {}
-    async for alias_id in pace(ids):
+    async for alias_id in iter_time_sliced(ids):
         group = engine.store.get_group_by_alias_id(alias_id)
         if group is not None and group.alias is not None:
             description = describe_alias(engine, group.alias)

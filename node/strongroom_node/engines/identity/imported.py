@@ -85,7 +85,7 @@ def _reject_id_used_by_ancestor(engine: IdentityEngine, record_id: str, *prefixe
 
     Groups refer to their members by ID, and a member may belong to an ancestor, so a duplicate ID would be ambiguous.
     """
-    if any(view.index_of(prefix + record_id) for view in engine.store.ancestors for prefix in prefixes):
+    if any(view.get_modify_index(prefix + record_id) for view in engine.store.ancestors for prefix in prefixes):
         raise BadRequest("the ID is already in use in a parent namespace")
 
 

@@ -11,7 +11,7 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *roles.PATHS, *credentials.PATHS),
     secrets=(credentials.TOKEN,),
     # The external systems that `sys/connections` reports. A configured mount has one, whose name is "".
-    connections=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
+    list_external_systems=lambda engine: () if CONFIG.get(engine.view) is None else ("",),
     help="The engine issues tokens of an existing service account, or creates an account with a role's permissions "
     "for each lease and deletes it when the lease expires.",
 )

@@ -43,7 +43,7 @@ def update_config(before: Config | None, request: Request) -> Config:
 
 async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response | None:
     """Update the provided fields, without testing them against the API."""
-    await CONFIG.change(engine, request, update_config)
+    await CONFIG.update_from_request(engine, request, update_config)
     await engine.system.retry_revocations()
     return None
 
@@ -60,7 +60,7 @@ PATHS = (
         describe=_describe_config,
         write=_write,
         delete=CONFIG.delete,
-        works_on_hold=True,
+        allowed_during_takeover_hold=True,
         help="Configure the connection to the Kubernetes API.",
     ),
     Path(

@@ -123,7 +123,7 @@ async def _write(engine: KubernetesSecretsEngine, request: Request) -> Response 
         role = update_role(before, request, engine.system.now())
         return replace(role, rules=rules) if request.has("generated_role_rules") else role
 
-    role = await ROLES.change(engine, request, update)
+    role = await ROLES.update_from_request(engine, request, update)
     warnings = [_check_name_template(role, engine.system.now())]
     if any(0 < ttl < TOKEN_TTL_SECONDS_MIN for ttl in (role.token_default_ttl, role.token_max_ttl)):
         warnings.append("Kubernetes requires a token TTL of at least 10 minutes; requests with a shorter TTL will fail")
@@ -137,7 +137,7 @@ PATHS = ROLES.paths(
     describe=_describe_role,
     write=_write,
     has_create=True,
-    works_on_hold=True,
+    allowed_during_takeover_hold=True,
     help="Manage roles, which determine the namespaces and permissions of tokens.",
     list_help="List roles.",
 )

@@ -33,7 +33,7 @@ ENGINE = EngineType(
     paths_for=_select_paths,
     prepare=_validate_mount,
     periodic=trash.purge_expired,
-    periodic_on_hold=trash.purge_expired,
+    periodic_during_takeover_hold=trash.purge_expired,
     help="Stores secrets as JSON objects. With the option version=2, every write creates a version that "
     "can be read, deleted, undeleted and destroyed individually.",
 )

@@ -41,7 +41,7 @@ def list_secret_names(view: StorageView, folder: str, after: str, limit: int) ->
 def has_secret(view: StorageView, name: str) -> bool:
     """Return whether a secret exists. Nothing is decrypted."""
     try:
-        return any(view.index_of(prefix + name) for prefix in SECRET_KEY_PREFIXES)
+        return any(view.get_modify_index(prefix + name) for prefix in SECRET_KEY_PREFIXES)
     except InputRefused:  # no record can have this name
         return False
 

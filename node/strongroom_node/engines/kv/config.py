@@ -12,7 +12,7 @@ from strongroom_node.engines.kv.store import load_config
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.fields import Bool, Int, SignedDuration
 from strongroom_node.sdk.parsing.durations import format_duration
-from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, micros
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_not_found_response
@@ -38,7 +38,7 @@ async def write_config(engine: KVEngine, request: Request) -> Response | None:
     if request.has("cas_required"):
         changes["cas_required"] = request.get("cas_required")
     if request.has("delete_version_after"):
-        changes["delete_version_after"] = micros(request.get("delete_version_after"))
+        changes["delete_version_after"] = seconds_to_micros(request.get("delete_version_after"))
     with engine.view.transaction() as tx:
         before = load_config(tx)
         after = msgspec.structs.replace(before, **changes)

@@ -10,7 +10,7 @@ from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Text
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.parsing.timestamps import micros
+from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_base62
@@ -50,7 +50,7 @@ class KVEngine(Engine):
 
     def now(self) -> int:
         """Return the current time in microseconds since the epoch."""
-        return micros(self.system.now())
+        return seconds_to_micros(self.system.now())
 
     def get_config(self) -> Config:
         """Return the mount's configuration."""
@@ -98,7 +98,7 @@ def secret_exists(engine: KVEngine, request: Request) -> bool:
     if not path or path.endswith("/"):
         return False
     return engine.get_secret(path) is not None or (
-        not engine.is_upgraded and engine.view.index_of(UNVERSIONED_PREFIX + path) > 0
+        not engine.is_upgraded and engine.view.get_modify_index(UNVERSIONED_PREFIX + path) > 0
     )
 
 

@@ -25,7 +25,7 @@ from strongroom_node.engines.kv.trash import remove_secret
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Int, Map
-from strongroom_node.sdk.parsing.timestamps import micros
+from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -61,7 +61,7 @@ def _parse_changes(request: Request) -> dict[str, Any]:
     if request.has("cas_required"):
         changes["cas_required"] = request.get("cas_required")
     if request.has("delete_version_after"):
-        changes["delete_version_after"] = micros(request.get("delete_version_after"))
+        changes["delete_version_after"] = seconds_to_micros(request.get("delete_version_after"))
     return changes
 
 

@@ -14,7 +14,7 @@ from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import KVEngine
 from strongroom_node.engines.kv.record import DeletionPeriod, SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, store_secret
-from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, micros
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
 from strongroom_storage.transaction import Transaction
 
 TRASH: Final = "trash/"
@@ -41,7 +41,10 @@ def remove_secret(engine: KVEngine, tx: Transaction, path: str, secret: SecretMe
         store_secret(engine, tx, path, None, erased_keys=list_data_keys(secret))
         return
     now = engine.now()
-    tx.put(f"{TRASH}{now + micros(window_seconds):016x}-{secret.id}", record.encode(TrashedSecret(path, now, secret)))
+    tx.put(
+        f"{TRASH}{now + seconds_to_micros(window_seconds):016x}-{secret.id}",
+        record.encode(TrashedSecret(path, now, secret)),
+    )
     store_secret(engine, tx, path, None)
 
 

@@ -59,7 +59,7 @@ async def _write(engine: LDAPSecretsEngine, request: Request) -> Response | None
     await engine.system.run_blocking(
         render_account_ldifs, role, build_template_values(username, "password", name, "token", (now, now))
     )
-    await ROLES.change(engine, request, _update_role)
+    await ROLES.update_from_request(engine, request, _update_role)
     return None
 
 
@@ -77,7 +77,7 @@ PATHS = with_nested_listing(
         describe=msgspec.structs.asdict,
         write=_write,
         has_create=True,
-        works_on_hold=True,  # allowed during the hold after a takeover, because LDAP is not changed
+        allowed_during_takeover_hold=True,  # allowed during the hold after a takeover, because LDAP is not changed
         help="Manage roles, which create an account for each lease.",
         list_help="List roles.",
     ),

@@ -65,7 +65,7 @@ async def _write_role(engine: LDAPSecretsEngine, request: Request) -> Response |
 async def _create_role(engine: LDAPSecretsEngine, name: str, role: StaticRole, *, skips_rotation: bool) -> None:
     """Store a new role and set its first password. If the directory rejects the password, delete the role."""
     if not skips_rotation:
-        engine.system.require_no_hold()
+        engine.system.require_no_takeover_hold()
     engine.system.get_health_tracker().require_reachable()
     dn = await find_managed_account(engine, role.username, role.dn)
     changed_at = engine.system.now() if skips_rotation else 0.0
@@ -164,7 +164,7 @@ PATHS = (
             has_create=True,
             watchable=True,
             response_fields=_LAST_ROTATION,
-            works_on_hold=True,
+            allowed_during_takeover_hold=True,
             help="Manage static roles, whose passwords are rotated automatically.",
             list_help="List static roles.",
         ),

@@ -11,7 +11,7 @@ ENGINE = EngineType(
     paths=(*config.PATHS, *roles.PATHS, *credentials.PATHS),
     secrets=(credentials.TOKEN,),
     # The names of the configured external systems. A mount has at most one Nomad cluster, whose name is "".
-    connections=lambda engine: () if ACCESS_CONFIG.get(engine.view) is None else ("",),
+    list_external_systems=lambda engine: () if ACCESS_CONFIG.get(engine.view) is None else ("",),
     help="With the management token in config/access, the engine creates a Nomad token with a role's policies for "
     "each lease, and deletes it when the lease expires.",
 )

@@ -97,10 +97,10 @@ async def _write_config(engine: NomadEngine, request: Request) -> Response | Non
     config = update_config(before, request)
     warnings = await engine.system.run_blocking(_list_warnings, config, before)
     if config.token:
-        await ACCESS_CONFIG.change(engine, request, update_config)
+        await ACCESS_CONFIG.update_from_request(engine, request, update_config)
     else:
         config = replace(config, token=await _bootstrap(engine, config))
-        await ACCESS_CONFIG.change(engine, request, lambda _before, _request: config)
+        await ACCESS_CONFIG.update_from_request(engine, request, lambda _before, _request: config)
     await engine.system.retry_revocations()
     return Response(warnings=warnings) if warnings else None
 
@@ -135,7 +135,7 @@ PATHS = (
         delete=ACCESS_CONFIG.delete,
         describe=_describe_config,
         has_create=True,
-        works_on_hold=True,
+        allowed_during_takeover_hold=True,
         help="Configure the connection to Nomad.",
         title="Connection",
     ),

@@ -187,7 +187,7 @@ async def catch_external_key_error(engine: PKIEngine, ca_id: str, rebuild: Await
 async def publish_if_pending(engine: PKIEngine, ca_id: str, key: str) -> None:
     """Rebuild the CRL if the entry at `key` is still pending. Concurrent callers share one rebuild."""
     async with engine.crl_publish_locks[ca_id]:
-        is_pending = engine.view.index_of(key) != 0
+        is_pending = engine.view.get_modify_index(key) != 0
         if is_pending:
             await publish_crl(engine, ca_id)
 

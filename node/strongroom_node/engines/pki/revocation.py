@@ -136,7 +136,7 @@ async def ensure_on_crl(engine: PKIEngine, ca_id: str, not_after: int, serial: s
     the CRL was rebuilt.
     """
     key = build_pending_key(ca_id, not_after, serial)
-    if engine.get_crl_config().auto_rebuild or not engine.view.index_of(key):  # 0: the entry is not pending
+    if engine.get_crl_config().auto_rebuild or not engine.view.get_modify_index(key):  # 0: the entry is not pending
         return []
     if find_revocation_signer(engine, ca_id) is None:
         return [_NO_CRL_SIGNER_WARNING]

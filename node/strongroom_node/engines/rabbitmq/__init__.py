@@ -10,7 +10,7 @@ ENGINE = EngineType(
     create=RabbitMQEngine,
     paths=(*config.PATHS, *credentials.PATHS),
     secrets=(credentials.USER,),
-    connections=lambda engine: () if CONNECTION.get(engine.view) is None else ("",),
+    list_external_systems=lambda engine: () if CONNECTION.get(engine.view) is None else ("",),
     help="Using the administrator credentials in config/connection, the engine creates a user with a role's "
     "permissions for each lease, and deletes it when the lease expires.",
 )

@@ -80,7 +80,7 @@ async def _write_connection(engine: RabbitMQEngine, request: Request) -> Respons
             await _verify_connection(engine, connection)
         except (SystemUnreachable, SystemRejected) as error:
             raise BadRequest(f"failed to validate the connection: {error.messages[0]}") from None
-    await CONNECTION.change(engine, request, lambda _existing, _request: connection)
+    await CONNECTION.update_from_request(engine, request, lambda _existing, _request: connection)
     await engine.system.retry_revocations()
     return None
 
@@ -154,7 +154,7 @@ PATHS = (
             "username_template": Text("Template for generated usernames."),
         },
         update=_write_connection,
-        works_on_hold=True,  # allowed while changes to external systems are suspended after a takeover from Vault
+        allowed_during_takeover_hold=True,
         help="Configure the connection to RabbitMQ.",
         title="Configure the connection",
         button="Save",

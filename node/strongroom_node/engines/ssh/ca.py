@@ -189,6 +189,6 @@ PATHS = (
         "tidy/dynamic-keys",
         delete=reject_dynamic_key_tidy,
         help="Not supported: dynamic keys are obsolete.",
-        unlisted=True,
+        ui_hidden=True,
     ),
 )

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.ssh.engine import ROLES, ZERO_ADDRESS_ROLES, OTPRole, SSHEngine, split_comma_list
-from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList, Text
@@ -138,7 +138,7 @@ async def lookup_roles(engine: SSHEngine, request: Request) -> Response | None:
     """List the roles that may generate OTPs for a host."""
     address, zero_address_roles = _parse_address(request), _get_zero_address_roles(engine)
     matching_roles = []
-    async for name in pace(ROLES.names(engine.view)):  # `pace` periodically yields to the event loop
+    async for name in iter_time_sliced(ROLES.names(engine.view)):
         role = engine.get_role(name)
         if isinstance(role, OTPRole):
             if _is_host_allowed(role, address, name in zero_address_roles):
@@ -166,7 +166,7 @@ PATHS = (
         update=generate_otp,
         response_fields={"key": Text("The one-time password.", secret=True), "key_type": Text("Always `otp`.")},
         help="Generate a one-time password.",
-        offered_if=({"key_type": ("otp",)},),
+        ui_shown_if=({"key_type": ("otp",)},),
         title="Generate a one-time password",
     ),
     Path(

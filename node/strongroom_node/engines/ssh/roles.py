@@ -16,7 +16,7 @@ from strongroom_node.engines.ssh.engine import (
     split_comma_list,
 )
 from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, require_multi_issuer_support
-from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, FieldInvalid, Int, KeyValue, Map, Text
 from strongroom_node.sdk.parsing.cidr import CIDRS_MAX, is_address_allowed
@@ -104,7 +104,7 @@ async def write_role(engine: SSHEngine, request: Request) -> Response | None:
     """Create or replace a role."""
     if request.get("issuer_ref") not in {"", DEFAULT_REFERENCE}:
         require_multi_issuer_support(engine.view)
-    await ROLES.change(engine, request, _build_role)
+    await ROLES.update_from_request(engine, request, _build_role)
     return None
 
 
@@ -118,7 +118,7 @@ def _describe_role(role: Role) -> dict[str, Any]:
 async def list_roles(engine: SSHEngine, request: Request) -> Response | None:
     """List the roles with their key types and issuers."""
     names = ROLES.names(engine.view, *request.page)
-    named_roles = ((name, engine.get_role(name)) async for name in pace(names))
+    named_roles = ((name, engine.get_role(name)) async for name in iter_time_sliced(names))
     return listing(names, {name: _summarize_role(role) async for name, role in named_roles if role is not None})
 
 
@@ -181,7 +181,7 @@ _LIST_PATH, _ROLE_PATH = ROLES.paths(
     list=list_roles,
     help="Create, read and delete roles.",
     list_help="List the names of roles.",
-    topics={
+    form_sections={
         "One-time passwords": "*cidr_list port",
         "Principals": "allow_host_* allow_empty_* *_user_template allowed_users_* *domains*",
         "Options and extensions": "*critical_options *extensions*",

@@ -256,7 +256,7 @@ PATHS = (
             "issuer_id": Text("ID of the signing issuer."),
         },
         help="Sign an SSH key.",
-        offered_if=({"key_type": ("ca",)},),
+        ui_shown_if=({"key_type": ("ca",)},),
     ),
     Path(
         "issue/{role}",
@@ -278,7 +278,7 @@ PATHS = (
         },
         help="Generate a key pair and sign it.",
         title="Issue a key and certificate",
-        offered_if=({"key_type": ("ca",)},),
+        ui_shown_if=({"key_type": ("ca",)},),
         shown_once=True,
     ),
 )

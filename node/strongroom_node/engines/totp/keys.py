@@ -39,7 +39,7 @@ async def write(engine: TOTPEngine, request: Request) -> Response | None:
             return key
         return msgspec.structs.replace(key, used_time_steps=before.used_time_steps)
 
-    await KEYS.change(engine, request, replace_key)
+    await KEYS.update_from_request(engine, request, replace_key)
     return enrollment
 
 

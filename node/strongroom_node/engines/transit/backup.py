@@ -131,7 +131,7 @@ PATHS = (
         side_effects=True,
         help="Back up a key.",
         title="Back up",
-        offered_if=({"exportable": True, "allow_plaintext_backup": True},),
+        ui_shown_if=({"exportable": True, "allow_plaintext_backup": True},),
     ),
     Path("restore", fields=_FIELDS, update=restore, help="Restore a key from a backup."),
     Path("restore/{name}", fields=_FIELDS, update=restore, help="Restore a key from a backup."),

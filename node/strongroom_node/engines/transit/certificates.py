@@ -161,7 +161,7 @@ PATHS = (
         response_fields=responses.CSR,
         help="Create a certificate signing request (CSR) for a key.",
         title="Create a CSR",
-        offered_if=({"supports_signing": True, "soft_deleted": False},),
+        ui_shown_if=({"supports_signing": True, "soft_deleted": False},),
     ),
     Path(
         "keys/{name}/set-certificate",
@@ -173,6 +173,6 @@ PATHS = (
         update=set_certificate,
         help="Store the certificate chain of a key.",
         title="Store a certificate chain",
-        offered_if=({"supports_signing": True, "soft_deleted": False},),
+        ui_shown_if=({"supports_signing": True, "soft_deleted": False},),
     ),
 )

@@ -94,7 +94,7 @@ async def read_keys_config(engine: TransitEngine, _request: Request) -> Response
 
 async def write_keys_config(engine: TransitEngine, request: Request) -> Response | None:
     """Update the settings that apply to all keys of the mount."""
-    config = await CONFIG.change(
+    config = await CONFIG.update_from_request(
         engine, request, lambda before, request: apply_request_fields(before or Config(), request)
     )
     return Response(data={"disable_upsert": config.disable_upsert})
@@ -113,7 +113,9 @@ async def write_cache_config(engine: TransitEngine, request: Request) -> Respons
     size = int(request.get("size", 0))
     if size < 0 or 0 < size < CACHE_SIZE_MIN:
         raise BadRequest("size must be 0 or a value greater or equal to 10")
-    await CONFIG.change(engine, request, lambda before, _: msgspec.structs.replace(before or Config(), cache_size=size))
+    await CONFIG.update_from_request(
+        engine, request, lambda before, _: msgspec.structs.replace(before or Config(), cache_size=size)
+    )
     return Response(data={"size": size})
 
 
@@ -142,7 +144,7 @@ PATHS = (
         response_fields=responses.KEY,
         help="Rotate a key, which adds a version.",
         title="Rotate",
-        offered_if=(
+        ui_shown_if=(
             {"imported_key": False, "soft_deleted": False},
             {"imported_key_allow_rotation": True, "soft_deleted": False},
         ),
@@ -154,7 +156,7 @@ PATHS = (
         response_fields=responses.KEY,
         help="Permanently delete old versions of a key.",
         title="Trim old versions",
-        offered_if=({"min_encryption_version": True, "soft_deleted": False},),
+        ui_shown_if=({"min_encryption_version": True, "soft_deleted": False},),
     ),
     Path(
         "config/keys",

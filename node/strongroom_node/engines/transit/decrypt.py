@@ -255,7 +255,7 @@ PATHS = (
         response_fields=responses.PLAINTEXT,
         help="Decrypt a ciphertext or a batch of them.",
         title="Decrypt",
-        offered_if=({"supports_decryption": True, "soft_deleted": False},),
+        ui_shown_if=({"supports_decryption": True, "soft_deleted": False},),
     ),
     Path(
         "rewrap/{name}",
@@ -270,6 +270,6 @@ PATHS = (
         response_fields=responses.CIPHERTEXT,
         help="Re-encrypt ciphertexts with the latest version of their key.",
         title="Rewrap",
-        offered_if=({"supports_decryption": True, "soft_deleted": False},),
+        ui_shown_if=({"supports_decryption": True, "soft_deleted": False},),
     ),
 )

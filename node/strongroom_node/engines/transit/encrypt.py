@@ -252,8 +252,7 @@ PATHS = (
         response_fields=responses.CIPHERTEXT,
         help="Encrypt a plaintext or a batch of them.",
         title="Encrypt",
-        # The web UI offers this action only for keys with these properties.
-        offered_if=({"supports_encryption": True, "soft_deleted": False},),
+        ui_shown_if=({"supports_encryption": True, "soft_deleted": False},),
     ),
     Path(
         "datakey/{plaintext}/{name}",
@@ -273,7 +272,7 @@ PATHS = (
         where=Where.ANY_NODE,
         response_fields=responses.DATA_KEY,
         help="Generate a data key.",
-        offered_if=({"supports_encryption": True, "soft_deleted": False},),
+        ui_shown_if=({"supports_encryption": True, "soft_deleted": False},),
         shown_once=True,
     ),
 )

@@ -10,7 +10,7 @@ from strongroom_node.engines.transit.record import Config, TransitKey
 from strongroom_node.sdk.crypto.mldsa import MLDSA_FORMAT
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.parsing.timestamps import micros
+from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
 from strongroom_node.sdk.records import Records
 from strongroom_storage.crypto.entropy import random_base62
 from strongroom_storage.transaction import Transaction
@@ -43,7 +43,7 @@ class TransitEngine(Engine):
 
     def now(self) -> int:
         """Return the current time in microseconds since the epoch."""
-        return micros(self.system.now())
+        return seconds_to_micros(self.system.now())
 
     def get_config(self) -> Config:
         """Return the mount's configuration."""

@@ -120,8 +120,7 @@ PATHS = (
         response_fields=responses.EXPORT,
         help="Export all versions of a key.",
         title="Export",
-        # The web UI offers this action only for keys with these values.
-        offered_if=({"exportable": True, "soft_deleted": False},),
+        ui_shown_if=({"exportable": True, "soft_deleted": False},),
     ),
     Path(
         "export/{type}/{name}/{version}",

@@ -251,7 +251,7 @@ PATHS = (
         },
         update=import_key,
         help="Import an externally generated key (BYOK).",
-        offered_if=({"type": False},),
+        ui_shown_if=({"type": False},),
     ),
     Path(
         "keys/{name}/import_version",
@@ -264,7 +264,7 @@ PATHS = (
         update=import_version,
         help="Import a new version of an imported key.",
         title="Import a version",
-        offered_if=({"imported_key": True, "soft_deleted": False},),
+        ui_shown_if=({"imported_key": True, "soft_deleted": False},),
     ),
     Path(
         "derive-key/{name}",

@@ -310,7 +310,7 @@ PATHS = (
         help="Create, read and delete keys.",
         list_help="List the names of keys.",
         columns=("type", "latest_version", "auto_rotate_period"),
-        offered_if=({"deletion_allowed": True},),
+        ui_shown_if=({"deletion_allowed": True},),
     ),
     Path(
         "keys/{name}/soft-delete",
@@ -318,7 +318,7 @@ PATHS = (
         delete=soft_delete,
         help="Soft-delete a key, which makes it unusable until it is restored.",
         title="Soft-delete",
-        offered_if=({"soft_deleted": False},),
+        ui_shown_if=({"soft_deleted": False},),
     ),
     Path(
         "keys/{name}/soft-delete-restore",
@@ -326,6 +326,6 @@ PATHS = (
         update=restore_soft_deleted,
         help="Restore a soft-deleted key.",
         title="Restore",
-        offered_if=({"soft_deleted": True},),
+        ui_shown_if=({"soft_deleted": True},),
     ),
 )

@@ -122,7 +122,7 @@ PATHS = (
         response_fields=responses.HMAC,
         help="Generate the HMAC of data.",
         title="Generate an HMAC",
-        offered_if=({"soft_deleted": False},),
+        ui_shown_if=({"soft_deleted": False},),
     ),
     Path(
         "hmac/{name}/{urlalgorithm}",

@@ -327,8 +327,7 @@ PATHS = (
         response_fields=responses.SIGNATURE,
         help="Sign data.",
         title="Sign",
-        # The web UI offers this action only for keys with these values.
-        offered_if=({"supports_signing": True, "soft_deleted": False},),
+        ui_shown_if=({"supports_signing": True, "soft_deleted": False},),
     ),
     Path(
         "sign/{name}/{urlalgorithm}",
@@ -346,7 +345,7 @@ PATHS = (
         response_fields=responses.VERIFICATION,
         help="Verify a signature or an HMAC.",
         title="Verify",
-        offered_if=({"soft_deleted": False},),
+        ui_shown_if=({"soft_deleted": False},),
     ),
     Path(
         "verify/{name}/{urlalgorithm}",

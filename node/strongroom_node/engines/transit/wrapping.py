@@ -263,7 +263,7 @@ PATHS = (
         response_fields=responses.EXPORT,
         help="Export a key, wrapped with the destination key.",
         title="Export a wrapped key",
-        offered_if=({"exportable": True, "soft_deleted": False},),
+        ui_shown_if=({"exportable": True, "soft_deleted": False},),
     ),
     Path(
         "byok-export/{destination}/{source}/{version}",

@@ -1,6 +1,6 @@
 """Splits a handler's loop over many records into time slices, so that other requests run in between.
 
-    async for name in pace(ROLES.names(engine.view)):
+    async for name in iter_time_sliced(ROLES.names(engine.view)):
         ...
 
 Storage may change between two slices, so a listed record can be gone. Never use this in a transaction.
@@ -59,7 +59,7 @@ class Pacer:
             self._started_at = time.perf_counter()
 
 
-async def pace(items: Iterable[T], cost: float = 1.0) -> AsyncIterator[T]:
+async def iter_time_sliced(items: Iterable[T], cost: float = 1.0) -> AsyncIterator[T]:
     """Yield the items in slices. `cost` is the work for one item, in records."""
     pacer = Pacer()
     for item in items:
@@ -77,5 +77,8 @@ def pre_encode_if_many_records(details: dict[str, Any], record_count: int) -> di
 
 
 keep_released_names(
-    __name__, PLAIN_RECORDS_MAX="PRE_ENCODE_THRESHOLD_RECORDS", encode_if_many="pre_encode_if_many_records"
+    __name__,
+    PLAIN_RECORDS_MAX="PRE_ENCODE_THRESHOLD_RECORDS",
+    encode_if_many="pre_encode_if_many_records",
+    pace="iter_time_sliced",
 )

@@ -61,7 +61,7 @@ def parse_cidrs(texts: Sequence[str]) -> tuple[str, ...]:
     return tuple(parsed_cidrs)
 
 
-def parse_blocks(texts: Sequence[str]) -> tuple[str, ...]:
+def parse_cidr_blocks(texts: Sequence[str]) -> tuple[str, ...]:
     """Normalize like `parse_cidrs`, but write a single address as a block: `10.0.0.1/32`. Raises BadRequest."""
     return tuple(text if "/" in text else str(_parse_network(text)) for text in parse_cidrs(texts))
 
@@ -93,4 +93,4 @@ def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
     return address
 
 
-keep_released_names(__name__, address_in="is_address_allowed")
+keep_released_names(__name__, address_in="is_address_allowed", parse_blocks="parse_cidr_blocks")

@@ -4,11 +4,13 @@ import time
 from functools import lru_cache
 from typing import Final
 
+from strongroom_node.sdk.deprecation import keep_released_names
+
 MICROSECONDS: Final = 1_000_000
 """Microseconds per second."""
 
 
-def micros(seconds: float) -> int:
+def seconds_to_micros(seconds: float) -> int:
     """Convert a timestamp or a duration from seconds to microseconds."""
     return round(seconds * MICROSECONDS)
 
@@ -24,3 +26,6 @@ def format_micros(value: int) -> str:
 @lru_cache(maxsize=1024)
 def _format_seconds(seconds: int) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))
+
+
+keep_released_names(__name__, micros="seconds_to_micros")

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 from strongroom_node.ha.snapshots.automated import AutoSnapshots, compute_next_start
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import ByteSize, Duration, Int, Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -77,7 +77,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
 
 
 def _format_time(timestamp: float) -> str:
-    return format_micros(micros(int(timestamp))) if timestamp else ""
+    return format_micros(seconds_to_micros(int(timestamp))) if timestamp else ""
 
 
 _NAME = {"name": Text("Name of the schedule.")}

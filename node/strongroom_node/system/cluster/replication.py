@@ -11,7 +11,7 @@ from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.access import CeremonyFamily
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo, build_top_level_response
@@ -79,7 +79,7 @@ async def issue_secondary_token(engine: "SystemEngine", request: Request) -> Res
         engine.core.replication.context, request.get("id", ""), ttl, connection_settings
     )
     return Response(
-        wrap_info=WrapInfo(token, "", int(ttl), format_micros(micros(engine.components.now())), request.path)
+        wrap_info=WrapInfo(token, "", int(ttl), format_micros(seconds_to_micros(engine.components.now())), request.path)
     )
 
 
@@ -167,7 +167,7 @@ def _format_report(report: LossReport) -> dict[str, Any]:
     return {
         "exact": report.is_exact,
         "last_index": report.last_index,
-        "last_time": format_micros(micros(report.last_time)) if report.last_time else "",
+        "last_time": format_micros(seconds_to_micros(report.last_time)) if report.last_time else "",
         "changes": [
             {
                 "path": change.path if change.is_api_path else "sys/raw/" + change.path,

@@ -17,7 +17,7 @@ from strongroom_node.core.dependencies import DescendantAccess
 from strongroom_node.namespaces.names import parse_namespace_suffix
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled
-from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, pace
+from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Map, Text
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
@@ -135,7 +135,7 @@ def _encode_response(request_id: str, result: Result) -> bytes:
 async def _load_acls(components: Components, request: Request, entry: TokenEntry, paths: Iterable[str]) -> None:
     """Precompile the token's ACLs for these paths of a namespace, so that later checks find them in the cache."""
     acl = await components.acl_resolver.load_acl(entry, request.identity_policies)
-    async for path in pace(paths, KEY_COST):  # yields to the event loop periodically
+    async for path in iter_time_sliced(paths, KEY_COST):
         with suppress(NotFound):  # the mount's plugin is not installed
             if (canonicalizer := components.router.find_canonicalizer(path)) is not None:
                 await components.acl_resolver.load_canonical_acl(acl, canonicalizer)

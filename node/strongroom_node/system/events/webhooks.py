@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Int, StringList, Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -167,10 +167,10 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     }
     return Response(
         data={
-            "state": "held" if engine.components.hold.is_on_hold() else "failing" if state.failures else "ok",
+            "state": "held" if engine.components.takeover_hold.is_on_hold() else "failing" if state.failures else "ok",
             **{name: getattr(state, name) for name in ("queued", "delivered", "dropped", "gaps", "last_error")},
             "consecutive_failures": state.failures,
-            **{name: format_micros(micros(seconds)) if seconds else "" for name, seconds in times.items()},
+            **{name: format_micros(seconds_to_micros(seconds)) if seconds else "" for name, seconds in times.items()},
         }
     )
 
@@ -253,7 +253,7 @@ PATHS: Final = (
         update=send_test_event,
         sudo=True,
         where=Where.ACTIVE,
-        works_on_hold=False,
+        allowed_during_takeover_hold=False,
         response_fields={
             "delivered": Bool("Whether the receiver accepted the event."),
             "status_code": Int("The receiver's HTTP status; 0 without a response."),

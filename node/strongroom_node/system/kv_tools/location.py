@@ -56,7 +56,7 @@ class KVLocation:
         """Yield the sorted names of the existing secrets at this location that follow `after`."""
         view = self.engine.view
         if not self.is_folder:
-            if self.name > after and view.index_of(METADATA + self.name):  # the last write's index; 0 if absent
+            if self.name > after and view.get_modify_index(METADATA + self.name):  # the last write's index; 0 if absent
                 yield self.name
             return
         while names := list_secret_names(view, self.name, after, _LIST_PAGE_SIZE):

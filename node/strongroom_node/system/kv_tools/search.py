@@ -17,7 +17,7 @@ from strongroom_node.policy.visibility import SecretFilter, Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Int, KeyValue, Text
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -155,7 +155,7 @@ def _describe_match(
         "kv_version": 2 if is_versioned_mount(mount) else 1,
         "version": None if secret is None or version is None else secret.current_version,
         "updated_time": None if version is None else format_micros(version.created),
-        "deleted": None if version is None else version.is_deleted_or_destroyed(micros(now())),
+        "deleted": None if version is None else version.is_deleted_or_destroyed(seconds_to_micros(now())),
     }
 
 

@@ -10,7 +10,7 @@ from strongroom_node.core.mounts.trash import TrashedMount
 from strongroom_node.core.task_backup import delete_scheduled_task_backup, restore_scheduled_tasks
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, MountPath, Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -46,7 +46,7 @@ def _select_entry(engine: "SystemEngine", request: Request) -> TrashedMount:
 
 
 def _format_time(timestamp: float) -> str:
-    return format_micros(micros(timestamp))
+    return format_micros(seconds_to_micros(timestamp))
 
 
 def _describe_entry(entry: TrashedMount) -> dict[str, Any]:

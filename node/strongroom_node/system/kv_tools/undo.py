@@ -22,7 +22,7 @@ from strongroom_node.engines.kv.undo_plan import NO_CHANGE, UndoProblem, Version
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME, Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Int, Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -191,7 +191,7 @@ class FolderUndo:
         reveal that it existed.
         """
         location = self._location
-        is_removed = not location.engine.view.index_of(METADATA + name)  # the index is 0 if the key is absent
+        is_removed = not location.engine.view.get_modify_index(METADATA + name)  # the index is 0 if the key is absent
         if is_removed and self._find_restore_denial(name):
             return
         if location.is_folder and self._visibility_filter.check(name) is Visibility.HIDDEN:
@@ -326,7 +326,7 @@ class FolderUndo:
     def _list_warnings(self) -> list[str]:
         """Return warnings if the undo may skip removed secrets. They reveal nothing about the stored data."""
         location, kv_engine = self._location, self._location.engine
-        window, warnings = micros(kv_engine.system.undo_window()), []
+        window, warnings = seconds_to_micros(kv_engine.system.undo_window()), []
         reason = self._find_restore_denial(location.name + WILDCARD_ONLY_NAME if location.is_folder else location.name)
         if reason and (window or self.snapshot_records.time):
             warnings.append(f"removed secrets are skipped where {reason.replace(WILDCARD_ONLY_NAME, '*')}")
@@ -348,7 +348,7 @@ def parse_time(text: str, now: int) -> int:
         parsed = None
     if parsed is None or parsed.tzinfo is None:
         raise BadRequest('"to" must be an RFC 3339 time, such as 2030-01-02T15:04:05Z')
-    time = micros(parsed.timestamp())
+    time = seconds_to_micros(parsed.timestamp())
     if not 0 <= time <= now:
         raise BadRequest(f'"to" must be in the past; the server time is {format_micros(now)}')
     return time
@@ -356,7 +356,7 @@ def parse_time(text: str, now: int) -> int:
 
 async def undo_changes(engine: "SystemEngine", request: Request) -> Response:
     """Return the secrets at a path to their state at a time. With `dry_run`, only return the plan."""
-    time = parse_time(request.get("to", ""), micros(engine.components.now()))
+    time = parse_time(request.get("to", ""), seconds_to_micros(engine.components.now()))
     caller = await load_caller(engine.components, request)
     return await FolderUndo(
         engine.components, engine.scans, caller, await resolve_location(engine.components, caller, "path"), time

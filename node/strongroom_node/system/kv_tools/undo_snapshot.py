@@ -11,7 +11,7 @@ from strongroom_node.ha.snapshots.verdict import GOOD
 from strongroom_node.ha.snapshots.verifier import ExportMessage, ExportQuery, ExportRequest
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import coerce_fields
-from strongroom_node.sdk.parsing.timestamps import micros
+from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -39,7 +39,7 @@ class _SnapshotFolderCollector:
         if not part.has_mount:
             raise BadRequest(f"the snapshot has no KV v2 mount at {self._location.engine.mount.path}")
         if not part.key:
-            self._folder.time = micros(datetime.fromisoformat(part.created).timestamp())
+            self._folder.time = seconds_to_micros(datetime.fromisoformat(part.created).timestamp())
             return
         self._byte_count += len(part.key) + len(part.value) + _RECORD_OVERHEAD_BYTES
         if self._byte_count > EXPORT_BYTES_MAX:
@@ -62,7 +62,7 @@ async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Respon
     request.fields = coerce_fields(FIELDS, request.query)
     if (upload := request.upload) is None:
         raise BadRequest("no snapshot provided: send it as the request body")
-    time = parse_time(text, micros(engine.components.now())) if (text := request.get("to", "")) else None
+    time = parse_time(text, seconds_to_micros(engine.components.now())) if (text := request.get("to", "")) else None
     namespace_id, path = engine.components.descendants.locate(request.get("path", "").removeprefix("/"))
     with engine.components.descendants.keep_open(namespace_id) as components:
         components.descendants.require_unlocked()

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path, allow_in_namespaces
@@ -28,7 +28,7 @@ async def list_methods(engine: "SystemEngine", _request: Request) -> Response:
         path.removeprefix("auth/"): pre_encode_if_many_records(
             describe_mount(engine.components, mounts[path]), len(paths)
         )
-        async for path in pace(paths)
+        async for path in iter_time_sliced(paths)
     }
     return build_top_level_response(data)
 

@@ -4,7 +4,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, Mount, normalize_mount_path
-from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied
 from strongroom_node.sdk.fields import MountPath, Text
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
@@ -30,7 +30,7 @@ async def list_mounts(engine: "SystemEngine", _request: Request) -> Response:
     mounts = engine.components.mounts.all()
     data = {
         path: pre_encode_if_many_records(describe_mount(engine.components, mounts[path]), len(mounts))
-        async for path in pace(sorted(mounts))
+        async for path in iter_time_sliced(sorted(mounts))
         if not mounts[path].is_auth
     }
     return build_top_level_response(data)

@@ -8,7 +8,7 @@ import msgspec
 
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.components import Components
-from strongroom_node.sdk.concurrency.pacing import Pacer, pace
+from strongroom_node.sdk.concurrency.pacing import Pacer, iter_time_sliced
 from strongroom_node.sdk.fields import Field, Placeholder
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
@@ -47,7 +47,7 @@ async def list_visible_mounts(components: Components, request: Request) -> tuple
     return tuple(
         [
             path
-            async for path, mount in pace(sorted(components.mounts.all().items()))
+            async for path, mount in iter_time_sliced(sorted(components.mounts.all().items()))
             if mount.config.listing_visibility == "unauth"
             or path in {"sys/", "auth/token/"}
             or (acl is not None and acl.has_mount_access(path))

@@ -12,10 +12,10 @@ def describe_path(path: Path) -> dict[str, Any]:
         {
             "title": path.title,
             "button": path.button,
-            "topics": {title: patterns.split() for title, patterns in (path.topics or {}).items()},
+            "topics": {title: patterns.split() for title, patterns in (path.form_sections or {}).items()},
             "columns": path.columns,
-            "offered-if": path.offered_if,
-            "unlisted": path.unlisted,
+            "offered-if": path.ui_shown_if,
+            "unlisted": path.ui_hidden,
             "shown-once": path.shown_once,
         }
     )

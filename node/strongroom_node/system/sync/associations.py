@@ -14,7 +14,7 @@ from strongroom_node.engines.kv.store import enable_sync_for_path
 from strongroom_node.engines.kv.upgrade import finish_upgrade
 from strongroom_node.sdk.errors import BadRequest, NotFound, TooManyRequests
 from strongroom_node.sdk.fields import AnyValue, Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
@@ -70,7 +70,10 @@ async def _iter_keys(store: SyncStore, prefix: str) -> AsyncIterator[str]:
 
 
 def _describe_status(association: Association) -> dict[str, str]:
-    status = {"sync_status": association.status.value, "updated_at": format_micros(micros(association.updated_at))}
+    status = {
+        "sync_status": association.status.value,
+        "updated_at": format_micros(seconds_to_micros(association.updated_at)),
+    }
     if not association.error:
         return status
     # Without `failed_action`, a client would retry a failed removal with `set`, which sends the secret again.
@@ -124,7 +127,7 @@ async def _resolve_readable_secret(components: Components, request: Request) -> 
         await finish_upgrade(engine)
     location = KVLocation(engine, path)
     location.validate_name_length(path)
-    if not engine.view.index_of(METADATA + path):
+    if not engine.view.get_modify_index(METADATA + path):
         raise BadRequest(f"the secret {location.path} does not exist")
     return location
 
@@ -221,7 +224,7 @@ async def _wait_for_sync_result(
     warnings = [association.error] if association.error else []
     if association.status is SyncStatus.PENDING and components.sync.get_config().disabled:
         warnings.append('sync is disabled in sys/sync/config; the change stays queued until "sync resume"')
-    if association.status is SyncStatus.PENDING and components.hold.is_on_hold():
+    if association.status is SyncStatus.PENDING and components.takeover_hold.is_on_hold():
         warnings.append("this cluster is on hold; the change stays queued until sys/takeover/activate")
     return _build_response(destination_key, _describe_association(components, association), warnings)
 

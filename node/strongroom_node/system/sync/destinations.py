@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
-from strongroom_node.sdk.concurrency.pacing import SLICE_RECORDS, pace
+from strongroom_node.sdk.concurrency.pacing import SLICE_RECORDS, iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, KeyValue, Placeholder, StringList, Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
@@ -87,7 +87,7 @@ def _describe_destination(destination: Destination) -> dict[str, Any]:
     }
     data = {"name": destination.name, "type": destination.type, "connection_details": details, "options": options}
     if destination.purged_at:
-        data["purge_initiated_at"] = format_micros(micros(destination.purged_at))
+        data["purge_initiated_at"] = format_micros(seconds_to_micros(destination.purged_at))
     return data
 
 
@@ -169,7 +169,7 @@ async def _require_readable_secrets(engine: "SystemEngine", request: Request, de
     trashed = {entry.mount.accessor: entry.mount for entry in components.mounts.trash.list_entries()}
     after = ""
     while secret_ids := components.sync.list_associations(destination_key, after, SLICE_RECORDS):
-        async for secret_id in pace(secret_ids):  # yields to the event loop periodically
+        async for secret_id in iter_time_sliced(secret_ids):
             association = components.sync.get_association(destination_key, secret_id)
             if association is None:
                 continue

@@ -101,7 +101,7 @@ async def wait_for_sync_task(
     components: Components, is_done: Callable[[], bool], *, runs_while_paused: bool = False
 ) -> None:
     """Wait until a condition on the store holds, sync is paused, or `RESPONSE_WAIT_SECONDS` have passed."""
-    if components.hold.is_on_hold():  # a cluster converted from a Vault backup does not sync until it is activated
+    if components.takeover_hold.is_on_hold():
         return
     store = components.sync
     with suppress(TimeoutError):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Field, Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.scans import SLICE_SECONDS
@@ -38,7 +38,7 @@ def declare_since_field(default_seconds: float, *, query: bool = False) -> Field
 
 def format_time(seconds: float) -> str | None:
     """Format Unix seconds as RFC 3339, and 0 as None."""
-    return format_micros(micros(seconds)) if seconds else None
+    return format_micros(seconds_to_micros(seconds)) if seconds else None
 
 
 async def load_caller_acl(engine: "SystemEngine", request: Request) -> ACL:

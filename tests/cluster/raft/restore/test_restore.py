@@ -176,7 +176,7 @@ async def test_writes_based_on_the_replaced_state_are_rejected(cluster):
     # Writes acknowledged before the restore are gone, and later ones are present. The two states are never mixed.
     remaining_keys = leader.barrier.view("a/").walk()
     view = leader.barrier.view("a/")
-    assert all(view.index_of(name) > index for name in remaining_keys if name != "k")
+    assert all(view.get_modify_index(name) > index for name in remaining_keys if name != "k")
     assert view.get("k") == b"saved"
     assert outcomes["written"] > 0
     # A request that read the replaced state must not write.

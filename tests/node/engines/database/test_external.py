@@ -193,7 +193,7 @@ async def test_role_rejects_an_unsupported_credential_type_and_its_read_omits_th
 
 
 async def test_takeover_hold_prevents_user_creation_and_rotations(node, database):
-    await node.core.components.node.hold.start({}, node.time)
+    await node.core.components.node.takeover_hold.start({}, node.time)
     await node.expect_error("read", "db/creds/app")
     await node.expect_error("update", "db/rotate-root/one")
     await node.expect_error("update", "db/static-roles/fixed", db_name="one", username="app", rotation_period=60)

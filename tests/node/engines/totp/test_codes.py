@@ -59,7 +59,7 @@ async def test_rewriting_the_same_key_does_not_reset_used_codes(totp, code):
 
 
 async def test_validating_a_wrong_code_causes_no_storage_write(totp, code):
-    index = totp.view.index_of("key/k")
+    index = totp.view.get_modify_index("key/k")
     wrong = f"{(int(code) + 1) % 1_000_000:06d}"
     assert await totp.body("update", "code/k", {"code": wrong}) == {"valid": False}
-    assert totp.view.index_of("key/k") == index
+    assert totp.view.get_modify_index("key/k") == index

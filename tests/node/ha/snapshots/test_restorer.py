@@ -364,7 +364,7 @@ async def test_auto_unsealed_node_serves_a_force_restored_state(tmp_path, seal):
 
 def list_record_indexes(node) -> set[int]:
     barrier = node.core.components.barrier
-    return {barrier.root_view.index_of(path) for path in barrier.root_view.walk()}
+    return {barrier.root_view.get_modify_index(path) for path in barrier.root_view.walk()}
 
 
 async def test_value_written_just_before_a_restore_is_not_served_from_a_cache_afterwards(tmp_path):
@@ -402,7 +402,7 @@ async def test_restore_is_rejected_while_a_change_of_the_replication_state_is_in
 
 async def test_restoring_a_snapshot_saved_during_the_takeover_hold_reinstates_the_hold(node):
     await node.request("update", "sys/mounts/consul", type="consul")
-    await node.core.components.hold.start({}, node.core.now())
+    await node.core.components.takeover_hold.start({}, node.core.now())
     held = await save_snapshot(node)
     await node.request("update", "sys/takeover/activate")
     assert isinstance(await node.expect_error("read", "consul/creds/app"), BadRequest)

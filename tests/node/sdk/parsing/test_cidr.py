@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.parsing.cidr import CIDRS_MAX, is_address_allowed, is_within, parse_blocks, parse_cidrs
+from strongroom_node.sdk.parsing.cidr import CIDRS_MAX, is_address_allowed, is_within, parse_cidr_blocks, parse_cidrs
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_is_within_requires_one_containing_block(cidr, outer, within):
 
 
 def test_single_address_parses_as_a_block():
-    assert parse_blocks(["10.0.0.1", "10.0.0.0/8", "::1", "::ffff:10.0.0.2"]) == (
+    assert parse_cidr_blocks(["10.0.0.1", "10.0.0.0/8", "::1", "::ffff:10.0.0.2"]) == (
         "10.0.0.1/32",
         "10.0.0.0/8",
         "::1/128",

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 
 
 @pytest.mark.parametrize(
@@ -30,7 +30,7 @@ def test_timestamp_round_trips_through_datetime(value):
     assert (parsed - datetime(1970, 1, 1, tzinfo=UTC)) // datetime.resolution == value
 
 
-def test_micros_converts_seconds_to_microseconds():
-    assert micros(1.5) == 1_500_000
-    assert micros(1_700_000_000.000001) == 1_700_000_000_000_001
-    assert micros(-1) == -1_000_000
+def test_seconds_are_converted_to_microseconds():
+    assert seconds_to_micros(1.5) == 1_500_000
+    assert seconds_to_micros(1_700_000_000.000001) == 1_700_000_000_000_001
+    assert seconds_to_micros(-1) == -1_000_000

@@ -5,7 +5,7 @@ from support.harness.kv_tools import create_token, get, put
 from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest, NotFound
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 
 
 @pytest.fixture
@@ -37,7 +37,7 @@ def run_during_audit(node, monkeypatch):
 
 def mark(node):
     node.time += 2
-    return format_micros(micros(node.time - 1))
+    return format_micros(seconds_to_micros(node.time - 1))
 
 
 @pytest.mark.parametrize("mount", ["secret", "other"])

@@ -9,7 +9,7 @@ from support.harness.node import running_node
 
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, SystemUnreachable
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.tasks import TaskType
 
@@ -169,7 +169,7 @@ async def test_disabled_auth_method_cannot_be_restored(node):
 
 
 async def test_removed_secret_is_immediately_inaccessible_and_erased_after_the_retention_period(node):
-    before = format_micros(micros(node.time))
+    before = format_micros(seconds_to_micros(node.time))
     node.time += 1
     await node.request("delete", "secret/metadata/team/db")
     assert list(await dump_folder(node, "secret/")) == ["api"]

@@ -10,7 +10,7 @@ from support.harness.node import running_node
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.undo import SecretUndoer
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.system import scans
 from strongroom_node.system.kv_tools import undo as undo_module
 
@@ -32,7 +32,7 @@ async def node():
 def mark(node):
     """Return a time that lies between all earlier and all later changes."""
     node.time += 2
-    return format_micros(micros(node.time - 1))
+    return format_micros(seconds_to_micros(node.time - 1))
 
 
 async def undo(node, to, path="secret/team/", token="root", **options):

@@ -9,7 +9,7 @@ from support.harness.raft_node import Body, running_raft_node
 from support.samples.snapshot import save_snapshot
 
 from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, PermissionDenied
-from strongroom_node.sdk.parsing.timestamps import format_micros, micros
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.kv_tools import undo_snapshot
 
@@ -73,7 +73,7 @@ async def test_undo_to_a_time_uses_only_snapshot_versions_that_were_current_at_t
     archive = await save_snapshot(node)
     await put(node, "secret/team/stale", "at the time")
     await put(node, "secret/team/same2", "at the time")
-    to = format_micros(micros(time.time()))
+    to = format_micros(seconds_to_micros(time.time()))
     await make_mistakes(node)
     await put(node, "secret/team/stale", *range(10))
     result = await undo(node, archive, to=to, partial="true")

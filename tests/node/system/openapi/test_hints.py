@@ -68,7 +68,7 @@ def test_ui_hints_refer_only_to_declared_fields():
     for name, kind in TYPES.items():
         known = {field for path in kind.paths for field in (*path.fields, *path.response_fields)}
         for path in kind.paths:
-            conditions = {field for condition in path.offered_if for field in condition}
+            conditions = {field for condition in path.ui_shown_if for field in condition}
             assert {*path.columns, *conditions} <= known, (name, path.pattern)
             for field in path.fields.values():
                 assert not (field.options and field.default) or field.default in field.options, (name, path.pattern)

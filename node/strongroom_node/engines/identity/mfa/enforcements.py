@@ -8,7 +8,7 @@ import msgspec
 from strongroom_node.engines.identity import responses
 from strongroom_node.engines.identity.engine import IdentityEngine, validate_name
 from strongroom_node.identity.mfa.records import Enforcement
-from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, StringList, Text
 from strongroom_node.sdk.path import Path
@@ -71,11 +71,10 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
 
 async def list_names(engine: IdentityEngine, request: Request) -> Response | None:  # noqa: ARG001  -- handler signature
     """List enforcement names, with the settings of each."""
-    # `pace` yields to the event loop periodically, so that a long list does not block other requests.
-    enforcements = [enforcement async for enforcement in pace(engine.store.mfa.iter_enforcements())]
+    enforcements = [enforcement async for enforcement in iter_time_sliced(engine.store.mfa.iter_enforcements())]
     info = {
         enforcement.name: pre_encode_if_many_records(enforcement.describe(engine.system.namespace), len(enforcements))
-        async for enforcement in pace(enforcements)
+        async for enforcement in iter_time_sliced(enforcements)
     }
     return listing(list(info), info)
 

@@ -136,7 +136,6 @@ _METHOD_AND_ENTITY: Final[dict[str, Field]] = {
 }
 _PASSCODE: Final[dict[str, Field]] = {"passcode": Text("Current passcode.", required=True, secret=True)}
 
-# With `offered_if`, the web UI shows an action only if the caller's token has an entity.
 PATHS = (
     Path(
         "mfa/method/totp/generate",
@@ -144,7 +143,7 @@ PATHS = (
         update=generate_for_caller,
         help="Generate the caller's own TOTP secret.",
         title="Enroll in TOTP",
-        offered_if=({"token.entity_id": True},),
+        ui_shown_if=({"token.entity_id": True},),
         shown_once=True,
     ),
     Path(
@@ -167,7 +166,7 @@ PATHS = (
         update=verify_for_caller,
         help="Verify and consume one of the caller's own passcodes.",
         title="Test your TOTP device",
-        offered_if=({"token.entity_id": True},),
+        ui_shown_if=({"token.entity_id": True},),
     ),
     Path(
         "mfa/method/totp/admin-verify",
@@ -184,7 +183,7 @@ PATHS = (
         },
         help="Read the caller's enrollment status for each TOTP method.",
         title="Your TOTP enrollments",
-        offered_if=({"token.entity_id": True},),
+        ui_shown_if=({"token.entity_id": True},),
     ),
     Path(
         "mfa/method/totp/{method_id}/entities",

@@ -151,6 +151,6 @@ PATHS = (
         where=Where.ACTIVE,
         side_effects=True,
         help="Authorize a client to receive the caller's identity.",
-        unlisted=True,
+        ui_hidden=True,
     ),
 )

@@ -8,7 +8,7 @@ from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.oidc import keyring
 from strongroom_node.engines.identity.oidc.records import DAY_SECONDS, OIDCClient
 from strongroom_node.engines.identity.oidc.store import ALLOW_ALL, CLIENT_IDS, CLIENTS, DEFAULT
-from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields
@@ -32,7 +32,7 @@ def find_client_by_id(engine: IdentityEngine, client_id: str) -> tuple[str, OIDC
 async def write_client(engine: IdentityEngine, request: Request) -> Response | None:
     """Create a client, or update the provided fields."""
     await keyring.ensure_default_key(engine, request.get("key"))
-    await CLIENTS.change(engine, request, _update_client)
+    await CLIENTS.update_from_request(engine, request, _update_client)
     return None
 
 
@@ -73,7 +73,7 @@ def _describe_with_secret(client: OIDCClient) -> dict[str, Any]:
 async def list_clients(engine: IdentityEngine, request: Request) -> Response | None:
     """List client names, with the settings of each."""
     names = CLIENTS.names(engine.store.oidc, *request.page)
-    named_clients = ((name, CLIENTS.get(engine.store.oidc, name)) async for name in pace(names))
+    named_clients = ((name, CLIENTS.get(engine.store.oidc, name)) async for name in iter_time_sliced(names))
     info = {
         name: pre_encode_if_many_records(_describe_client(client), len(names))
         async for name, client in named_clients

@@ -79,7 +79,7 @@ async def generate_key_pairs(engine: IdentityEngine, algorithm: str, count: int)
 
 async def ensure_default_key(engine: IdentityEngine, name: str) -> None:
     """Create the default key if `name` refers to it and it does not exist yet."""
-    if name != DEFAULT or engine.store.oidc.index_of(KEYS.prefix + DEFAULT):
+    if name != DEFAULT or engine.store.oidc.get_modify_index(KEYS.prefix + DEFAULT):
         return
     signing_key, next_key = await generate_key_pairs(engine, DEFAULT_ALGORITHM, 2)
     with engine.store.oidc.transaction() as tx:

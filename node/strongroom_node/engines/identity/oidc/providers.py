@@ -16,7 +16,7 @@ from strongroom_node.engines.identity.oidc.issuer import (
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
 from strongroom_node.engines.identity.oidc.records import WILDCARD, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import CLIENTS, OPENID, PROVIDERS, SCOPES
-from strongroom_node.sdk.concurrency.pacing import pace, pre_encode_if_many_records
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.path import Path
@@ -47,7 +47,7 @@ def _update_provider(before: OIDCProvider | None, request: Request) -> OIDCProvi
 
 async def write(engine: IdentityEngine, request: Request) -> Response | None:
     """Create a provider, or update the provided fields."""
-    after = await PROVIDERS.change(engine, request, _update_provider)
+    after = await PROVIDERS.update_from_request(engine, request, _update_provider)
     warnings = [
         *([EXPLICIT_ISSUER_WARNING] if request.get("issuer") else []),
         *_iter_duplicate_claim_warnings(engine, after),
@@ -83,8 +83,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
     """List providers with their settings. With `allowed_client_id`, list only those that this client may use."""
     client_id = request.get("allowed_client_id", "")
     names = PROVIDERS.names(engine.store.oidc, *request.page)
-    # `pace` yields to the event loop periodically, so that a long list does not block other requests.
-    named_providers = ((name, find_provider(engine, name)) async for name in pace(names))
+    named_providers = ((name, find_provider(engine, name)) async for name in iter_time_sliced(names))
     key_info = {
         name: pre_encode_if_many_records(_describe_provider(engine, name, provider), len(names))
         async for name, provider in named_providers
@@ -134,7 +133,9 @@ async def read_jwks(engine: IdentityEngine, request: Request) -> Response | None
     """Return the JWKS with the public keys of all clients that may use a provider."""
     _, provider = _require_provider(engine, request)
     clients = await CLIENTS.load_all(engine.store.oidc)
-    key_names = {client.key async for client in pace(clients.values()) if provider.allows_client(client.client_id)}
+    key_names = {
+        client.key async for client in iter_time_sliced(clients.values()) if provider.allows_client(client.client_id)
+    }
     now = keyring.get_unix_time(engine)
     keys = (keyring.find_named_key(engine, name) for name in sorted(key_names))  # a key may have been deleted meanwhile
     return build_plain_response({"keys": [jwk for key in keys if key is not None for jwk in key.iter_public_keys(now)]})

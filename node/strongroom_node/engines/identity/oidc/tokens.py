@@ -36,14 +36,14 @@ async def write_config(engine: IdentityEngine, request: Request) -> Response | N
     if not request.has("issuer"):
         return None
     issuer = validate_issuer_url(request.get("issuer", ""))
-    await CONFIG.change(engine, request, lambda _before, _request: Config(issuer=issuer))
+    await CONFIG.update_from_request(engine, request, lambda _before, _request: Config(issuer=issuer))
     return Response(warnings=[EXPLICIT_ISSUER_WARNING]) if issuer else None
 
 
 async def write_role(engine: IdentityEngine, request: Request) -> Response | None:
     """Create a role, or update the provided fields."""
     await keyring.ensure_default_key(engine, _update_role(ROLES.find(engine, request), request).key)
-    await ROLES.change(engine, request, _update_role)
+    await ROLES.update_from_request(engine, request, _update_role)
     return None
 
 
@@ -166,7 +166,7 @@ PATHS = (
         response_fields=responses.IDENTITY_TOKEN,
         side_effects=True,
         help="Generate an identity token.",
-        offered_if=({"token.entity_id": True},),
+        ui_shown_if=({"token.entity_id": True},),
     ),
     Path(
         "oidc/introspect",

@@ -27,7 +27,7 @@ from strongroom_node.engines.pki.engine import ROLES, PKIEngine
 from strongroom_node.engines.pki.x509.name_syntax import canonicalize_ip_address
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, StringList, Text
-from strongroom_node.sdk.parsing.cidr import parse_blocks
+from strongroom_node.sdk.parsing.cidr import parse_cidr_blocks
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -103,7 +103,7 @@ async def write_config(engine: PKIEngine, request: Request) -> Response | None:
             apply_request_fields(before, config_request, max_ttl=int(config_request.get("max_ttl", before.max_ttl))),
         )
 
-    config = await CONFIG.change(engine, request, apply_fields)
+    config = await CONFIG.update_from_request(engine, request, apply_fields)
     with engine.view.transaction() as tx:
         if tx.get(NONCE_KEY_PATH) is None:
             tx.put(NONCE_KEY_PATH, random_bytes(NONCE_KEY_BYTES))
@@ -136,10 +136,10 @@ def validate_config(engine: PKIEngine, config: Config) -> Config:
         raise BadRequest("ACME feature requires local cluster 'path' field configuration to be set")
     for name in ("challenge_permitted_ip_ranges", "challenge_excluded_ip_ranges"):
         try:
-            parse_blocks(getattr(config, name))  # stored as written, so that Terraform sees no difference
+            parse_cidr_blocks(getattr(config, name))  # stored as written, so that Terraform sees no difference
         except BadRequest as error:
             raise BadRequest(f"invalid CIDR or IP address in {name}: {error.messages[0]}") from None
-    return msgspec.structs.replace(config, validation_cidrs=parse_blocks(config.validation_cidrs))
+    return msgspec.structs.replace(config, validation_cidrs=parse_cidr_blocks(config.validation_cidrs))
 
 
 def _is_resolver_address(text: str) -> bool:

@@ -58,8 +58,8 @@ async def revoke(acme_request: ACMERequest) -> Response:
 
 
 def _is_revoked(engine: PKIEngine, certificate: ParsedCertificate) -> bool:
-    """Return whether a revocation record exists. `index_of` returns 0 for a missing record."""
-    return bool(engine.view.index_of(REVOKED_PREFIX + format_serial_key(certificate.serial_number)))
+    """Return whether a revocation record exists. `get_modify_index` returns 0 for a missing record."""
+    return bool(engine.view.get_modify_index(REVOKED_PREFIX + format_serial_key(certificate.serial_number)))
 
 
 def _is_owner(acme_request: ACMERequest, certificate: ParsedCertificate) -> bool:

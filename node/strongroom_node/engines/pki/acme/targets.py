@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address
 from typing import Final
 
-from strongroom_node.sdk.parsing.cidr import is_address_allowed, parse_blocks
+from strongroom_node.sdk.parsing.cidr import is_address_allowed, parse_cidr_blocks
 
 _NAT64_NETWORKS: Final = (IPv6Network("64:ff9b::/96"), IPv6Network("64:ff9b:1::/48"))
 """NAT64 prefixes, which embed IPv4 addresses (RFC 6052, RFC 8215)."""
@@ -31,10 +31,10 @@ def is_allowed_validation_target(
         ip = ip_address(address.partition("%")[0])
     except ValueError:
         return False
-    excluded = parse_blocks(excluded)
+    excluded = parse_cidr_blocks(excluded)
     if excluded and any(is_address_allowed(str(candidate), excluded) for candidate in _expand_embedded_ipv4(ip)):
         return False
-    if not is_address_allowed(str(ip), parse_blocks(permitted)):
+    if not is_address_allowed(str(ip), parse_cidr_blocks(permitted)):
         return False
     if exempt and is_address_allowed(str(ip), exempt):
         return True

@@ -221,7 +221,7 @@ async def read_config(engine: PKIEngine, _request: Request) -> Response | None:
 async def write_config(engine: PKIEngine, request: Request) -> Response | None:
     """Update the CRL settings that the request provides, and rebuild the CRLs if the change affects them."""
     before = engine.get_crl_config()
-    after = await CRL_CONFIG.change(engine, request, _update_crl_config)
+    after = await CRL_CONFIG.update_from_request(engine, request, _update_crl_config)
     reasons = dict(_IGNORED_SETTINGS)
     if after.max_crl_entries == DEFAULT_CRL_CONFIG.max_crl_entries:
         del reasons["max_crl_entries"]
@@ -346,7 +346,7 @@ PATHS = (
         update=write_config,
         help="Configure CRLs and OCSP.",
         title="Revocation settings",
-        topics={"Rebuilding": "auto_* *delta*", "OCSP": "ocsp_*"},
+        form_sections={"Rebuilding": "auto_* *delta*", "OCSP": "ocsp_*"},
     ),
     *_build_paths(),
 )

@@ -25,8 +25,8 @@ from strongroom_node.engines.pki.issuance import (
     require_unrevoked_issuer,
     select_issuer,
 )
+from strongroom_node.engines.pki.paths.form_sections import FORM_SECTIONS
 from strongroom_node.engines.pki.paths.root import list_issuer_certificates
-from strongroom_node.engines.pki.paths.topics import TOPICS
 from strongroom_node.engines.pki.paths.urls import NO_AIA_WARNING
 from strongroom_node.engines.pki.pem_input import CERTIFICATE_LABELS, require_pem_block
 from strongroom_node.engines.pki.records import Role
@@ -208,7 +208,7 @@ PATHS = (
             update=sign_intermediate,
             response_fields=responses.SIGNED,
             help="Sign the CSR of an intermediate.",
-            topics=TOPICS,
+            form_sections=FORM_SECTIONS,
         )
         for pattern in ("root/sign-intermediate", "issuer/{issuer_ref}/sign-intermediate")
     ),

@@ -31,9 +31,9 @@ from strongroom_node.engines.pki.issuance import (
     select_issuer,
     sign_certificate,
 )
+from strongroom_node.engines.pki.paths.form_sections import FORM_SECTIONS
 from strongroom_node.engines.pki.paths.keys import generate_private_key
 from strongroom_node.engines.pki.paths.revoke import LEASE
-from strongroom_node.engines.pki.paths.topics import TOPICS
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.role_policy import is_expensive_to_evaluate
 from strongroom_node.engines.pki.x509 import keypair
@@ -367,7 +367,7 @@ def _build_paths() -> Iterator[Path]:
             help="Generate a private key and issue a certificate.",
             title="Issue a certificate",
             shown_once=True,
-            topics=TOPICS,
+            form_sections=FORM_SECTIONS,
         )
         yield Path(
             prefix + "sign/{role}",
@@ -377,7 +377,7 @@ def _build_paths() -> Iterator[Path]:
             predict_write=_stores_certificate_or_lease,
             response_fields=responses.SIGNED,
             help="Sign a CSR.",
-            topics=TOPICS,
+            form_sections=FORM_SECTIONS,
         )
         for pattern, role_fields in (("sign-verbatim", _ROLE_IN_BODY), ("sign-verbatim/{role}", {})):
             yield Path(
@@ -388,7 +388,7 @@ def _build_paths() -> Iterator[Path]:
                 predict_write=_stores_certificate_or_lease,
                 response_fields=responses.SIGNED,
                 help="Sign a CSR verbatim.",
-                topics=TOPICS,
+                form_sections=FORM_SECTIONS,
             )
 
 

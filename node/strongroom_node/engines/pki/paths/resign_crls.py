@@ -238,7 +238,7 @@ PATHS = (
         response_fields=responses.CRL,
         help="Combine the CRLs of several clusters.",
         title="Combine CRLs",
-        offered_if=({"key_id": True},),
+        ui_shown_if=({"key_id": True},),
     ),
     Path(
         "issuer/{issuer_ref}/sign-revocation-list",
@@ -256,6 +256,6 @@ PATHS = (
         response_fields=responses.CRL,
         help="Sign a CRL with arbitrary entries.",
         title="Sign a CRL",
-        offered_if=({"key_id": True},),
+        ui_shown_if=({"key_id": True},),
     ),
 )

@@ -139,7 +139,9 @@ async def _find_certificate(engine: PKIEngine, request: Request) -> tuple[Parsed
     if (match := find_stored_certificate(engine, certificate.serial_number)) and match[0] == certificate:
         return match
     issuer_id = await find_signing_issuer(engine, certificate)
-    request.stores_input = not engine.view.index_of(CERTIFICATE_PREFIX + format_serial_key(certificate.serial_number))
+    request.stores_input = not engine.view.get_modify_index(
+        CERTIFICATE_PREFIX + format_serial_key(certificate.serial_number)
+    )
     return certificate, issuer_id
 
 

@@ -7,7 +7,7 @@ import msgspec
 
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.engine import ROLES, PKIEngine
-from strongroom_node.engines.pki.paths.topics import TOPICS
+from strongroom_node.engines.pki.paths.form_sections import FORM_SECTIONS
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.role_policy import parse_other_san
 from strongroom_node.engines.pki.x509.keypair import HASHES, parse_key_spec, validate_hash_bits
@@ -22,7 +22,7 @@ from strongroom_node.engines.pki.x509.validity import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text
-from strongroom_node.sdk.parsing.cidr import parse_blocks
+from strongroom_node.sdk.parsing.cidr import parse_cidr_blocks
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -41,7 +41,7 @@ _GENERATE_LEASE_WARNING: Final = (
 async def write(engine: PKIEngine, request: Request) -> Response | None:
     """Create or replace a role, or with PATCH update only the fields provided."""
     engine.check_all_nodes_support_key_type(request.get("key_type"))
-    role = await ROLES.change(engine, request, _apply_request)
+    role = await ROLES.update_from_request(engine, request, _apply_request)
     response = Response(data=describe_role(role))
     _add_role_warnings(engine, role, response)
     return response
@@ -112,7 +112,7 @@ def validate_role(role: Role) -> Role:
         generate_lease=role.generate_lease and not role.no_store,
         issuer_ref=role.issuer_ref or "default",
         cn_validations=_parse_cn_validations(role.cn_validations),
-        allowed_ip_sans_cidr=parse_blocks(role.allowed_ip_sans_cidr),
+        allowed_ip_sans_cidr=parse_cidr_blocks(role.allowed_ip_sans_cidr),
     )
 
 
@@ -247,6 +247,6 @@ _LIST_PATH, _ITEM_PATH = ROLES.paths(
     help="Create, read, update and delete roles.",
     list_help="List the names of roles.",
     columns=("allowed_domains", "key_type", "max_ttl"),
-    topics=TOPICS,
+    form_sections=FORM_SECTIONS,
 )
 PATHS = (_LIST_PATH, replace(_ITEM_PATH, patch=write))

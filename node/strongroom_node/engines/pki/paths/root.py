@@ -25,8 +25,8 @@ from strongroom_node.engines.pki.formats import add_private_key, build_certifica
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
 from strongroom_node.engines.pki.issuance import evaluate_against_role
 from strongroom_node.engines.pki.issuer_store import add_issuer, add_key, check_name
+from strongroom_node.engines.pki.paths.form_sections import FORM_SECTIONS
 from strongroom_node.engines.pki.paths.keys import KEY_FIELDS, create_ca_key, list_unused_key_field_warnings
-from strongroom_node.engines.pki.paths.topics import TOPICS
 from strongroom_node.engines.pki.paths.urls import NO_AIA_WARNING
 from strongroom_node.engines.pki.records import CertificateURLs, Role
 from strongroom_node.engines.pki.url_templates import expand_urls
@@ -224,7 +224,7 @@ _CSR_FIELDS: Final[dict[str, Field]] = {
 }
 
 
-def _declare_root_path(pattern: str, *, title: str = "", unlisted: bool = False) -> Path:
+def _declare_root_path(pattern: str, *, title: str = "", ui_hidden: bool = False) -> Path:
     return Path(
         pattern,
         fields=_ROOT_FIELDS,
@@ -232,13 +232,13 @@ def _declare_root_path(pattern: str, *, title: str = "", unlisted: bool = False)
         response_fields=responses.ROOT,
         help="Generate a root CA.",
         title=title,
-        unlisted=unlisted,
+        ui_hidden=ui_hidden,
         shown_once=True,
-        topics=TOPICS,
+        form_sections=FORM_SECTIONS,
     )
 
 
-def _declare_csr_path(pattern: str, *, unlisted: bool = False) -> Path:
+def _declare_csr_path(pattern: str, *, ui_hidden: bool = False) -> Path:
     return Path(
         pattern,
         fields=_CSR_FIELDS,
@@ -246,18 +246,18 @@ def _declare_csr_path(pattern: str, *, unlisted: bool = False) -> Path:
         response_fields=responses.CSR,
         help="Generate a CSR for an intermediate CA.",
         title="Generate an intermediate CSR",
-        unlisted=unlisted,
+        ui_hidden=ui_hidden,
         shown_once=True,
-        topics=TOPICS,
+        form_sections=FORM_SECTIONS,
     )
 
 
 PATHS = (
     _declare_root_path("root/generate/{exported}"),
     _declare_root_path("root/rotate/{exported}", title="Generate the next root CA"),
-    _declare_root_path("issuers/generate/root/{exported}", unlisted=True),
+    _declare_root_path("issuers/generate/root/{exported}", ui_hidden=True),
     _declare_csr_path("intermediate/generate/{exported}"),
-    _declare_csr_path("issuers/generate/intermediate/{exported}", unlisted=True),
+    _declare_csr_path("issuers/generate/intermediate/{exported}", ui_hidden=True),
     Path(
         _CROSS_SIGN,
         fields={
@@ -268,6 +268,6 @@ PATHS = (
         response_fields=responses.CSR,
         help="Generate a CSR for an existing key, for another CA to cross-sign.",
         title="Generate a CSR for cross-signing",
-        topics=TOPICS,
+        form_sections=FORM_SECTIONS,
     ),
 )

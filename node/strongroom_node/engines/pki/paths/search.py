@@ -18,7 +18,7 @@ from strongroom_node.engines.pki.x509.serials import (
     parse_serial,
 )
 from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
-from strongroom_node.sdk.concurrency.pacing import pace
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
 from strongroom_node.sdk.path import Path
@@ -50,7 +50,8 @@ async def list_details(engine: PKIEngine, request: Request) -> Response | None:
     response = await _list_serials(engine, request, CERTIFICATE_PREFIX, DETAILS_MAX)
     serials = [] if response is None or response.data is None else response.data.get("keys", [])
     details = {
-        text: _load_details(engine, format_serial_key(parse_serial(text) or 0)) async for text in pace(serials, cost=5)
+        text: _load_details(engine, format_serial_key(parse_serial(text) or 0))
+        async for text in iter_time_sliced(serials, cost=5)
     }
     if response is not None and details:
         response.data = {"keys": serials, "key_info": {text: detail for text, detail in details.items() if detail}}
@@ -64,7 +65,7 @@ async def _list_serials(engine: PKIEngine, request: Request, prefix: str, keys_m
         raise BadRequest("after is not a valid serial number")
     page_size = keys_max if limit < 0 else min(limit, keys_max)
     keys = engine.view.list_page(prefix, "" if start is None else format_serial_key(start), page_size + 1)
-    response = listing([format_serial(int(key, 16)) async for key in pace(keys[:page_size], cost=0.2)])
+    response = listing([format_serial(int(key, 16)) async for key in iter_time_sliced(keys[:page_size], cost=0.2)])
     if response is not None and len(keys) > page_size and page_size == keys_max:
         response.warn(
             f"the list is truncated to {keys_max} entries: "
@@ -92,7 +93,7 @@ def _describe_certificate(
         "issuer_id": stored.issuer,
         "role": stored.role,
         "requester": stored.requester,
-        "revoked": engine.view.index_of(REVOKED_PREFIX + serial) > 0,
+        "revoked": engine.view.get_modify_index(REVOKED_PREFIX + serial) > 0,
     }
 
 
@@ -185,9 +186,9 @@ def _has_replacement_certificate(
     for serial in latest_serials_by_name[prefix]:
         if serial < earliest_serial_prefix:
             break
-        if serial == own_serial or engine.view.index_of(REVOKED_PREFIX + serial):
+        if serial == own_serial or engine.view.get_modify_index(REVOKED_PREFIX + serial):
             continue
-        if all(engine.view.index_of(f"{NAME_INDEX}{build_name_prefix(name)}/{serial}") for name in names[1:]):
+        if all(engine.view.get_modify_index(f"{NAME_INDEX}{build_name_prefix(name)}/{serial}") for name in names[1:]):
             other = records.decode_certificate(engine.view.get(CERTIFICATE_PREFIX + serial) or b"")
             if ParsedCertificate(other.certificate).not_valid_after_utc.timestamp() > not_after:
                 return True

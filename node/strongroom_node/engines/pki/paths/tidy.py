@@ -336,7 +336,7 @@ async def read_auto_tidy(engine: PKIEngine, _request: Request) -> Response | Non
 
 async def write_auto_tidy(engine: PKIEngine, request: Request) -> Response | None:
     """Update the auto-tidy settings that the request provides."""
-    stored = await AUTO_TIDY.change(engine, request, _update_auto_tidy)
+    stored = await AUTO_TIDY.update_from_request(engine, request, _update_auto_tidy)
     warnings = [
         text
         for part in (stored, stored.options)
@@ -421,7 +421,7 @@ PATHS = (
         update=handle_tidy,
         help="Delete expired certificates, issuers and ACME accounts.",
         title="Tidy the mount",
-        topics={"What to delete": "tidy_*", "Safety buffers": "*safety_buffer"},
+        form_sections={"What to delete": "tidy_*", "Safety buffers": "*safety_buffer"},
     ),
     Path(
         "tidy-status",
@@ -444,6 +444,6 @@ PATHS = (
         update=write_auto_tidy,
         help="Configure auto-tidy.",
         title="Auto-tidy",
-        topics={"What to delete": "tidy_*", "Safety buffers": "*safety_buffer"},
+        form_sections={"What to delete": "tidy_*", "Safety buffers": "*safety_buffer"},
     ),
 )

@@ -71,7 +71,7 @@ async def read_urls(engine: PKIEngine, _request: Request) -> Response | None:
 
 async def write_urls(engine: PKIEngine, request: Request) -> Response | None:
     """Update the URLs that the request provides."""
-    after = await URLS.change(
+    after = await URLS.update_from_request(
         engine,
         request,
         lambda before, url_request: update_urls(before or CertificateURLs(), url_request, "enable_templating"),
@@ -86,7 +86,7 @@ async def read_cluster(engine: PKIEngine, _request: Request) -> Response | None:
 
 async def write_cluster(engine: PKIEngine, request: Request) -> Response | None:
     """Update the external URLs that the request provides."""
-    return Response(data=_describe_cluster(await CLUSTER_CONFIG.change(engine, request, _update_cluster)))
+    return Response(data=_describe_cluster(await CLUSTER_CONFIG.update_from_request(engine, request, _update_cluster)))
 
 
 def _update_cluster(before: ClusterURLs | None, request: Request) -> ClusterURLs:

@@ -168,7 +168,7 @@ PATHS = (
         "config/rotate-root",
         update=_rotate_root,
         where=Where.ACTIVE,
-        works_on_hold=False,
+        allowed_during_takeover_hold=False,
         help="Replace the configured access key with one that only this cluster knows.",
         title="Rotate the root credentials",
     ),

@@ -264,7 +264,7 @@ ROTATE_ROOT: Final = Path(
     update=_rotate_root,
     where=Where.ACTIVE,
     response_fields={"private_key_id": Text("ID of the new key.")},
-    works_on_hold=False,  # rejected in a cluster converted from a Vault backup until an operator activates it
+    allowed_during_takeover_hold=False,
     help="Replace the configured key with one that only this cluster knows.",
     title="Rotate the root credentials",
 )

@@ -13,7 +13,7 @@ from strongroom_node.auth.approle.roles import generate_secret_id_prefix, valida
 from strongroom_node.auth.approle.secret_id_store import SecretID, put_secret_id
 from strongroom_node.auth.approle.secret_ids import METADATA_CHARACTERS_MAX
 from strongroom_node.sdk.names.validation import validate_name
-from strongroom_node.sdk.parsing.cidr import parse_blocks
+from strongroom_node.sdk.parsing.cidr import parse_cidr_blocks
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
 from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
@@ -83,7 +83,7 @@ def _read_role(fields: JSONFields) -> Role:
         uses_hmac=True,
         bind_secret_id=fields.boolean("bind_secret_id"),
         local_secret_ids=prefix == _LOCAL_PREFIX,
-        secret_id_bound_cidrs=parse_blocks(cidrs),
+        secret_id_bound_cidrs=parse_cidr_blocks(cidrs),
         secret_id_num_uses=fields.integer("secret_id_num_uses"),
         secret_id_ttl=fields.seconds("secret_id_ttl"),
         token=read_token_params(fields, "period", "policies"),
@@ -125,8 +125,8 @@ def _read_secret_id(fields: JSONFields, accessor: str) -> SecretID:
         expires=fields.time("expiration_time"),
         uses_left=min(counts, default=0),
         metadata=metadata,
-        bound_cidrs=parse_blocks(fields.texts("cidr_list")),
-        token_bound_cidrs=parse_blocks(fields.texts("token_cidr_list")),
+        bound_cidrs=parse_cidr_blocks(fields.texts("cidr_list")),
+        token_bound_cidrs=parse_cidr_blocks(fields.texts("token_cidr_list")),
     )
 
 

@@ -21,7 +21,7 @@ from strongroom_node.engines.kv.engine import (
 )
 from strongroom_node.engines.kv.record import AUTHORS_MAX, VERSIONS_MAX, Config, SecretMetadata, SecretVersion
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, micros
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
 from strongroom_node.takeover.context import MountConverter, SourceMount
 from strongroom_node.takeover.errors import Omitted, TakeoverFailed, omit_on_error
 from strongroom_node.takeover.fields import ProtobufFields
@@ -111,7 +111,7 @@ def _convert_secret(mount: SourceMount, item: Item, fields: ProtobufFields, salt
             keys[number] = f"{mount.backend_aware_uuid}/versions/{digest[:3]}/{digest[3:]}"
             if data_record := mount.get(keys[number]):
                 item.claim(data_record)
-    secret = _read_metadata(fields, versions, micros(mount.conversion.now))
+    secret = _read_metadata(fields, versions, seconds_to_micros(mount.conversion.now))
     item.tx.put(METADATA + name, record.encode(secret))
     total_bytes = 0
     for number, key in keys.items():

@@ -49,7 +49,7 @@ class OwnerIndex:
             raise Omitted("it belongs to a token of an unrelated namespace")
         tokens = issuing_namespace.components.tokens
         key = tokens.compute_key(token)
-        is_stored = tokens.view.index_of("id/" + key) != 0
+        is_stored = tokens.view.get_modify_index("id/" + key) != 0
         if is_stored:
             return OwnerToken(Outcome.CONVERTED, key)
         record_key = self._record_keys.get(token)

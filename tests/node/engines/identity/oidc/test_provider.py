@@ -212,18 +212,18 @@ async def test_referenced_scope_assignment_and_key_cannot_be_deleted(app):
 
 
 async def test_the_jwks_omits_a_key_that_is_deleted_during_the_read(app, monkeypatch):
-    harness, path, pace = app.harness, "provider/p/.well-known/keys", providers.pace
+    harness, path, original_iterator = app.harness, "provider/p/.well-known/keys", providers.iter_time_sliced
     expected = await harness.key_ids(path)
     await harness.write("key/old", algorithm="ES256", allowed_client_ids="*")
     await create_client(harness, "old", key="old")
 
     async def delete_between_slices(items):
-        async for item in pace(items):
+        async for item in original_iterator(items):
             yield item
         for kind in ("client", "key"):
             await harness.node.request("delete", f"identity/oidc/{kind}/old")
 
-    monkeypatch.setattr(providers, "pace", delete_between_slices)
+    monkeypatch.setattr(providers, "iter_time_sliced", delete_between_slices)
     assert await harness.key_ids(path) == expected
 
 

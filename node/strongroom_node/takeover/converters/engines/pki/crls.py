@@ -139,5 +139,5 @@ def _iter_pending_keys(mount: SourceMount, ca_id: str, crl: x509.CertificateRevo
         serial = format_serial_key(entry.serial_number)
         if packed := mount.view.get(REVOKED_PREFIX + serial):
             key = build_pending_key(ca_id, records.decode_revocation(packed).not_after, serial)
-            if mount.view.index_of(key):  # 0 if the key does not exist
+            if mount.view.get_modify_index(key):  # 0 if the key does not exist
                 yield key

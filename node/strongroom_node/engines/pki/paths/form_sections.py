@@ -1,11 +1,11 @@
 """The sections of the web UI's forms for roles and certificates. A field is in the first section that matches.
 
-`TOPICS` maps the title of each section to space-separated glob patterns of field names.
+`FORM_SECTIONS` maps the title of each section to space-separated glob patterns of field names.
 """
 
 from typing import Final
 
-TOPICS: Final = {
+FORM_SECTIONS: Final = {
     "Validity": "*ttl *not_before* *not_after* allow_backdating",
     "Key and signature": "key_type key_bits key_name *key_ref signature_bits use_pss skid",
     "Names": "*_sans* allow* *user_ids enforce_hostnames require_cn cn_validations use_csr_*",
