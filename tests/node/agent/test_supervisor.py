@@ -28,7 +28,8 @@ def list_events(app) -> list[str]:
 
 
 async def test_ten_changes_within_a_second_cause_one_restart(app):
-    config = configure(app, f"trap 'echo stop >> events; exit 9' HUP; {LOOP}", 'restart_stop_signal = "SIGHUP"')
+    # Not SIGHUP: under `nohup` the shell would inherit it as ignored, and could not trap it.
+    config = configure(app, f"trap 'echo stop >> events; exit 9' USR2; {LOOP}", 'restart_stop_signal = "SIGUSR2"')
     clock = ManualClock()
     async with running_agent(config, clock, INHERITED="yes") as agent:
         await clock.skip(0.1)
