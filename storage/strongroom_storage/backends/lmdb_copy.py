@@ -7,6 +7,7 @@ no writer is active. The kernel copies the rest from file to file, while a read 
 import errno
 import os
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Final
 
@@ -76,15 +77,14 @@ def copy_file_bytes(source: int, target: int, offset: int, count: int) -> int:
 
 def copy_file(source: Path, target: Path) -> None:
     """Copy a file to a new file and sync the copy."""
-    source_descriptor = os.open(source, os.O_RDONLY | os.O_CLOEXEC)
-    target_descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-    try:
+    with ExitStack() as stack:
+        source_descriptor = os.open(source, os.O_RDONLY | os.O_CLOEXEC)
+        stack.callback(os.close, source_descriptor)
+        target_descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+        stack.callback(os.close, target_descriptor)
         offset = 0
         while copied_bytes := copy_file_bytes(source_descriptor, target_descriptor, offset, _CHUNK_BYTES):
             os.fdatasync(target_descriptor)
             offset += copied_bytes
         os.ftruncate(target_descriptor, os.fstat(source_descriptor).st_size)
         os.fsync(target_descriptor)
-    finally:
-        os.close(source_descriptor)
-        os.close(target_descriptor)
