@@ -12,7 +12,7 @@ _WAITS = re.compile(
 FUNCTIONS = {
     ("server/connection.py", "_send"): "write the response",
     ("wire/messages.py", "_read_head"): "parse the request",
-    ("core/pipeline.py", "_match"): "route",
+    ("core/pipeline.py", "_match_declaration"): "route",
     ("core/pipeline.py", "_authenticate"): "token",
     ("core/pipeline.py", "_consume_token_use"): "token",
     ("core/pipeline.py", "_resolve_create_or_update"): "engine",
