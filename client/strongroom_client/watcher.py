@@ -90,7 +90,7 @@ class Watcher:
             batch.add(entry)
         subscription = Subscription(entry, self._clock, self._poll_seconds, on_change, partial(batch.release, entry))
         entry.subscriptions.append(subscription)
-        # A late subscriber has missed the lease's revocation (index 0), or the path's first notification.
+        # A late subscriber has missed the lease's revocation or expiry (index 0), or the path's first notification.
         has_missed_notification = entry.index == 0 if is_lease else entry.state is not WatchState.PENDING
         if has_missed_notification:
             subscription.notify()

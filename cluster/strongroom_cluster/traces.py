@@ -1,4 +1,4 @@
-"""Determine from the log what a forwarded request has written. Pure.
+"""Determine from the log what a forwarded request has written. No I/O.
 
 The active node tags each transaction of a forwarded request by appending one operation. That operation deletes a key
 that contains the request ID. The key never exists, so the deletion has no effect, even on a node of an older version.

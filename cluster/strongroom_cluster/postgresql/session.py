@@ -74,7 +74,7 @@ class PostgresqlSession:
         self._sql = context.statements = build_statements(context.table, rows[0][0])
 
     async def register(self, index: int, node_format: int) -> LogExtent:
-        """Publish this node's ID and data format version as advisory locks, and verify that the session can commit."""
+        """Publish this node's ID and storage format as advisory locks, and verify that the session can commit."""
         rows = await self._query(self._sql.register, index, self._node_id, self._context.process_id, node_format)
         if not rows:
             raise DatabaseRejected(
@@ -91,7 +91,7 @@ class PostgresqlSession:
         return (duplicates[0]["host"] or "") if duplicates else None
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
-        """Upgrade the data format to version `number` if the advisory locks show that all nodes support it."""
+        """Upgrade the storage format to version `number` if the advisory locks show that all nodes support it."""
         return bool(await self._query(self._sql.upgrade_format, term, number, list(node_ids)))
 
     async def read_leader_row(self, *, verify_primary: bool) -> LeaderRow:

@@ -73,7 +73,7 @@ class DiskMonitor:
         )
         if is_due:
             self._transfer_not_before = current_time + TRANSFER_RETRY_SECONDS
-        return bool(is_due)
+        return is_due
 
     def _delay_transfer(self) -> None:
         """Delay a leadership transfer until all peers have had time to report their disk status."""

@@ -28,7 +28,7 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
     write_index: int = 0
 
     def advance(self, entries: Sequence[CommittedEntry]) -> "Position":
-        """Return the position after the entries that follow this one."""
+        """Return the position of the last of `entries`, which must directly follow this position."""
         end = entries[-1] if entries else CommittedEntry(self.index, self.term, None)
         last_write = next((entry for entry in reversed(entries) if entry.command), None)
         return (

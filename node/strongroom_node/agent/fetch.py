@@ -117,7 +117,7 @@ class Fetcher:
                 self._session.mounts.invalidate(listing.path)
                 raise
             keys = None
-        return FetchResult(sorted(map(str, keys)) if isinstance(keys, list) else [], self._schedule_poll())
+        return FetchResult(sorted(map(str, keys)) if isinstance(keys, list) else [], self._build_poll_refresh())
 
     async def load_saved_certificate(self, dependency: Dependency) -> FetchResult | None:
         """Return the certificate that an earlier run obtained for the same request, unless it is due for renewal."""
@@ -155,7 +155,7 @@ class Fetcher:
             raise ResponseInvalid("the response contains no certificate in PEM format")
         clock = self._runtime.clock
         if bundle.not_after <= clock.time():  # no leaf certificate, or a wrong clock: do not issue in a loop
-            return FetchResult(bundle, self._schedule_poll())
+            return FetchResult(bundle, self._build_poll_refresh())
         # Count from now: `not_before` is backdated, and would make a short-lived certificate due for renewal at once.
         renew_at = compute_certificate_renewal(clock.time(), bundle.not_after, clock.random())
         return FetchResult(bundle, _NEVER_REFRESH, renew_at=renew_at)
@@ -164,14 +164,16 @@ class Fetcher:
         value = await asyncio.to_thread(load_local, dependency)
         if isinstance(dependency, FileContents):
             return FetchResult(value, Refresh("poll", FILE_POLL_SECONDS))
-        return FetchResult(value, _NEVER_REFRESH if isinstance(dependency, PluginOutput) else self._schedule_poll())
+        return FetchResult(
+            value, _NEVER_REFRESH if isinstance(dependency, PluginOutput) else self._build_poll_refresh()
+        )
 
     def _parse(self, response: Response) -> FetchResult:
         envelope, clock = parse_envelope(response.json()), self._runtime.clock
         refresh = plan_refresh(envelope, self._runtime.config.template_config, clock.time(), clock.random())
         return FetchResult(_parse_secret(response), refresh, envelope)
 
-    def _schedule_poll(self) -> Refresh:
+    def _build_poll_refresh(self) -> Refresh:
         interval = self._runtime.config.template_config.static_secret_render_interval
         return Refresh("poll", compute_poll_delay(interval, self._runtime.clock.random()))
 

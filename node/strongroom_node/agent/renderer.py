@@ -70,7 +70,7 @@ class Renderer:
         self._on_env_rendered = on_env_rendered
         self._jobs: list[_TemplateJob] = []
         self._wake = asyncio.Event()
-        self.all_templates_written = asyncio.Event()
+        self.all_templates_delivered = asyncio.Event()
         """Set once the output of every template has been delivered to its destination."""
         store.subscribe(self._handle_change, self._wake.set)
 
@@ -210,10 +210,8 @@ class Renderer:
             job.rewrite_at = runtime.clock.monotonic() + REQUEST_BACKOFF.compute_delay(
                 job.write_failures, runtime.clock.random()
             )
-            is_retry_exhausted = job.write_failures > runtime.config.vault.retries_max
-            self._record_failure(
-                job, f"cannot write the output: {describe_error(error)}", is_retry_exhausted=is_retry_exhausted
-            )
+            is_final = job.write_failures > runtime.config.vault.retries_max
+            self._record_failure(job, f"cannot write the output: {describe_error(error)}", is_final=is_final)
             return False
         if job.error:
             _log.info("template recovered", template=job.name)
@@ -223,10 +221,10 @@ class Renderer:
         job.rewrite_at = runtime.clock.monotonic() + runtime.config.template_config.static_secret_render_interval
         return is_changed or (bool(config.variable) and (previous is None or previous.output != result.output))
 
-    def _record_failure(self, job: _TemplateJob, reason: str, *, is_retry_exhausted: bool = True) -> None:
+    def _record_failure(self, job: _TemplateJob, reason: str, *, is_final: bool = True) -> None:
         self._runtime.metrics.increment("template.failure")
         if (
-            is_retry_exhausted
+            is_final
             and self._runtime.config.template_config.exit_on_retry_failure
             and job.loaded_template.config.error_fatal
         ):
@@ -240,4 +238,4 @@ class Renderer:
             is_stale = bool(job.error) or any(self._store.is_failing(dependency) for dependency in job.dependencies)
             self._runtime.metrics.set_gauge("template.stale", int(is_stale), template=job.name)
         if all(job.delivered is not None for job in self._jobs):
-            self.all_templates_written.set()
+            self.all_templates_delivered.set()

@@ -90,7 +90,7 @@ class Agent:
         self._renderer = Renderer(self.runtime, store, commands, environ, on_env_rendered)
         self._renderer.set_templates(plan.templates)
         self._components += [store.run, self._renderer.run, commands.run]
-        self._exit_conditions += [self._renderer.all_templates_written, commands.idle]
+        self._exit_conditions += [self._renderer.all_templates_delivered, commands.idle]
 
     def _add_proxy(self, plan: AgentPlan) -> None:
         """Add the listeners, with the API proxy and the cache behind them."""

@@ -18,8 +18,7 @@ from strongroom_node.cli.output import print_secret
 def handle_pending_request(context: Context, client: SyncClient, path: str, response: Response) -> Response:
     """With -wait-for-approval, wait and return the approved request's response. Without it, raise CommandFailed."""
     pending_request = parse_pending_request(path, response)
-    relative_namespace = pending_request.prefix
-    namespace = f"{client.settings.namespace.strip('/')}/{relative_namespace}".strip("/")
+    namespace = f"{client.settings.namespace.strip('/')}/{pending_request.prefix}".strip("/")
     namespace_flag = f" -namespace={shlex.quote(namespace)}" if namespace else ""
     context.streams.print_stderr(
         f"This request needs approval within {format_seconds(pending_request.ttl_seconds)}, and has not run yet. "

@@ -59,9 +59,9 @@ class SystemQueue(Reachability):
     outage_logged_at: float = 0.0
     lag_logged_at: float = 0.0
     cursor: str = ""
-    """The position in the backlog: the leases that are due, but wait in the store instead of in this queue.
+    """The last postponed lease that was loaded. Postponed leases are due, but wait in the store, not in this queue.
 
-    Each probe of an unreachable system uses the next lease of the backlog, in case one lease always times out.
+    Each probe of an unreachable system uses the next postponed lease, in case one lease always times out.
     """
 
     @property

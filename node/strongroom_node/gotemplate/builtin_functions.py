@@ -1,8 +1,7 @@
 """The 19 functions that every Go template has.
 
-`@ignores_collection_size` marks a function that neither traverses nor creates collections.
-The size of its collection arguments
-therefore does not count towards the template's execution limit.
+`@ignores_collection_size` marks a function that neither traverses nor creates collections. The size of its
+collection arguments therefore does not count towards the template's execution limit.
 """
 
 import re

@@ -14,7 +14,7 @@ ADDRESS_QUERY: Final = {KIND_FIELD: "address"}
 ADDRESS_TIMEOUT_SECONDS: Final = 2.0
 
 
-async def verify_address_change(connections: PeerConnections, node_id: str, address: str, record: NodeRecord) -> bool:
+async def is_address_change_valid(connections: PeerConnections, node_id: str, address: str, record: NodeRecord) -> bool:
     """Return whether a node is unreachable at its old address, or responds there and confirms the new one.
 
     Without this check, an attacker with a certificate for the node's ID could report a new address, and would then

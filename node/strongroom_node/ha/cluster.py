@@ -16,7 +16,7 @@ from strongroom_node.ha.address_change import (
     ADDRESS_QUERY,
     find_address_conflicts,
     find_member_at,
-    verify_address_change,
+    is_address_change_valid,
 )
 from strongroom_node.ha.autopilot import Autopilot
 from strongroom_node.ha.components import ClusterComponents, ClusterNodeInfo, CoreHooks
@@ -200,7 +200,7 @@ class RaftCluster(ClusterComponents):
         if (
             has_address_changed
             and node_id != self.node_info.node_id
-            and not await verify_address_change(self.store.peer_connections, node_id, member_address, record)
+            and not await is_address_change_valid(self.store.peer_connections, node_id, member_address, record)
         ):
             _log.warning("address change ignored: the node still responds at its old address", node_id=node_id)
             return

@@ -50,7 +50,7 @@ async def advance_deletion(tree: "NamespaceTree", runtime: "NamespaceRuntime", r
         has_leases = bool(tx.walk(limit=1))
     if has_leases and not record.is_forced:
         return False
-    if has_leases:  # the ledger holds each namespace's usage counters
+    if has_leases:
         _log.warning(
             "leases deleted without revocation", namespace=record.path, count=tree.ledger.get(record.id).usage.leases
         )

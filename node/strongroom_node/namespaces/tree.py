@@ -35,7 +35,6 @@ class NamespaceRuntime:
         self.components = components = build_components(node, deps)
         self.mount_manager = MountManager(components, node.remount_statuses)
         self.logins = LoginProcessor(components)
-        # After a migration from a Vault backup, the cluster is on hold until an operator activates it.
         self.periodic = PeriodicRunner(
             components.mounts, components.router.get_route, is_on_hold=components.takeover_hold.is_on_hold
         )

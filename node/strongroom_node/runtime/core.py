@@ -313,7 +313,7 @@ class Core:
         if self.drills is not None:
             self.duties.start("drill expiry", self.drills.run_expiry_loop)
 
-    def ensure_active_task(self, name: str, loop: Loop) -> None:
+    def ensure_duty(self, name: str, loop: Loop) -> None:
         """Start a background task of the active node, unless it is running."""
         if name not in self.duties:
             self.duties.start(name, loop)
@@ -326,7 +326,7 @@ class Core:
         """Stop the duties and close the engines' external connections, which the next active node will open."""
         self.components.watchers.terminate_all(NO_LONGER_ACTIVE)
         await self.duties.stop()
-        self.replication.on_active_tasks_stopped()
+        self.replication.on_duties_stopped()
         self.namespaces.close_engines()
         self.components.connections.clear()
         await self.components.node.plugin_host.stop_stale_processes()

@@ -168,9 +168,8 @@ class CoreSiteGate(SiteGate):
         secondary_flags = declaration.on_secondary
         if not is_read and declaration.on_secondary_write is not None:
             secondary_flags = declaration.on_secondary_write
-        return (
-            secondary_flags & OnSecondary.NO_REDIRECT if request.namespace else secondary_flags
-        )  # only root has site-local paths
+        # Only the root namespace has site-local paths.
+        return secondary_flags & OnSecondary.NO_REDIRECT if request.namespace else secondary_flags
 
     def _is_read_replica(self) -> bool:
         state = self.store.state

@@ -46,5 +46,5 @@ class NodeLifecycle(Protocol):
     def on_role_changed(self) -> None:
         """Restart the duties, because this site became a secondary or stopped being one."""
 
-    def ensure_active_task(self, name: str, loop: BackgroundLoop) -> None:
+    def ensure_duty(self, name: str, loop: BackgroundLoop) -> None:
         """Start a duty of the active node, unless it is running."""

@@ -61,7 +61,9 @@ class LossReport(msgspec.Struct, frozen=True, kw_only=True):
     is_exact: bool = True
     last_index: int = 0
     last_time: float = 0.0
-    """The Unix time up to which the promoted secondary had received the old primary's writes."""
+    """The Unix time up to which the promoted secondary had received the old primary's writes.
+
+    If this site was the last primary, it is the time of the promotion."""
     changes: list[LostChange] = []
     revocations: dict[str, LostRevocations] = {}
     snapshot: str = ""

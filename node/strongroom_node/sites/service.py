@@ -114,7 +114,7 @@ class ReplicationService:
         loops: dict[str, BackgroundLoop] = {"site announcer": self._announcer.run} if state.is_enabled else {}
         return loops | ({"site receiver": self.receiver.run} if state.is_secondary else {})
 
-    def on_active_tasks_stopped(self) -> None:
+    def on_duties_stopped(self) -> None:
         """Abort the snapshot transfers to other sites, because the active node's background tasks have stopped."""
         self._sender.close()
 
@@ -159,7 +159,7 @@ class ReplicationService:
             if state.is_secondary or previous.is_secondary:
                 self._lifecycle.on_role_changed()
             elif state.is_enabled and self._lifecycle.is_active:
-                self._lifecycle.ensure_active_task("site announcer", self._announcer.run)
+                self._lifecycle.ensure_duty("site announcer", self._announcer.run)
 
     # --- other sites
 

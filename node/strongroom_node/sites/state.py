@@ -216,7 +216,7 @@ class SiteStore:
 
         A site that becomes a secondary rejects writes to replicated records at once, before this write commits.
         """
-        self.barrier.require_writable()  # raises unless the barrier accepts writes now
+        self.barrier.require_writable()
         if self._is_restoring():
             raise Unavailable("a snapshot is being restored; nothing was changed, retry afterwards")
         encoded = None if state == _DISABLED else msgpack.encode(state)

@@ -60,7 +60,7 @@ class SecretsManager:
 
     def __init__(self, settings: Mapping[str, Any], region: str, tags: dict[str, str], system: SystemView) -> None:
         self._endpoint = aws.build_endpoint_url(aws.resolve_endpoint(_SERVICE, region)[0])
-        # The URL is empty if the operator has overridden the endpoint.
+        # An empty URL skips the address check: an endpoint that the operator set in the environment is trusted.
         self.url = self._endpoint if self._endpoint == f"https://{build_service_host(_SERVICE, region)}" else ""
         self.location = region
         self._settings = settings

@@ -130,7 +130,7 @@ PATHS = allow_in_namespaces(
     Path(
         "internal/ui/resultant-acl",
         read=read_resultant_acl,
-        describes_caller=True,  # so the policies of the token's namespace also allow it in descendant namespaces
+        describes_caller=True,
         help="Show the effective ACL of the calling token.",
     ),
     Path("internal/counters/tokens", read=count_tokens, help="Count the service tokens."),

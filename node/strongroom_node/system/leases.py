@@ -1,7 +1,7 @@
 """`sys/leases/`: look up, list, renew and revoke leases. Includes the legacy paths directly below `sys/`.
 
 After a migration from Vault (a takeover), the cluster is on hold: it does not change external systems until an operator
-activates it. Until then, a revocation that would change one raises ClusterOnHold, and is queued instead.
+activates it. Until then, a revocation that would change one is queued, and `revoke-force` is rejected.
 """
 
 from collections import Counter

@@ -142,7 +142,7 @@ PATHS = allow_in_namespaces(
         delete=delete_policy,
         list=list_policies_by_prefix,
         locate_record=_get_policy_index,
-        setting=True,  # operator configuration, which `sys/settings` reports
+        setting=True,
         help="Read, write or delete a policy.",
     ),
     Path("policy", read=list_policies_legacy, list=list_policies_legacy, help="List the policies (legacy path)."),

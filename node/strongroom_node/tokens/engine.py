@@ -55,25 +55,25 @@ async def create_against_role(engine: TokenEngine, request: Request) -> Response
 async def _create_token(
     engine: TokenEngine, request: Request, role: TokenRole | None, *, is_orphan_path: bool = False
 ) -> Response:
-    core = engine.core
+    support = engine.support
     parent = creation.require_parent(request.auth)
     token_request = creation.parse_token_request(request)
     if namespace_id := engine.store.namespace.token_namespace_id:
-        parent = creation.restrict_to_namespace(token_request, parent, namespace_id, is_sudo=core.is_sudo(request))
+        parent = creation.restrict_to_namespace(token_request, parent, namespace_id, is_sudo=support.is_sudo(request))
     alias = creation.validate_entity_alias(token_request, role)
     context = creation.CreationContext(
         path=request.path,
         is_orphan_path=is_orphan_path,
-        is_sudo=token_request.needs_sudo and core.is_sudo(request),
-        limits=core.get_mount_ttl_limits(request.path),
+        is_sudo=token_request.needs_sudo and support.is_sudo(request),
+        limits=support.get_mount_ttl_limits(request.path),
         now=engine.store.now(),
-        entity_id=await core.resolve_entity_alias(alias) if alias else "",
+        entity_id=await support.resolve_entity_alias(alias) if alias else "",
     )
     draft = creation.draft_token(token_request, parent, role, context)
-    await core.require_approval_and_mfa_inherited(request, draft.entry)
+    await support.require_approval_and_mfa_inherited(request, draft.entry)
     token, entry = await engine.store.create(draft.entry, token=token_request.id)
-    auth = responses.build_auth(entry, token, core.get_identity_policies(entry.entity_id) if entry.entity_id else ())
-    policy_warnings = [f'Policy "{name}" does not exist' for name in entry.policies if not core.policy_exists(name)]
+    auth = responses.build_auth(entry, token, support.get_identity_policies(entry.entity_id) if entry.entity_id else ())
+    policy_warnings = [f'Policy "{name}" does not exist' for name in entry.policies if not support.policy_exists(name)]
     return Response(auth=auth, warnings=[*draft.warnings, *policy_warnings])
 
 
@@ -102,7 +102,7 @@ async def lookup_accessor(engine: TokenEngine, request: Request) -> Response:
 
 
 def _build_lookup_response(engine: TokenEngine, entry: TokenEntry, token: str) -> Response:
-    identity_policies = engine.core.get_identity_policies(entry.entity_id) if entry.entity_id else ()
+    identity_policies = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()
     data = responses.describe_token(entry, token, identity_policies, engine.store.now())
     if entry.namespace:
         data["namespace_path"] = engine.store.namespace.path
@@ -168,7 +168,7 @@ async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry,
     require_renewable(entry)
     increment = max(0.0, request.get("increment", 0.0))
     current_ttls = await _resolve_renewal_ttls(engine, request, entry)
-    limits = engine.core.get_mount_ttl_limits(entry.path)
+    limits = engine.support.get_mount_ttl_limits(entry.path)
 
     def compute_renewal_ttl(stored_entry: TokenEntry) -> GrantedTTL:
         requested_ttl = msgspec.structs.replace(
@@ -180,7 +180,7 @@ async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry,
         return compute_ttl(requested_ttl, limits, stored_entry.creation_time, engine.store.now())
 
     renewed_entry, granted_ttl = await engine.store.renew(entry, compute_renewal_ttl)
-    identity_policies = engine.core.get_identity_policies(entry.entity_id) if entry.entity_id else ()
+    identity_policies = engine.support.get_identity_policies(entry.entity_id) if entry.entity_id else ()
     auth = responses.build_auth(renewed_entry, token, identity_policies)
     auth.lease_duration = int(granted_ttl.ttl)
     return Response(auth=auth, warnings=granted_ttl.warnings)
@@ -190,7 +190,7 @@ async def _resolve_renewal_ttls(engine: TokenEngine, request: Request, entry: To
     """Return the TTL settings that currently apply to a token, from its role or the auth method that issued it."""
     unchanged_ttl = RequestedTTL(ttl=entry.ttl, period=entry.period)
     if not entry.path.startswith("auth/token/"):
-        params = await engine.core.renew_login(entry, request)
+        params = await engine.support.renew_login(entry, request)
         return (
             unchanged_ttl
             if params is None
@@ -243,7 +243,7 @@ async def revoke_orphan(engine: TokenEngine, request: Request) -> None:
     entry = engine.store.lookup(token)
     if entry is None:
         raise BadRequest("token to revoke not found")
-    if not engine.core.is_sudo(request):
+    if not engine.support.is_sudo(request):
         raise BadRequest("root or sudo privileges required to revoke and orphan")
     _require_revocable(entry)
     await engine.store.revoke_orphan(entry.key)
@@ -261,7 +261,7 @@ def _require_revocable(entry: TokenEntry) -> None:
 
 async def tidy_tokens(engine: TokenEngine, request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Start a background cleanup of dangling token data."""
-    has_started = engine.core.start_tidy("tokens")
+    has_started = engine.support.start_tidy("tokens")
     return Response(warnings=[TIDY_STARTED if has_started else TIDY_RUNNING], status=202)
 
 

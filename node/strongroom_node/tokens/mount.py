@@ -43,12 +43,12 @@ class TokenSupport(Protocol):
 
 
 class TokenEngine(Engine):
-    """The engine behind `auth/token/`. `store` holds the tokens, and `core` is the interface to the core."""
+    """The engine behind `auth/token/`. `store` holds the tokens, and `support` is the interface to the core."""
 
     def __init__(self, context: MountContext, store: TokenStore, support: TokenSupport) -> None:
         super().__init__(context)
         self.store = store
-        self.core = support
+        self.support = support
 
     def get_role(self, name: str) -> TokenRole | None:
         """Return the token role with this name, or None."""

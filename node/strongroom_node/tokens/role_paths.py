@@ -16,7 +16,7 @@ async def write_role(engine: TokenEngine, request: Request) -> Response | None:
     warnings = list[str]()
     if not name.strip():
         raise BadRequest("role name cannot be empty")
-    max_ttl = engine.core.get_mount_ttl_limits("auth/token/").max
+    max_ttl = engine.support.get_mount_ttl_limits("auth/token/").max
 
     def apply_changes(old_role: TokenRole | None, request: Request) -> TokenRole:
         role, role_warnings = update_role(old_role or TokenRole(name=name), request, max_ttl)

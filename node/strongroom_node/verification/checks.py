@@ -50,7 +50,7 @@ class VerificationOptions:
 
     `scratch` is a temporary directory that does not exist yet. At least `free_bytes_min` must stay free on its disk.
     `unwrap` returns the root key or raises VerificationFailed. `on_progress` receives the name of the current phase
-    and the fraction of it that is complete. If `boot` is set, the last check starts the snapshot's mounts.
+    and the fraction of it that is complete.
     """
 
     scratch: Path

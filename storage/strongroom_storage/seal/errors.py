@@ -8,7 +8,7 @@ class SealError(StorageError):
 
 
 class ShareConfigInvalid(SealError):
-    """The plan for splitting a key is invalid: its number of shares, its threshold or its PGP keys."""
+    """The share count, the threshold or the PGP keys are invalid."""
 
 
 class ShareInvalid(SealError):

@@ -105,7 +105,7 @@ class UnsealProgress:
 class RekeyParameters:
     """The parameters of a rekey: the number of shares, their PGP recipients, and whether verification is required."""
 
-    plan: ShareConfig
+    share_config: ShareConfig
     pgp_keys: tuple[str, ...] = ()
     pgp_fingerprints: tuple[str, ...] = ()
     has_backup: bool = False
@@ -173,7 +173,7 @@ class RekeyProgress:
         return _collect_share(
             self.verification_shares,
             share,
-            self.parameters.plan.threshold,
+            self.parameters.share_config.threshold,
             "verify operation",
             is_authenticated=is_authenticated,
         )

@@ -40,12 +40,12 @@ class ShareConfig:
             raise ShareConfigInvalid("threshold cannot be larger than shares")
 
 
-def split_key(key: bytes, plan: ShareConfig, entropy: Callable[[int], bytes]) -> list[bytes]:
+def split_key(key: bytes, share_config: ShareConfig, entropy: Callable[[int], bytes]) -> list[bytes]:
     """Split `key` into shares. With a single share, return the key itself, as Vault does."""
-    plan.check()
-    if plan.shares == 1:
+    share_config.check()
+    if share_config.shares == 1:
         return [bytes(key)]
-    return shamir.split(key, plan.shares, plan.threshold, entropy)
+    return shamir.split(key, share_config.shares, share_config.threshold, entropy)
 
 
 def combine_shares(shares: Sequence[bytes], threshold: int) -> bytes:

@@ -100,7 +100,7 @@ async def test_a_certificate_is_reused_after_a_restart_and_replaced_before_it_ex
     assert "PRIVATE KEY" in key
     clock = WallClock()
     async with running_agent(config, clock) as agent:
-        await agent.wait_for(agent.agent._renderer.all_templates_written.is_set, step=0.05)
+        await agent.wait_for(agent.agent._renderer.all_templates_delivered.is_set, step=0.05)
         assert (app.read("cert"), app.read("key")) == (certificate, key)
         clock.advance(3300)
         await wait_for_new(agent, app, "cert", certificate, step=0.05)

@@ -104,8 +104,8 @@ async def test_connection_is_removed_with_its_mount(node):
     ("failing_hook", "error"),
     [
         ("create", BadRequest("plugin not found")),
-        ("connections", FrameInvalid()),
-        ("connections", msgspec.DecodeError()),
+        ("list_external_systems", FrameInvalid()),
+        ("list_external_systems", msgspec.DecodeError()),
     ],
 )
 async def test_unreadable_mount_does_not_hide_the_others(node, failing_hook, error):

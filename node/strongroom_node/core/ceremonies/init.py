@@ -37,9 +37,9 @@ _REINITIALIZE_ADVICE: Final = (
 
 @dataclass(frozen=True, slots=True)
 class InitRequest:
-    """A validated init request. `plan` has the share count and threshold of the unseal key or the recovery key."""
+    """A validated init request. `share_config` applies to the unseal key or the recovery key."""
 
-    plan: ShareConfig
+    share_config: ShareConfig
     recipients: tuple[PGPRecipient, ...] = ()
     root_recipient: PGPRecipient | None = None
     warnings: tuple[str, ...] = ()
@@ -79,10 +79,12 @@ async def validate_init(body: InitBody, key_store: RootKeyStore) -> InitRequest:
     if key_store.is_initialized:
         raise BadRequest("Vault is already initialized")
     if seal.stores_keys:
-        plan = ShareConfig(body.recovery_shares, body.recovery_threshold)
-        init_request = replace(await _validate_plan("recovery", plan, body.recovery_pgp_keys), warnings=warnings)
+        share_config = ShareConfig(body.recovery_shares, body.recovery_threshold)
+        init_request = replace(
+            await _validate_share_config("recovery", share_config, body.recovery_pgp_keys), warnings=warnings
+        )
     else:
-        init_request = await _validate_plan(
+        init_request = await _validate_share_config(
             "seal", ShareConfig(body.secret_shares, body.secret_threshold), body.pgp_keys
         )
     if not body.root_token_pgp_key:
@@ -124,11 +126,11 @@ async def generate_keys(init_request: InitRequest, key_store: RootKeyStore) -> I
     """
     root_key = key_store.generate_key()
     combined_key = key_store.generate_key()  # the unseal key or recovery key, which is split into shares
-    has_shares = init_request.plan != NO_KEY_SHARES
-    shares = split_key(combined_key, init_request.plan, key_store.entropy) if has_shares else []
+    has_shares = init_request.share_config != NO_KEY_SHARES
+    shares = split_key(combined_key, init_request.share_config, key_store.entropy) if has_shares else []
     encrypted_shares = await encrypt_shares(shares, init_request.recipients)
     with translate_errors():
-        await key_store.initialize(root_key, combined_key, init_request.plan)
+        await key_store.initialize(root_key, combined_key, init_request.share_config)
     return InitKeys(root_key, tuple(encrypted_shares), key_store.seal.stores_keys)
 
 
@@ -140,8 +142,8 @@ def build_key_fields(name: str, shares: Sequence[bytes]) -> dict[str, Any]:
     }
 
 
-async def _validate_plan(key_kind: str, plan: ShareConfig, pgp_keys: Sequence[str]) -> InitRequest:
+async def _validate_share_config(key_kind: str, share_config: ShareConfig, pgp_keys: Sequence[str]) -> InitRequest:
     with translate_errors(f"invalid {key_kind} configuration: "):
-        if key_kind != "recovery" or plan != NO_KEY_SHARES or pgp_keys:
-            plan.check()
-        return InitRequest(plan, await parse_recipients(pgp_keys, plan.shares))
+        if key_kind != "recovery" or share_config != NO_KEY_SHARES or pgp_keys:
+            share_config.check()
+        return InitRequest(share_config, await parse_recipients(pgp_keys, share_config.shares))

@@ -60,8 +60,8 @@ class Rekey:
         status = {
             "nonce": "" if progress is None else progress.nonce,
             "started": progress is not None,
-            "t": parameters.plan.threshold,
-            "n": parameters.plan.shares,
+            "t": parameters.share_config.threshold,
+            "n": parameters.share_config.shares,
             "progress": 0 if progress is None else len(progress.shares),
             "required": self._key_store.read_share_config().threshold,
             "pgp_fingerprints": list(parameters.pgp_fingerprints) or None,
@@ -117,7 +117,7 @@ class Rekey:
             except BaseException:
                 self.reset()
                 raise
-            return response | {"t": parameters.plan.threshold, "n": parameters.plan.shares}
+            return response | {"t": parameters.share_config.threshold, "n": parameters.share_config.shares}
 
         return await self._key_store.run_exclusive(generate_keys)
 
@@ -161,8 +161,8 @@ class Rekey:
         return {
             "nonce": progress.verification_nonce,
             "started": progress.is_verifying,
-            "t": progress.parameters.plan.threshold,
-            "n": progress.parameters.plan.shares,
+            "t": progress.parameters.share_config.threshold,
+            "n": progress.parameters.share_config.shares,
             "progress": len(progress.verification_shares),
         }
 
@@ -234,23 +234,23 @@ class Rekey:
         if shares is None:
             return self.get_verification_status()
         try:
-            key = combine_shares(shares, progress.parameters.plan.threshold)
+            key = combine_shares(shares, progress.parameters.share_config.threshold)
         except ShareInvalid as error:
             _reset_verification_nonce(progress)
             raise BadRequest(f"failed to compute key for verification: {error}") from error
         if not progress.matches(key):
             _reset_verification_nonce(progress)
             raise BadRequest("rekey verification failed; incorrect key shares supplied")
-        await self._commit_new_key(key, progress.parameters.plan)
+        await self._commit_new_key(key, progress.parameters.share_config)
         self.reset()
         return {"nonce": nonce, "complete": True}
 
     async def _validate_request(self, body: RekeyBody) -> RekeyParameters:
-        plan = ShareConfig(body.secret_shares, body.secret_threshold)
+        share_config = ShareConfig(body.secret_shares, body.secret_threshold)
         with translate_errors():
             if self._key_store.seal.stores_keys and not self._is_recovery:
                 # the new root key goes only to the seal, so there are no shares
-                plan = ShareConfig(1, 1)
+                share_config = ShareConfig(1, 1)
                 if body.pgp_keys:
                     raise ShareConfigInvalid("PGP key encryption not supported when using stored keys")
                 if body.backup:
@@ -261,10 +261,10 @@ class Rekey:
                     )
         name = "recovery" if self._is_recovery else "rekey seal"
         with translate_errors(f"invalid {name} configuration: "):
-            plan.check()
-            recipients = await parse_recipients(body.pgp_keys, plan.shares)
+            share_config.check()
+            recipients = await parse_recipients(body.pgp_keys, share_config.shares)
         fingerprints = tuple(recipient.fingerprint for recipient in recipients)
-        return RekeyParameters(plan, tuple(body.pgp_keys), fingerprints, body.backup, body.require_verification)
+        return RekeyParameters(share_config, tuple(body.pgp_keys), fingerprints, body.backup, body.require_verification)
 
     async def _authenticate(self, shares: Sequence[bytes], threshold: int) -> None:
         """Raise BadRequest unless the shares combine to the current unseal or recovery key."""
@@ -280,9 +280,9 @@ class Rekey:
         key_store, parameters = self._key_store, progress.parameters
         new_key = key_store.generate_key()
         returns_shares = self._is_recovery or not key_store.seal.stores_keys
-        shares = split_key(new_key, parameters.plan, key_store.entropy) if returns_shares else []
+        shares = split_key(new_key, parameters.share_config, key_store.entropy) if returns_shares else []
         with translate_errors():
-            recipients = await parse_recipients(parameters.pgp_keys, parameters.plan.shares)
+            recipients = await parse_recipients(parameters.pgp_keys, parameters.share_config.shares)
             encrypted_shares = await encrypt_shares(shares, recipients)
         if parameters.has_backup:
             await self._store_backup(progress, encrypted_shares)
@@ -297,11 +297,11 @@ class Rekey:
         if parameters.requires_verification:
             progress.begin_verification(new_key, random_uuid())
             return response | {"verification_nonce": progress.verification_nonce}
-        await self._commit_new_key(new_key, parameters.plan)
+        await self._commit_new_key(new_key, parameters.share_config)
         self.reset()
         return response
 
-    async def _commit_new_key(self, new_key: bytes, plan: ShareConfig) -> None:
+    async def _commit_new_key(self, new_key: bytes, share_config: ShareConfig) -> None:
         """Put the new key into effect in one commit, after which only the new shares work."""
         key_store = self._key_store
         if key_store.active_seal is not key_store.seal:  # the new keys would be wrapped by the wrong seal
@@ -311,13 +311,13 @@ class Rekey:
         with translate_errors():
             if self._is_recovery:
                 records = await key_store.build_recovery_records(
-                    key_store.seal, new_key, plan, key_store.barrier.keys.root_key()
+                    key_store.seal, new_key, share_config, key_store.barrier.keys.root_key()
                 )
                 await key_store.barrier.put_plain(records)  # stored without barrier encryption
                 return
             root_key = key_store.generate_key()
             records = await key_store.build_root_records(root_key, None if key_store.seal.stores_keys else new_key)
-            records[SEAL_CONFIG_PATH] = key_store.encode_share_config(plan, key_store.seal.kind)
+            records[SEAL_CONFIG_PATH] = key_store.encode_share_config(share_config, key_store.seal.kind)
             records |= await key_store.rebuild_recovery_verifier(root_key)
             await key_store.barrier.keyring.rekey(root_key, records, await self._on_root_key_change(root_key))
 

@@ -78,9 +78,8 @@ class RootKeyStore:
         self.seal = seal
         self.old_seal = old_seal
         self.entropy = entropy
-        self._root_key_blob_of_old_seal: bytes | None = (
-            None  # a stored root key that is known to be wrapped by `old_seal`
-        )
+        self._root_key_blob_of_old_seal: bytes | None = None
+        """A stored root key that is known to be wrapped by `old_seal`."""
         self._lock = asyncio.Lock()
         self._step_tasks: set[asyncio.Future[Any]] = set()
 

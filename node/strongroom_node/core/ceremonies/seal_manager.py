@@ -271,7 +271,7 @@ class SealManager:
         await self._before_init()
         keys = await generate_keys(init_request, self.key_store)
         self._share_config_known.set()
-        log.info("initialized", seal=self.key_store.seal.kind, shares=init_request.plan.shares)
+        log.info("initialized", seal=self.key_store.seal.kind, shares=init_request.share_config.shares)
         token = ""
         warnings = list(init_request.warnings)
         try:

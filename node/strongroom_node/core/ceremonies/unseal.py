@@ -62,9 +62,14 @@ class ShareUnsealer:
 
     def get_status(self) -> dict[str, Any]:
         """Return the threshold, share count, progress and nonce for the seal status."""
-        plan = self._get_share_config()
+        share_config = self._get_share_config()
         progress = self._progress
-        return {"t": plan.threshold, "n": plan.shares, "progress": progress.count, "nonce": progress.nonce}
+        return {
+            "t": share_config.threshold,
+            "n": share_config.shares,
+            "progress": progress.count,
+            "nonce": progress.nonce,
+        }
 
     async def submit_share(self, share: bytes, *, migrate: bool) -> bytes | None:
         """Submit one share. Return the root key once the threshold is reached. Raises BadRequest for wrong shares."""

@@ -108,7 +108,6 @@ PATHS = ROLES.paths(
     "roles/{name}",
     fields={
         "name": Text("Name of the role."),
-        # The web UI's form shows the `common` fields and collapses the rest.
         "consul_policies": StringList("Consul policies of generated tokens.", common=True),
         "consul_roles": StringList("Consul roles of generated tokens.", common=True),
         "service_identities": _IdentityList("Service identities, each as SERVICE or SERVICE:DATACENTER,…"),

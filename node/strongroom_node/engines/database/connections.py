@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from strongroom_node.engines.database.address import HOST_FIELDS, parse_address
 from strongroom_node.engines.database.database import Database
 from strongroom_node.engines.database.engine import PLAINTEXT_AUTHENTICATION, DatabaseEngine
-from strongroom_node.engines.database.events import emit_events, emit_events_outside_transaction
+from strongroom_node.engines.database.events import emit_events, send_events_outside_transaction
 from strongroom_node.engines.database.external.details import describe_details
 from strongroom_node.engines.database.external_connections import (
     extract_engine_settings,
@@ -389,7 +389,7 @@ async def _reset_connection(engine: DatabaseEngine, request: Request) -> Respons
     engine.get_config(CONFIGS.key(request), include_deleted=True)
     engine.evict_connection(CONFIGS.key(request))
     await engine.system.retry_revocations(CONFIGS.key(request))
-    await emit_events_outside_transaction(engine, CONFIGS.key(request), "reset")
+    await send_events_outside_transaction(engine, CONFIGS.key(request), "reset")
     return None
 
 
@@ -402,7 +402,7 @@ async def _reset_plugin_connections(engine: DatabaseEngine, request: Request) ->
         engine.evict_connection(name)
         await engine.system.retry_revocations(name)
     if names:
-        await emit_events_outside_transaction(engine, plugin_name, "reload")
+        await send_events_outside_transaction(engine, plugin_name, "reload")
     return Response(data={"connections": names, "count": len(names)})
 
 

@@ -37,7 +37,7 @@ def emit_events(engine: Engine, tx: Transaction, name: str, *operations: str) ->
         engine.system.events.emit(tx, f"database/{operation}", _build_metadata(operation, name, is_modified=True))
 
 
-async def emit_events_outside_transaction(engine: Engine, name: str, *operations: str) -> None:
+async def send_events_outside_transaction(engine: Engine, name: str, *operations: str) -> None:
     """Send events outside a transaction. A failure is ignored, because the operation's own result matters more."""
     with suppress(StorageError):
         for operation in operations:
@@ -52,7 +52,7 @@ async def send_events_on_failure(engine: Engine, name: str, *operations: str) ->
     try:
         yield
     except RequestError:
-        await emit_events_outside_transaction(engine, name, *operations)
+        await send_events_outside_transaction(engine, name, *operations)
         raise
 
 

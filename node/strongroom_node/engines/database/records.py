@@ -49,7 +49,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     rotation_schedule: str = ""
     rotation_window: float = 0.0
     hide_root: bool = False
-    """Whether the root password may not be read from `root-creds`."""
+    """Whether `root-creds` refuses to return the root password."""
     tls_server_name: str = ""
     tls_skip_verify: bool = False
     replaced_password_hash: bytes = msgspec.field(name="written", default=b"")

@@ -124,9 +124,8 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         warnings = list(list_statement_warnings("rotation_statements", statements))
         warnings.append(check_password_policy(engine.system, role.credential_config.get("password_policy", "")))
         is_new = existing_role is None or existing_role.db_name != role.db_name
-        may_skip_rotation = existing_role is None or request.get(
-            "password"
-        )  # Terraform resends the flag without a password
+        # Terraform resends the flag without a password.
+        may_skip_rotation = existing_role is None or request.get("password")
         skip_import_rotation = request.get("skip_import_rotation", config.skip_static_role_import_rotation)
         needs_initial_rotation = is_new and not (may_skip_rotation and skip_import_rotation)
         if needs_initial_rotation:
@@ -163,7 +162,7 @@ async def _build_membership_warning(database: Database, role: StaticRole) -> str
     """Return a warning if the two alternating users have different role memberships. Ignore query errors."""
     names = role.username, role.second_username
     try:
-        async with database.open_write_session() as execute:  # `execute` runs operations on one database session
+        async with database.open_write_session() as execute:
             memberships = await execute("list", lambda session: session.list_memberships(names))
     except RequestError:
         return ""  # the role is stored, so the request has succeeded

@@ -32,7 +32,7 @@ async def run_periodic_work(engine: PKIEngine) -> float:
     return min(await refresh_crls(engine), await tidy.run_periodic_tidy(engine), await delete_due_records(engine))
 
 
-async def run_periodic_work_on_hold(engine: PKIEngine) -> None:
+async def run_periodic_work_during_takeover_hold(engine: PKIEngine) -> None:
     """Run the periodic work, except the tidy, while the cluster is on hold after a takeover from Vault.
 
     CRLs are still rebuilt, because an expired CRL would make clients reject valid certificates.
@@ -65,7 +65,7 @@ ENGINE = EngineType(
     ),
     secrets=(revoke.LEASE,),
     periodic=run_periodic_work,
-    periodic_during_takeover_hold=run_periodic_work_on_hold,
+    periodic_during_takeover_hold=run_periodic_work_during_takeover_hold,
     help="Generate or import a CA, and write a role that defines what may be issued. Then call `issue` "
     "for a private key with its certificate, or `sign` to sign a CSR.",
 )

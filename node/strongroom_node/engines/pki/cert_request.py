@@ -63,7 +63,7 @@ FIELDS: Final[dict[str, Field]] = {
 
 def load_csr(engine: PKIEngine, text: str) -> Awaitable[CSR]:
     """Parse and verify a CSR in PEM, in a thread if it is large. Raises BadRequest."""
-    steps = parse_csr(text)  # a generator that yields between steps, so that requests can be interleaved
+    steps = parse_csr(text)
     is_large = len(text) > _INLINE_CSR_CHARACTERS_MAX
     return engine.system.run_blocking(run_unbatched, steps) if is_large else engine.batch_scheduler.run_steps(steps)
 

@@ -50,8 +50,8 @@ URLS: Final = Records("config/urls", CertificateURLs)
 CLUSTER_CONFIG: Final = Records("config/cluster", ClusterURLs)
 CRL_CONFIG: Final = Records("config/crl", CRLConfig)
 KEY_DIRECTORY: Final = "config/keys"
-"""The storage key of a `NameDirectory`: an index that maps IDs to names and records the default ID."""
 ISSUER_DIRECTORY: Final = "config/issuers"
+"""Storage keys of the two `NameDirectory` records: indexes that map IDs to names and record the default ID."""
 
 ISSUERS_MAX: Final = 256
 """Maximum issuers per mount, and also maximum keys. Chain building searches all of them."""

@@ -22,7 +22,7 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-PEM_BYTES_MAX: Final = 64 << 10
+ENCODED_BYTES_MAX: Final = 64 << 10
 CHAIN_LENGTH_MAX: Final = 16
 """Maximum certificates in a chain, which is stored in the version's record. No known verifier accepts more."""
 
@@ -74,8 +74,8 @@ def _build_csr(private_key: PrivateKey, key_type: KeyType, template: x509.Certif
 def _parse_template(text: str) -> x509.CertificateSigningRequest | None:
     if not text:
         return None
-    if len(text) > PEM_BYTES_MAX:
-        raise BadRequest(f"the csr is larger than {PEM_BYTES_MAX} bytes")
+    if len(text) > ENCODED_BYTES_MAX:
+        raise BadRequest(f"the csr is larger than {ENCODED_BYTES_MAX} bytes")
     try:
         return x509.load_pem_x509_csr(text.encode())
     except PARSE_ERRORS:
@@ -97,8 +97,8 @@ async def create_csr(engine: TransitEngine, request: Request) -> Response | None
 
 def parse_chain(text: str) -> list[x509.Certificate]:
     """Parse a PEM certificate chain that starts with the leaf. Raises BadRequest."""
-    if len(text) > PEM_BYTES_MAX:
-        raise BadRequest(f"the certificate chain is larger than {PEM_BYTES_MAX} bytes")
+    if len(text) > ENCODED_BYTES_MAX:
+        raise BadRequest(f"the certificate chain is larger than {ENCODED_BYTES_MAX} bytes")
     try:
         chain = x509.load_pem_x509_certificates(text.encode())
     except PARSE_ERRORS:

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from msgspec.structs import replace
 
 from strongroom_node.engines.transit import record, versions
-from strongroom_node.engines.transit.certificates import CHAIN_LENGTH_MAX, PEM_BYTES_MAX
+from strongroom_node.engines.transit.certificates import CHAIN_LENGTH_MAX, ENCODED_BYTES_MAX
 from strongroom_node.engines.transit.crypto.asymmetric import (
     SEED_BYTES,
     encode_private_der,
@@ -338,7 +338,7 @@ def _read_version(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
     if not HMAC_KEY_BYTES_MIN <= len(hmac_key) <= HMAC_KEY_BYTES_MAX:
         raise BadRequest("the backup has an HMAC key of the wrong length")
     chain = tuple(decode_base64(text) for text in entry.get("certificate_chain") or ())
-    if len(chain) > CHAIN_LENGTH_MAX or sum(map(len, chain)) > PEM_BYTES_MAX:
+    if len(chain) > CHAIN_LENGTH_MAX or sum(map(len, chain)) > ENCODED_BYTES_MAX:
         raise BadRequest("the backup has a certificate chain that is too long")
     return replace(material, hmac_key=hmac_key, chain=chain)
 
@@ -379,7 +379,7 @@ def _read_ed25519_key(entry: dict[str, Any]) -> VersionRecord:
 def _read_external_key(key_type: KeyType, entry: dict[str, Any]) -> VersionRecord:
     reference = entry["external_key_ref"]
     public, key_check = (decode_base64(entry.get(name, "")) for name in ("pinned_public_key", "key_check"))
-    if not all(map(is_name, reference.partition(":")[::2])) or max(len(public), len(key_check)) > PEM_BYTES_MAX:
+    if not all(map(is_name, reference.partition(":")[::2])) or max(len(public), len(key_check)) > ENCODED_BYTES_MAX:
         raise BadRequest("the backup has an invalid external key")
     if public:
         check_key_algorithm(public)

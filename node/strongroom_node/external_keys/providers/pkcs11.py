@@ -55,7 +55,7 @@ class PKCS11KeyClient:
     """Uses RSA, ECDSA, Ed25519 and AES keys of one token."""
 
     def __init__(self, settings: Settings, context: ProviderContext) -> None:
-        context.system.require_host_identity("use a plugin other than pkcs11")  # only the root namespace passes
+        context.system.require_host_identity("use a plugin other than pkcs11")
         if settings["lib"] not in context.pkcs11_libraries:
             raise BadRequest("unknown library alias: lib must be a name in this server's pkcs11_libraries")
         if not (settings["slot"] or settings["serial"] or settings["token_label"]):

@@ -71,7 +71,7 @@ class TransitKeyClient:
         version = str(key["version"])
         try:
             data = await self._call("keys", key)
-        except SealRefused:  # access denied; the transit seal uses the same client, hence the error's name
+        except SealRefused:  # for example 403 or 404; the client is shared with the transit seal
             data = await self._call("export/public-key", key, suffix=f"/{version}")
         versions = data.get("keys")
         if not isinstance(versions, dict) or version not in versions:

@@ -37,8 +37,7 @@ _LINGER_SECONDS: Final = 2.0
 class HTTPConnection(asyncio.Protocol):
     """Handles requests one at a time, in order.
 
-    `states.EVENT[state]` is the state after an event. States are ordered: from `RELAYING` on (another protocol has the
-    transport, or the connection is closing or lost), no further request is accepted.
+    `http/wire/states.py` defines the states and their transitions.
 
     Anything that may await runs in its own task, because `asyncio.timeout` and task groups require one.
     """

@@ -18,7 +18,7 @@ from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.core.ceremonies.seal_peers import Peer
-from strongroom_node.ha.address_change import ADDRESS_QUERY, verify_address_change
+from strongroom_node.ha.address_change import ADDRESS_QUERY, is_address_change_valid
 from strongroom_node.ha.cluster import ECHO_HEADER, ECHO_INTERVAL_SECONDS
 from strongroom_node.ha.components import ClusterComponents
 from strongroom_node.ha.drill_record import Standbys
@@ -292,7 +292,7 @@ class DatabaseBackend(ClusterComponents):
         echo = decode_echo(payload)
         old_address = self.node_records.find(node_id).cluster_address
         has_new_address = old_address not in {"", echo.cluster_address}
-        if has_new_address and not await verify_address_change(
+        if has_new_address and not await is_address_change_valid(
             self.store.peer_connections, node_id, old_address.removeprefix("https://"), echo
         ):
             _log.warning("address change ignored: the node still responds at its old address", node_id=node_id)

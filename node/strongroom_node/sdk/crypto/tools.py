@@ -147,7 +147,6 @@ def declare_tool_paths(prefix: str) -> tuple[Path, ...]:
     )
 
 
-# Deprecated aliases, as old name = current name.
 keep_released_names(
     __name__,
     random="generate_random",

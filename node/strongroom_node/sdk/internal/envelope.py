@@ -29,7 +29,7 @@ class Envelope(msgspec.Struct):
 def build_envelope(request_id: str, response: Response) -> Envelope:
     """Build the envelope as a struct, which encodes faster than a dictionary.
 
-    Do not use it alone if `response.flat` is set, which means that the members of `data` are repeated at the top level.
+    If `response.flat` is set, use `build_envelope_dict`, which repeats `data` at the top level.
 
     A wrapped response has an empty request ID and no data, because it must reveal nothing about its contents.
     """
@@ -88,5 +88,4 @@ def _format_auth(auth: Auth) -> dict[str, Any]:
     }
 
 
-# `envelope` is a deprecated alias.
 keep_released_names(__name__, envelope="build_envelope_dict")

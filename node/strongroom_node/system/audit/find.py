@@ -89,8 +89,7 @@ async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:
         response = await peer.send({KIND_FIELD: PEER_REQUEST_KIND}, msgspec.msgpack.encode(query), PEER_TIMEOUT_SECONDS)
         if response.header.get(KIND_FIELD) == PEER_REQUEST_KIND:
             result = msgspec.msgpack.decode(response.payload, type=SearchResult)
-            is_namespace_aware = result.has_namespaces  # false if the peer runs an older version
-            if is_namespace_aware:
+            if result.has_namespaces:  # false if the peer runs an older version
                 return result
     except (ForwardRejected, ForwardOutcomeUnknown, msgspec.DecodeError):
         pass

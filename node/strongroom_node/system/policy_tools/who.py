@@ -142,7 +142,7 @@ async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[
 
 
 async def _load_callers(usage: UsageQuery, query: Query, period_seconds: float) -> dict[Owner, Total] | None:
-    """Return the number of allowed requests of each past caller. An `Owner` identifies an application or user.
+    """Return the `Total` of allowed requests of each past caller. An `Owner` identifies an application or user.
 
     Return None if usage is not tracked, or if the current token may not see it.
     """

@@ -205,9 +205,8 @@ async def write_destination(
     if before is not None:
         with suppress(BadRequest):  # the node's environment may have changed, and this write may repair that
             old_location = await _resolve_location(engine, before)
-        if not old_location or destination_type.get_account(after.settings) != destination_type.get_account(
-            before.settings
-        ):
+        get_account = destination_type.get_account
+        if not old_location or get_account(after.settings) != get_account(before.settings):
             await _require_readable_secrets(engine, request, destination_key)
     with store.view.transaction() as tx:
         current = store.get_destination(destination_key, tx)

@@ -112,7 +112,7 @@ PATHS: Final = allow_in_namespaces(
         read=read_limits,
         update=write_limits,
         delete=delete_limits,
-        setting=True,  # reported by `sys/settings`
+        setting=True,
         help="Read, write or delete the limits of a child namespace with its descendants.",
         title="Namespace limit",
     ),

@@ -225,7 +225,6 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
         last_read_day = (format_time(last_read) or "")[:10] or None
         return {"path": mount.path + name, "updated_time": format_time(write_time), "last_read": last_read_day}
 
-    # The placeholder stands for the reads whose paths were not recorded because there were too many counters.
     if (last_overflow_time := get_last_read(OVERFLOW_PLACEHOLDER)) >= cutoff:
         query.warnings.append(
             f"The counters last reached a limit at {format_time(last_overflow_time)}, and some reads were counted "

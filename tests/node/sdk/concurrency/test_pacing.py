@@ -19,7 +19,7 @@ async def test_time_slice_ends_at_its_duration_or_item_limit(monkeypatch, second
             await asyncio.sleep(0)
 
     observer = asyncio.create_task(observe())
-    async for item in pacing.pace(range(200)):
+    async for item in pacing.iter_time_sliced(range(200)):
         done.append(item)
     observer.cancel()
     assert sorted(seen) == list(range(items_per_slice, 201, items_per_slice))

@@ -1,6 +1,6 @@
 """Redis and Valkey, whose users are ACL entries. A statement is one ACL rule.
 
-Other databases store a `mark` with each user, which names the lease that created it. Redis cannot store one.
+Redis cannot store an ownership mark (`mark`), which names the lease that created a user.
 The connection's user needs only `+@admin +ping`. Source: https://redis.io/docs/latest/commands/acl-setuser/.
 """
 

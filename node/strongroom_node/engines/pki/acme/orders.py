@@ -265,7 +265,6 @@ async def finalize_order(acme_request: ACMERequest) -> Response:
     role_and_requester = role_name, f"{REQUESTER_PREFIX}{acme_request.account_id}"
     signing_key = signing_issuer.signer.key
     try:
-        # `sign_certificate` returns a generator of signing steps, which `run_steps` runs to completion.
         issued, store_certificate = await acme_request.engine.run_steps(
             signing_key, sign_certificate(signing_issuer, role, approved, csr.key, role_and_requester)
         )

@@ -79,7 +79,6 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
     add_subject_key_id(template.extensions, request.get("skid", ""))
     engine.require_active()
     options = RSASignatureOptions(request.get("signature_bits"), request.get("use_pss", False))
-    # `sign_certificate` returns a generator, which `run_steps` runs in a thread or interleaved with other requests.
     issued = await engine.run_steps(
         signing_issuer.signer.key,
         signing_issuer.signer.sign_certificate(template, generate_serial(signing_issuer.now), csr.key, options),

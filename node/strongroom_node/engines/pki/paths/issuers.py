@@ -1,7 +1,4 @@
-"""Issuer management: read, rename, restrict usage, set the default, and delete.
-
-A `NameDirectory` is the stored index of a mount's issuers or keys: the name for each ID, and the ID of the default.
-"""
+"""Issuer management: read, rename, restrict usage, set the default, and delete."""
 
 from typing import Any, Final
 

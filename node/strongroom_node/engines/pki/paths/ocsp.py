@@ -164,7 +164,6 @@ def _find_issuer(engine: PKIEngine, ocsp_request: ocsp.OCSPRequest) -> LoadedIss
 async def _sign_response(engine: PKIEngine, revocation_signer: RevocationSigner, body: bytes) -> bytes | None:
     """Sign a response. Return None if an external key cannot sign now; the reason is hidden from anonymous clients."""
     signer, options = revocation_signer
-    # `sign_structure` returns a generator of signing steps, which `run_steps` runs to completion.
     if not signer.is_external:
         # Go's OCSP clients cannot verify PSS. So only external keys, which may support nothing else, sign with PSS.
         steps = signer.sign_structure(body, RSASignatureOptions(options.hash_bits))

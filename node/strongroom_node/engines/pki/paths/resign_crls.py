@@ -182,7 +182,7 @@ async def _handle_signing_request(
     body, incremental_signer, warnings = await engine.system.run_long(
         _prepare_crl, revocation_signer, generated_extensions, (now, now + validity_seconds), parse_entries, inputs
     )
-    signing_steps = incremental_signer.sign()  # a generator, which `run_steps` runs to completion
+    signing_steps = incremental_signer.sign()
     signature = await engine.run_steps(revocation_signer.signer.key, signing_steps)
     der = encode_signed(body, get_member(body, _ALGORITHM_MEMBER_INDEX), signature)
     return Response(

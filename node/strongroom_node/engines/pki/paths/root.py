@@ -1,7 +1,4 @@
-"""CA generation: self-signed roots, and CSRs for intermediates that another CA signs.
-
-The issuer directory and the key directory are indexes that map the IDs of issuers and keys to their names.
-"""
+"""CA generation: self-signed roots, and CSRs for intermediates that another CA signs."""
 
 from typing import Any, Final
 
@@ -108,7 +105,6 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     template = reuse_subject_encoding(template, key_der, list_issuer_certificates(engine))
     signer = _create_signer(template, key)
     options = _parse_signing_options(request, signer)
-    # `sign_certificate` returns a generator of signing steps, which `run_steps` runs to completion.
     issued = await engine.run_steps(
         key, signer.sign_certificate(template, generate_serial(engine.now()), key_der, options)
     )

@@ -213,7 +213,7 @@ def _find_expired_issuers(store: StorageView | Transaction, options: TidyOptions
     """Return the ids of the issuers that tidy removes. The default issuer is never among them."""
     if not options.tidy_expired_issuers:
         return []
-    issuer_index = load_directory(store, ISSUER_DIRECTORY)  # the issuers' names by ID, and the default issuer's ID
+    issuer_index = load_directory(store, ISSUER_DIRECTORY)
     cutoff = now - options.issuer_safety_buffer
     return [
         issuer_id

@@ -1,4 +1,4 @@
-"""The signature algorithm of a CA key: its name, its X.509 identifier and its parameters. Pure."""
+"""The signature algorithm of a CA key: its name, its X.509 identifier and its parameters. No I/O."""
 
 from functools import cache
 from typing import Any, Final, NamedTuple

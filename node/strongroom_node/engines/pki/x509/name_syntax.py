@@ -1,4 +1,4 @@
-"""Check the syntax of host names, wildcards, email addresses, IP addresses and URIs. Pure."""
+"""Check the syntax of host names, wildcards, email addresses, IP addresses and URIs. No I/O."""
 
 import re
 from functools import lru_cache

@@ -1,4 +1,4 @@
-"""Convert a gcp auth mount from Vault's storage. An item that raises `Omitted` is reported and not migrated."""
+"""Convert a gcp auth mount from Vault's storage."""
 
 from functools import partial
 from typing import Any, Final

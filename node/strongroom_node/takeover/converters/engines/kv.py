@@ -1,8 +1,4 @@
-"""Conversion of Vault's KV mounts, versions 1 and 2, during a takeover.
-
-An `Item` is a group of source records that are converted or omitted together. Raising `Omitted` skips the item (or,
-outside an item, the mount) and lists it in the takeover report.
-"""
+"""Conversion of Vault's KV mounts, versions 1 and 2, during a takeover."""
 
 import hashlib
 from functools import partial

@@ -24,9 +24,17 @@ DENY_ALL_POLICY: Final = "takeover-deny-all"
 
 # Field numbers in Vault's protobuf message `Group`
 _ID_FIELD: Final = 1
+_NAME_FIELD: Final = 2
 _POLICIES_FIELD: Final = 3
 _PARENT_IDS_FIELD: Final = 4
 _MEMBER_IDS_FIELD: Final = 5
+_METADATA_FIELD: Final = 6
+_CREATION_TIME_FIELD: Final = 7
+_LAST_UPDATE_TIME_FIELD: Final = 8
+_MODIFY_INDEX_FIELD: Final = 9
+_BUCKET_KEY_FIELD: Final = 10
+_ALIAS_FIELD: Final = 11
+_TYPE_FIELD: Final = 12
 _NAMESPACE_ID_FIELD: Final = 13
 
 _MEMBERS_PER_TRANSACTION: Final = 1000
@@ -93,18 +101,20 @@ def _convert_group(namespace: SourceNamespace, fields: ProtobufFields) -> None:
 
 
 def _read_group(namespace: SourceNamespace, fields: ProtobufFields) -> Group:
-    fields.ignore(10)  # the key of the storage packer bucket that holds the group
+    fields.ignore(_BUCKET_KEY_FIELD)
     group_id = buckets.require_id(fields.text(_ID_FIELD))
     fields.texts(_PARENT_IDS_FIELD)  # `convert_memberships` adds the parents
     return Group(
         id=group_id,
-        name=fields.text(2),
-        type=fields.text(12) or "internal",
-        metadata=fields.text_map(6) or None,
-        created=fields.microseconds(7),
-        updated=fields.microseconds(8),
-        modify_index=fields.integer(9) - 1,  # `put` increments it
-        alias=buckets.read_alias(fields.message(11), group_id, namespace) if fields.has(11) else None,
+        name=fields.text(_NAME_FIELD),
+        type=fields.text(_TYPE_FIELD) or "internal",
+        metadata=fields.text_map(_METADATA_FIELD) or None,
+        created=fields.microseconds(_CREATION_TIME_FIELD),
+        updated=fields.microseconds(_LAST_UPDATE_TIME_FIELD),
+        modify_index=fields.integer(_MODIFY_INDEX_FIELD) - 1,  # `put` increments it
+        alias=buckets.read_alias(fields.message(_ALIAS_FIELD), group_id, namespace)
+        if fields.has(_ALIAS_FIELD)
+        else None,
         is_entity_list_set=bool(fields.texts(_MEMBER_IDS_FIELD)),
         **buckets.build_policy_fields(fields.texts(_POLICIES_FIELD)) if fields.has(_POLICIES_FIELD) else {},
     )

@@ -137,7 +137,7 @@ def _convert_enforcement(namespace: SourceNamespace, record: Record) -> None:
         identity_entity_ids=fields.texts(7),
     )
     with owner.item(f"identity/mfa/login-enforcement/{enforcement.name}", "mfa_enforcements") as item:
-        item.claim(record)  # the record counts as converted or omitted together with the item
+        item.claim(record)
         item.track(fields)  # omit the item if a non-zero field was not read
     if not item.is_converted:
         enforcement = replace(enforcement, mfa_method_ids=())

@@ -65,10 +65,7 @@ _SHARED_ACCOUNT_REASON: Final = "another role or library set manages the same ac
 
 
 def convert(mount: SourceMount) -> None:
-    """Convert the configuration, the roles and the library sets of a mount that is migrated from Vault.
-
-    An item is a group of Vault's records that are converted together. Raising `Omitted` skips the item and reports why.
-    """
+    """Convert the configuration, the roles and the library sets of a mount that is migrated from Vault."""
     if record := mount.get("config"):
         with mount.item("config", is_essential=True) as item:
             _convert_config(mount, item, item.read_json(record))

@@ -32,7 +32,7 @@ class _IssuerIndex:
     """The issuers of a mount that were converted successfully, by ID and by subject."""
 
     def __init__(self, mount: SourceMount) -> None:
-        directory = load_directory(mount.view, ISSUER_DIRECTORY)  # the issuers' IDs and names, and the default
+        directory = load_directory(mount.view, ISSUER_DIRECTORY)
         self.by_id = {issuer_id: load_issuer(mount.view, issuer_id) for issuer_id in directory.names}
         self.default: LoadedIssuer | None = self.by_id.get(directory.default)
         self._by_subject: dict[DistinguishedName, list[tuple[str, bytes | None]]] = {}
