@@ -130,7 +130,7 @@ class SpellingChecker:
         path, _ = split_target(target)
         request = Request(operation, path.removeprefix("/v1/"), auth=TokenEntry(key="k"))
         route = self.core.components.router.find(request.path)
-        self.core.pipeline._match(request, route)
+        self.core.pipeline._match_declaration(request, route)
         self.core.components.acl_resolver.get_acl = lambda _entry, _identity, **_: acl
         try:
             self.core.pipeline._authorize(request, route).send(None)  # waits for long policies only
