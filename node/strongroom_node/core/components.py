@@ -138,9 +138,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     router.on_all_closed.append(services.external_keys.close_backends)
     secrets = LeasedSecrets(mounts, router, node.takeover_hold)
     leases = LeaseStore(scope, index, tokens, now, secrets)
-    task_runner = TaskRunner(
-        services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=node.takeover_hold.is_on_hold
-    )
+    task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=secrets.is_on_hold)
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
     plugins.register(build_token_engine_type(tokens, support))

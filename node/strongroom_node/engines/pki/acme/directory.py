@@ -209,17 +209,9 @@ def _build_paths() -> Iterator[Path]:
         ("issuer/{issuer_ref}/acme/", issuer_fields),
         ("issuer/{issuer_ref}/roles/{role}/acme/", {**issuer_fields, **role_fields}),
     ):
-        unauthenticated_options: dict[str, Any] = {"fields": fields, "unauthenticated": True}
-        yield Path(
-            f"{prefix}directory", read=read_directory, help="Read the ACME directory.", **unauthenticated_options
-        )
-        yield Path(
-            f"{prefix}new-nonce",
-            read=read_nonce,
-            head=handle_nonce_head,
-            help="Get a nonce.",
-            **unauthenticated_options,
-        )
+        common_options: dict[str, Any] = {"fields": fields, "unauthenticated": True}
+        yield Path(f"{prefix}directory", read=read_directory, help="Read the ACME directory.", **common_options)
+        yield Path(f"{prefix}new-nonce", read=read_nonce, head=handle_nonce_head, help="Get a nonce.", **common_options)
         yield Path(
             f"{prefix}renewal-info/{{certificate}}",
             read=revocation.read_renewal_info,

@@ -193,9 +193,8 @@ async def _issue_certificate(
         limits,
         signing_issuer.now,
     )
-    if isinstance(decision, ApprovedRequest) and (
-        warnings := _list_constraint_warnings(signing_issuer.chain, decision.hosts)
-    ):
+    chain = signing_issuer.chain
+    if isinstance(decision, ApprovedRequest) and (warnings := _list_constraint_warnings(chain, decision.hosts)):
         decision = msgspec.structs.replace(decision, warnings=(*decision.warnings, *warnings))
     if request.get("dry_run", False):
         return _describe_dry_run(decision)
