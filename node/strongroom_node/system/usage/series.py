@@ -24,6 +24,8 @@ INTERVALS: Final = {"minute": (MINUTE, HOUR), "hour": (HOUR, DAY), "day": (DAY, 
 async def report_requests(engine: "SystemEngine", request: Request) -> Response:
     """Return the totals of each interval of the period, oldest first. The last interval is still in progress."""
     interval, caller_id = request.get("interval"), request.get("caller")
+    if interval not in INTERVALS:
+        raise BadRequest(f"interval must be one of: {', '.join(INTERVALS)}")
     interval_seconds, period_seconds_max = INTERVALS[interval]
     period_seconds = request.get("since") or period_seconds_max
     if period_seconds > period_seconds_max:

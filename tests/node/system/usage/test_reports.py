@@ -222,3 +222,9 @@ async def test_a_secret_is_not_stale_until_it_has_been_at_its_path_for_the_whole
     assert set(await list_stale(node, days=5, path="secret/new/")) == {
         f"secret/new/{name}" for name in ("moved", "copied", "imported")
     }
+
+
+@pytest.mark.parametrize("interval", ["week", "Hour", ""])
+async def test_unknown_interval_is_rejected(node, interval):
+    with pytest.raises(BadRequest, match="interval must be one of: minute, hour, day"):
+        await report(node, "requests", interval=interval)
