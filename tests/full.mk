@@ -65,7 +65,7 @@ full-image: $(READY) ## Build the image and run the pods of Vault's chart and in
 
 .PHONY: full-import
 full-import: $(READY) ## Import 500 secrets from OpenBao, with three interruptions and concurrent writes
-	@STRONGROOM_IMPORT_SECRETS=500 $(BIN)/pytest -rs -k three_kills $(ARGS) tests/compat/test_import.py
+	@STRONGROOM_IMPORT_SECRETS=500 $(BIN)/pytest -rs -k three_importer_kills $(ARGS) tests/compat/test_import.py
 
 .PHONY: full-install
 full-install: $(READY) ## Install the wheel and the repository URL elsewhere, and run the README's commands
