@@ -24,7 +24,6 @@ from strongroom_node.engines.pki.x509.extensions import (
 from strongroom_node.engines.pki.x509.name_syntax import is_mailbox, parse_ip_address
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, StringList
-from strongroom_node.sdk.memo import memoize
 
 SUBTREES_MAX: Final = 1000
 """Maximum total number of items in a request's `permitted_*` and `excluded_*` fields."""
@@ -49,8 +48,8 @@ _DOMAIN: Final = re.compile(r"(?:\.?[!-)+-\-/-~]+(?:\.[!-)+-\-/-~]+)*)?")
 class DNSConstraints(NamedTuple):
     """The DNS constraints of a CA, in lower case. If `permitted` is empty, every name that is not excluded is valid."""
 
-    permitted: tuple[str, ...] = ()
-    excluded: tuple[str, ...] = ()
+    permitted: frozenset[str] = frozenset()
+    excluded: frozenset[str] = frozenset()
 
     def find_violations(self, hosts: Iterable[str]) -> list[str]:
         """Return the hosts that violate the constraints."""
@@ -63,26 +62,19 @@ class DNSConstraints(NamedTuple):
         ]
 
 
-def _is_in_subtrees(host: str, domains: tuple[str, ...]) -> bool:
+def _is_in_subtrees(host: str, domains: frozenset[str]) -> bool:
     """Return whether a host matches a constraint. One with a leading dot matches only subdomains, as in OpenSSL."""
-    domain_set = _index_domains(domains)
-    labels = host.lower().split(".")
+    host = host.lower()
+    labels = host.split(".")
     parent_domains = (".".join(labels[start:]) for start in range(1, len(labels) + 1))
-    return host.lower() in domain_set or any(
-        parent in domain_set or f".{parent}" in domain_set for parent in parent_domains
-    )
-
-
-@memoize
-def _index_domains(domains: tuple[str, ...]) -> frozenset[str]:
-    return frozenset(domains)
+    return host in domains or any(parent in domains or f".{parent}" in domains for parent in parent_domains)
 
 
 def decode_dns_constraints(extensions: ParsedExtensions) -> DNSConstraints:
     """Return the DNS constraints of a stored issuer. Earlier releases did not limit their number."""
     return DNSConstraints(
         *(
-            tuple(name.content.decode("latin-1").lower() for name in names if name.tag == DNS)
+            frozenset(name.content.decode("latin-1").lower() for name in names if name.tag == DNS)
             for names in decode_name_constraints(extensions, limit=sys.maxsize)
         )
     )

@@ -76,15 +76,17 @@ async def test_name_outside_the_issuer_name_constraints_gets_a_warning(pki):
 def test_dns_constraints_match_permitted_and_excluded_subtrees():
     hosts = ["a.test", "x.a.test", "b.test", "ab.test"]
     assert DNSConstraints().find_violations(hosts) == []
-    assert DNSConstraints(permitted=("a.test",)).find_violations(hosts) == ["b.test", "ab.test"]
-    assert DNSConstraints(permitted=("",), excluded=("b.test",)).find_violations(hosts) == ["b.test"]
+    assert DNSConstraints(permitted=frozenset({"a.test"})).find_violations(hosts) == ["b.test", "ab.test"]
+    assert DNSConstraints(permitted=frozenset({""}), excluded=frozenset({"b.test"})).find_violations(hosts) == [
+        "b.test"
+    ]
 
 
 def test_dns_constraint_with_a_leading_dot_matches_only_subdomains():
     """The expected values are those of `openssl verify`."""
     hosts = ["a.test", "x.a.test", "*.a.test", "ba.test"]
-    assert DNSConstraints(permitted=(".a.test",)).find_violations(hosts) == ["a.test", "ba.test"]
-    assert DNSConstraints(excluded=(".a.test",)).find_violations(hosts) == ["x.a.test", "*.a.test"]
+    assert DNSConstraints(permitted=frozenset({".a.test"})).find_violations(hosts) == ["a.test", "ba.test"]
+    assert DNSConstraints(excluded=frozenset({".a.test"})).find_violations(hosts) == ["x.a.test", "*.a.test"]
 
 
 async def test_concurrent_requests_run_each_issuance_step_as_a_batch(ca_mount, role, monkeypatch):
