@@ -15,6 +15,7 @@ from hypothesis import HealthCheck, settings
 from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
 from support.pytest_plugins import teardown_timeout
+from support.pytest_plugins.cost_report import CostReport
 from support.pytest_plugins.process_tracker import ProcessTracker
 from support.servers.databases.mariadb import MariaDB, running_mariadb
 from support.servers.databases.postgres import Postgres, running_postgres
@@ -46,10 +47,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--quick", action="store_true", help="fail a test that starts a process; use few Hypothesis examples"
     )
+    parser.addoption("--costs", metavar="FILE", help="append each test's CPU time to FILE; list the costliest files")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.pluginmanager.register(ProcessTracker(config))
+    tracker = ProcessTracker(config)
+    config.pluginmanager.register(tracker)
+    if config.option.costs:
+        config.pluginmanager.register(CostReport(config, tracker))
     config.pluginmanager.register(teardown_timeout)
     if config.option.quick:
         settings.load_profile("quick")

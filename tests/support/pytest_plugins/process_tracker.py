@@ -14,7 +14,7 @@ CACHE_KEY = "process_tracker/in_process_failures"
 class ProcessTracker:
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
-        self._started = 0
+        self.started = 0
         self._started_before_test = 0
         self._process_fixtures: set[str] = set()
         self._in_process_failures: list[str] = []
@@ -22,25 +22,25 @@ class ProcessTracker:
 
     def _count_process(self, event: str, _arguments: tuple) -> None:
         if event in PROCESS_EVENTS:
-            self._started += 1
+            self.started += 1
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logstart(self) -> None:
-        self._started_before_test = self._started
+        self._started_before_test = self.started
 
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef):
-        before = self._started
+        before = self.started
         try:
             return (yield)
         finally:
-            if self._started > before and fixturedef.scope != "function":
+            if self.started > before and fixturedef.scope != "function":
                 self._process_fixtures.add(fixturedef.argname)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self, item, call):
         report = yield
-        starts_process = self._started > self._started_before_test
+        starts_process = self.started > self._started_before_test
         report.uses_process = starts_process or not self._process_fixtures.isdisjoint(item.fixturenames)
         if starts_process and call.when == "call" and self._config.option.quick:
             report.outcome, report.longrepr = "failed", "This test starts a process: mark it `integration`."
