@@ -22,6 +22,7 @@ ARGS ?=
 CHART ?=
 W ?=
 AREA ?=
+BASE ?=
 KIND ?= raft
 B ?=
 VERSION =
@@ -119,11 +120,16 @@ test: $(READY) ## Run the unit, property and integration tests (about fifteen mi
 	@$(BIN)/pytest -n 2 --dist worksteal -m "not slow" -rs $(ARGS) $(TESTS)
 
 .PHONY: coverage
-coverage: $(READY) ## List the branches that the tests do not take: TESTS=tests/node/sites
+coverage: $(READY) ## List the branches that the tests do not take (TESTS=tests/node/sites); see also `make guards`
 	@$(BIN)/coverage erase
 	@$(BIN)/coverage run -m pytest -m "not slow" $(ARGS) $(TESTS)
 	@$(BIN)/coverage combine --quiet
 	@$(BIN)/coverage report
+
+# Needs `unshare` and `ip`: without its guard, code would connect to whatever address a test expects it to reject.
+.PHONY: guards
+guards: $(READY)
+	@PYTHONPATH=tests $(BIN)/python -m guards --base "$(BASE)" --area $(AREA) --tests $(filter-out tests,$(TESTS)) -- $(ARGS)
 
 # --- Compatibility
 

@@ -1,0 +1,42 @@
+"""Keep code with a disabled guard away from the machine: a test's hostile path or address would now be used.
+
+The network namespace takes care of IP addresses. This is a precaution against accidents, not a sandbox.
+"""
+
+import os
+import sys
+from pathlib import Path
+
+import pytest
+from support.pytest_plugins.process_tracker import PROCESS_EVENTS
+
+WRITE_FLAGS = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC
+# For each audit event that changes a file, the positions of its paths among the arguments.
+CHANGED_PATHS = {
+    **dict.fromkeys(("os.chmod", "os.chown", "os.mkdir", "os.remove", "os.rmdir", "os.truncate"), (0,)),
+    **dict.fromkeys(("os.link", "os.symlink", "socket.bind", "socket.connect", "socket.sendto"), (1,)),
+    "os.rename": (0, 1),
+    "shutil.rmtree": (0,),
+}
+
+
+def confine(directory: Path) -> None:
+    """Skip tests that start a process, and allow changes of files and Unix sockets only in `directory`."""
+
+    def check_event(event: str, arguments: tuple) -> None:
+        if event in PROCESS_EVENTS:
+            pytest.skip("starts a process")
+        positions = (0,) if event == "open" and arguments[2] & WRITE_FLAGS else CHANGED_PATHS.get(event, ())
+        for position in positions:
+            if isinstance(arguments[position], str | bytes | os.PathLike):
+                path = os.fsdecode(arguments[position])
+                if "\0" not in path and not _is_writable(Path(os.path.abspath(path)), directory):
+                    raise PermissionError(f"{path} is outside the directory of `make guards`")
+
+    os.chdir(directory)  # for relative paths, including those that are relative to a descriptor
+    sys.dont_write_bytecode = True
+    sys.addaudithook(check_event)
+
+
+def _is_writable(path: Path, directory: Path) -> bool:
+    return path.is_relative_to(directory) or path.is_relative_to("/proc/self") or str(path) in {os.devnull, "/dev/full"}
