@@ -1,10 +1,11 @@
 """Warnings about request fields that had no effect."""
 
+from collections.abc import Iterable
 from typing import Final
 
 from strongroom_node.sdk.fields import Ignored
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.request import LISTS, Request
+from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response, build_warning_response
 
 _LIST_PARAMETERS: Final = frozenset({"list", "scan", "after", "limit", "help"})
@@ -23,9 +24,7 @@ def warn_of_ignored_fields(request: Request, declaration: Path, response: Respon
     If the request sets a Vault field that we accept but ignore, a 204 becomes a 200, because Vault's clients show only
     the warnings in a response body.
     """
-    captures = declaration.captures
-    recognized_names = {*declaration.fields, *captures, *(_LIST_PARAMETERS if request.operation in LISTS else ())}
-    unrecognized_names = sorted(request.data.keys() - recognized_names)
+    unrecognized_names = list_unrecognized_fields(request.data, declaration, request.operation)
     warnings = [
         f"{name} has no effect: {field.description}"
         for name, field in declaration.fields.items()
@@ -35,12 +34,27 @@ def warn_of_ignored_fields(request: Request, declaration: Path, response: Respon
         return _warn_in_header(unrecognized_names, declaration)
     if unrecognized_names:
         warnings.append(_UNRECOGNIZED_WARNING.format(" ".join(unrecognized_names)))
-    if replaced_names := sorted(request.data.keys() & captures):
+    if replaced_names := sorted(request.data.keys() & declaration.captures):
         warnings.append(_REPLACED_WARNING.format(" ".join(replaced_names)))
     response = response or Response()
     for warning in warnings:
         response.warn(warning)
     return response
+
+
+def list_unrecognized_fields(names: Iterable[str], declaration: Path, operation: Operation) -> list[str]:
+    """Return the names that a path does not accept, sorted."""
+    if declaration.accepts_any_fields:
+        return []
+    list_parameters = _LIST_PARAMETERS if operation in LISTS else ()
+    return sorted(set(names).difference(declaration.fields, declaration.captures, list_parameters))
+
+
+def parse_unrecognized_fields(warnings: Iterable[str]) -> list[str]:
+    """Return the names in a response's warnings about unrecognized fields, which Go plugins word in the same way."""
+    prefix, _, suffix = _UNRECOGNIZED_WARNING.partition("{}")
+    lists = (warning.removeprefix(prefix).partition(suffix)[0] for warning in warnings if warning.startswith(prefix))
+    return [name for names in lists for name in names.split()]
 
 
 def _warn_in_header(unrecognized_names: list[str], declaration: Path) -> Response | None:

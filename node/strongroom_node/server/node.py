@@ -233,7 +233,8 @@ class ServerNode:
 
         if self.options.dev:
             evaluator.check_inputs(self.config.initialize)
-            await requests.run_requests(self.core, self.config.initialize, evaluator, self.core.config.dev_root_token)
+            root_token = self.core.config.dev_root_token  # it stays valid, so any mistake can be corrected
+            await requests.run_requests(self.core, self.config.initialize, evaluator, root_token, is_strict=False)
         if self.core.seal_manager.is_initialized:
             return None
         await polling.check_stanzas_unless_joining(self.config, evaluator)

@@ -14,9 +14,13 @@ from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.bodies import InitBody
 from strongroom_node.core.ceremonies.unseal import ShareUnsealer
+from strongroom_node.engines.kv import v1 as kv_v1
 from strongroom_node.ha.join.bootstrap_election import NodeReport, NodeState
 from strongroom_node.ha.join.targets import JoinTarget
+from strongroom_node.runtime.gauges import collect_readings_without_scan
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.response import Response
 from strongroom_node.server.diagnosis import CHECKS, diagnose
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import build_log_settings, load_server_plan
@@ -53,12 +57,12 @@ def write_config(directory, stanzas, storage="file", seal=SEAL, storage_settings
 
 
 @asynccontextmanager
-async def running_node(path, environ=ENVIRONMENT, *, waits=True, **flags):
+async def running_node(path, environ=ENVIRONMENT, *, waits=True, stream=None, **flags):
     """Start a node, and wait until it is unsealed or has failed."""
     options = ServerOptions(config_paths=(path,), **flags)
     plan = load_server_plan(options, environ)
     evaluator = await precheck_stanzas(plan.config, environ)
-    stream = io.StringIO()
+    stream = stream or io.StringIO()
     log = ServerLog(build_log_settings(plan.config), stream)
     node = ServerNode(options, plan, log, options.dev_root_token_id, evaluator)
     log.install()
@@ -79,6 +83,10 @@ async def wait_until(condition):
     async with asyncio.timeout(60):
         while not condition():
             await asyncio.sleep(0.005)
+
+
+def read_gauges(node):
+    return [(reading.name, reading.value) for reading in collect_readings_without_scan(node.core)]
 
 
 async def call(node, operation, path, token="admin", **data):
@@ -139,6 +147,104 @@ async def test_failed_self_init_stores_nothing_and_the_next_start_succeeds(tmp_p
         assert node.core.store.applied_index == 0
     async with running_node(write_config(tmp_path, TOKEN)) as node:
         assert "x/" not in (await call(node, "read", "sys/mounts"))["data"]
+
+
+MISSPELLED = ADMINISTRATOR.replace("token_policies", "token_polices")
+
+
+def diagnose_stanzas(path, environ=ENVIRONMENT):
+    return [finding for finding in diagnose([path], environ, skipped=CHECKS) if finding.about == "initialize"]
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    ("stanzas", "password", "message"),
+    [
+        (MISSPELLED, PASSWORD, "18:7: {}: unknown parameter token_polices; did you mean token_policies?"),
+        (ADMINISTRATOR, PASSWORD + "\n", "17:7: {}: password ends in a line break"),
+    ],
+    ids=["unknown parameter", "line break"],
+)
+async def test_mistake_in_a_parameter_stops_self_init_and_diagnose_finds_it(tmp_path, stanzas, password, message):
+    path = write_config(tmp_path, stanzas)
+    environ = {"FIRST_PASSWORD": password}
+    (finding,) = diagnose_stanzas(path, environ)
+    assert finding.status == "failure"
+    assert "server.hcl:" + message.format('initialize "people", request "admin"') in finding.text
+    async with running_node(path, environ) as node:
+        assert node.self_init_failure.startswith(f"{finding.text} (nothing was stored: correct")
+        assert node.core.store.applied_index == 0
+
+
+@pytest.mark.integration
+async def test_warnings_are_logged_even_if_the_response_has_no_body(tmp_path):
+    stanzas = TOKEN + format_request("sys/auth/ldap", type="ldap")
+    stanzas += format_request("auth/ldap/config", url="ldap://127.0.0.1", bindpass=PASSWORD + "\n")
+    stanzas += format_request("auth/ldap/groups/a", polices="a").replace(" data =", " allow_failure = true\n data =")
+    path = write_config(tmp_path, stanzas)
+    assert [finding.status for finding in diagnose_stanzas(path)] == ["warning", "warning"]
+    stream = io.StringIO()
+    async with running_node(path, stream=stream) as node:
+        assert node.self_init_failure is None
+    assert "bindpass ends in a line break" in stream.getvalue()
+    assert "Endpoint ignored these unrecognized parameters: [polices]" in stream.getvalue()
+
+
+@pytest.mark.integration
+async def test_parameter_that_only_the_engine_reports_as_unrecognized_stops_self_init(tmp_path, monkeypatch):
+    """A Go plugin's paths accept any fields, and the plugin warns about those that it does not declare."""
+
+    async def warn(_engine, _request):
+        return Response(warnings=["Endpoint ignored these unrecognized parameters: [polices]"])
+
+    monkeypatch.setattr(kv_v1, "PATHS", (Path("role", update=warn, accepts_any_fields=True),))
+    stanzas = TOKEN + format_request("sys/mounts/x", type="kv") + format_request("x/role", polices="a")
+    async with running_node(write_config(tmp_path, stanzas)) as node:
+        assert "unknown parameter polices" in node.self_init_failure
+
+
+def format_mount(path, mount_type, **data):
+    return format_request(path, type=mount_type, **data)
+
+
+DATABASE = format_mount("sys/mounts/db", "database")
+TEAM = format_request("sys/namespaces/team") + format_mount("team/sys/auth/a", "approle")
+IN_TEAM = ' headers = { X-Vault-Namespace = "team/" }\n data ='
+
+
+@pytest.mark.parametrize(
+    ("stanzas", "is_found"),
+    [
+        (format_request("auth/token/create", odd=1), True),
+        (format_request("identity/group", odd=1), True),
+        (format_mount("sys/mounts/x", "kv-v2") + format_request("x/data/a", odd=1), True),
+        (format_mount("sys/mounts/x", "kv") + format_request("x/data/a", odd=1), False),
+        (format_mount("sys/mounts/x", "external") + format_request("x/a", odd=1), False),
+        (TEAM + format_request("team/auth/a/role/r", odd=1), True),
+        (TEAM + format_request("auth/a/role/r", odd=1).replace(" data =", IN_TEAM), True),
+        (DATABASE + format_request("db/config/a", plugin_name="postgresql-database-plugin", odd=1), True),
+        (DATABASE + format_request("db/config/a", plugin_name="external", odd=1), False),
+        (
+            format_request("sys/plugins/catalog/auth/jwt")
+            + format_mount("sys/auth/j", "jwt")
+            + format_request("auth/j/config", odd=1),
+            False,
+        ),
+        (format_request("identity/group", odd=1).replace(" data =", " when = false\n data ="), False),
+        (format_request("sys/policies/acl", "list", limit=1), False),
+        (format_mount("sys/auth/c", "ldap") + format_request("auth/c/config", client_tls_key="a\nb\n"), False),
+    ],
+)
+def test_diagnose_checks_the_parameters_of_built_in_paths_only(tmp_path, stanzas, is_found):
+    (finding,) = diagnose_stanzas(write_config(tmp_path, stanzas))
+    assert (finding.status, "unknown parameter odd" in finding.text) == ("failure" if is_found else "success", is_found)
+
+
+def test_diagnose_finds_an_unknown_parameter_beside_values_that_it_cannot_compute(tmp_path):
+    path = write_config(tmp_path, MISSPELLED + COMPUTED_VALUES.replace("NUMBER_FILE", "absent"))
+    missing, unknown = diagnose_stanzas(path, {})
+    assert "FIRST_PASSWORD is not set" in missing.text
+    assert "unknown parameter token_polices" in unknown.text
 
 
 @pytest.mark.integration
@@ -238,7 +344,7 @@ async def test_error_for_an_unset_environment_variable_explains_how_to_rejoin_if
 async def test_initialized_node_ignores_initialize_stanzas_and_their_environment_variables(tmp_path):
     async with running_node(write_config(tmp_path, TOKEN)):
         pass
-    async with running_node(write_config(tmp_path, ADMINISTRATOR), {}) as node:
+    async with running_node(write_config(tmp_path, MISSPELLED), {}) as node:
         assert "userpass/" not in (await call(node, "read", "sys/auth"))["data"]
 
 
@@ -257,7 +363,7 @@ async def test_node_waits_for_an_unreachable_peer_logs_the_reason_and_rejects_in
 
 @pytest.mark.integration
 async def test_dev_server_runs_the_requests_of_initialize_stanzas(tmp_path):
-    (tmp_path / "dev.hcl").write_text(format_request("sys/mounts/x", type="kv") + "workers = 0")
+    (tmp_path / "dev.hcl").write_text(format_request("sys/mounts/x", type="kv", odd=1) + "workers = 0")
     flags = {"dev": True, "dev_root_token_id": "root", "dev_listen_address": "127.0.0.1:0"}
     async with running_node(str(tmp_path / "dev.hcl"), **flags) as node:
         assert "x/" in (await call(node, "read", "sys/mounts", "root"))["data"]
@@ -285,11 +391,13 @@ async def test_first_recovery_keys_need_sudo_and_are_created_once(tmp_path, requ
             with pytest.raises(RequestFailed, match="status 403"):
                 await call(node, "update", "sys/rotate/recovery/init", token, **plan)
         assert "keys" not in await call(node, "update", "sys/rekey-recovery-key/init", "", **plan)
+        assert ("core.recovery_keys_missing", 1) in read_gauges(node)
         first = await call(node, "update", "sys/rotate/recovery/init", **plan)
         (key,) = first["data"]["keys"]
         if require_verification:
             assert node.core.seal_manager.rekey_recovery.lacks_recovery_keys
             await call(node, "update", "sys/rotate/recovery/verify", key=key, nonce=first["verification_nonce"])
+        assert ("core.recovery_keys_missing", 0) in read_gauges(node)
         assert "keys" not in await call(node, "update", "sys/rotate/recovery/init", **plan)
         attempt = await call(node, "update", "sys/generate-root/attempt", "")
         assert (await call(node, "update", "sys/generate-root/update", "", key=key, nonce=attempt["nonce"]))["complete"]

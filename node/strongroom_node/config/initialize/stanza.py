@@ -41,6 +41,7 @@ class SelfInitRequest:
     fields: Mapping[str, Any] = field(repr=False)
     condition: Any = field(repr=False)
     location: SourceLocation = field(compare=False)
+    parameter_locations: Mapping[str, SourceLocation] = field(default_factory=dict, compare=False, repr=False)
 
     @property
     def key(self) -> tuple[str, str]:
@@ -49,7 +50,12 @@ class SelfInitRequest:
 
     def __str__(self) -> str:
         """Return the location and names, for messages."""
-        return f'{self.location}: initialize "{self.stanza}", request "{self.name}"'
+        return self.locate_parameter("")
+
+    def locate_parameter(self, name: str) -> str:
+        """Return the location of a member of `data` and the request's names, for messages."""
+        location = self.parameter_locations.get(name, self.location)
+        return f'{location}: initialize "{self.stanza}", request "{self.name}"'
 
 
 def decode_initialize(
@@ -64,7 +70,11 @@ def decode_initialize(
     for request_block in iter_stanzas(block.body, "request"):
         name = _read_name(request_block, "request", {request.name for request in requests})
         fields = _decode_fields(request_block, earlier_keys, collector)
-        requests.append(SelfInitRequest(stanza, name, fields, condition, collector.locate(request_block.position)))
+        data = request_block.body.find("data")
+        parameters = data.items if isinstance(data, ObjectValue) else ()
+        locations = {item.keys[0].text: collector.locate(item.position) for item in parameters}
+        location = collector.locate(request_block.position)
+        requests.append(SelfInitRequest(stanza, name, fields, condition, location, locations))
         earlier_keys.add((stanza, name))
     if not requests:
         raise HCLError(block.position, f'initialize "{stanza}" has no request')

@@ -38,7 +38,7 @@ def diagnose(paths: Sequence[str], environ: Mapping[str, str], skipped: Collecti
     findings = [warning("configuration", str(notice)) for notice in plan.loaded.notices]
     findings = findings or [Finding("configuration", FindingStatus.SUCCESS, "all settings are recognized")]
     if plan.config.initialize and "initialize" not in skipped:
-        findings.append(self_init.check_initialize(plan.config, environ))
+        findings += self_init.check_initialize(plan.config, environ)
     for name, (check, success_message) in CHECKS.items():
         if name not in skipped:
             findings += list(check(plan.config)) or [Finding(name, FindingStatus.SUCCESS, success_message)]

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -58,6 +59,29 @@ class ValueEvaluator:
         # OpenBao documents the body's key as `data`, but its code uses `map`, so provide both.
         self._history["requests"].setdefault(request.stanza, {})[request.name] = {**fields, "map": fields.get("data")}
         return fields
+
+    def predict_fields(self, request: SelfInitRequest) -> dict[str, Any] | None:
+        """Return the fields of a request before any has run, or None if it is skipped or its operation is unknown.
+
+        A value is None if it depends on an earlier request, or cannot be computed.
+        """
+        with suppress(ConfigInvalid):
+            if not self.is_enabled(request):
+                return None
+        fields: dict[str, Any] = dict.fromkeys(request.fields)
+        for name, value in request.fields.items():
+            with suppress(ConfigInvalid):
+                is_literal_map = isinstance(value, dict)
+                fields[name] = self._predict(value) if is_literal_map else self._evaluate_field(request, name, value)
+        return fields if fields["operation"] in OPERATIONS else None
+
+    def _predict(self, value: Any) -> Any:
+        if isinstance(value, dict):
+            return {name: self._predict(element) for name, element in value.items()}
+        try:
+            return self._evaluate(value)
+        except ConfigInvalid:
+            return None
 
     def record_response(self, request: SelfInitRequest, response: dict[str, Any]) -> None:
         """Store the response to a request, for later requests to refer to."""

@@ -28,6 +28,8 @@ from strongroom_storage.log import Operation
 RETRY_INTERVAL_SECONDS: Final = 1.0
 """The delay after a poll or an attempt that could not initialize."""
 
+_NOTHING_STORED: Final = "nothing was stored: correct the configuration of every node, and start this one again"
+
 _log = structlog.get_logger("server")
 
 
@@ -54,7 +56,9 @@ class SelfInitializer:
             if await self._wait_for_election():
                 await self._initialize_until_done()
                 await self._core.seal_manager.auto_unsealer.start()
-        except (ConfigInvalid, StorageError, OSError) as error:
+        except ConfigInvalid as error:  # raised only before the commit
+            on_failure(f"{error} ({_NOTHING_STORED})")
+        except (StorageError, OSError) as error:
             on_failure(str(error))
         except Exception as error:  # noqa: BLE001 -- otherwise the task supervisor reruns the requests every second
             on_failure(f"unexpected {type(error).__name__}")

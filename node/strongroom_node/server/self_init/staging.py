@@ -117,7 +117,7 @@ async def _configure_core(core: Core, requests: Sequence[SelfInitRequest], evalu
         await core.audit_manager.declared.apply()
     except BadRequest as error:
         raise ConfigInvalid(str(error)) from error
-    tokens = await run_requests(core, requests, evaluator, root_token)
+    tokens = await run_requests(core, requests, evaluator, root_token, is_strict=True)
     with suppress(RequestFailed):  # a request may have revoked it already
         await send_request(core, {"operation": "update", "path": "auth/token/revoke-self", "token": root_token})
     components = core.components

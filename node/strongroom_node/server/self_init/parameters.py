@@ -1,0 +1,43 @@
+"""Find the parameters of an `initialize` request that would not have the intended effect. No I/O.
+
+The requests run once and no operator sees their responses, so a warning in a response is not enough.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from difflib import get_close_matches
+from typing import Any, NamedTuple
+
+from strongroom_node.config.initialize.stanza import SelfInitRequest
+from strongroom_node.sdk.path import Path
+
+
+class ParameterProblem(NamedTuple):
+    """A problem with one parameter. `text` has its location and never its value."""
+
+    text: str
+    is_fatal: bool
+
+
+def find_parameter_problems(
+    request: SelfInitRequest, fields: Mapping[str, Any], declaration: Path, unrecognized_names: Collection[str]
+) -> Iterator[ParameterProblem]:
+    """Yield the problems of a request's evaluated `fields`. None is fatal if the request has `allow_failure`."""
+    is_required = not fields.get("allow_failure")
+    for name in unrecognized_names:
+        matches = get_close_matches(name, declaration.fields, n=1)
+        hint = f"did you mean {matches[0]}?" if matches else "remove it"
+        yield ParameterProblem(f"{request.locate_parameter(name)}: unknown parameter {name}; {hint}", is_required)
+    for name, value in (fields.get("data") or {}).items():
+        if name in declaration.fields and declaration.fields[name].secret and _is_line_with_line_break(value):
+            # Other secrets often come from a file that their users read in the same way, but a password is typed.
+            is_login_password = name == "password" and "auth" in fields["path"].split("/")
+            yield ParameterProblem(
+                f"{request.locate_parameter(name)}: {name} ends in a line break, which becomes part of the secret;"
+                " write it without one, as with printf %s",
+                is_required and is_login_password,
+            )
+
+
+def _is_line_with_line_break(value: object) -> bool:
+    """Return whether a value is one line and a line break. Text of several lines, such as PEM, normally ends in one."""
+    return isinstance(value, str) and value.endswith(("\n", "\r")) and "\n" not in value.rstrip("\r\n")
