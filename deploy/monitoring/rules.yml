@@ -107,6 +107,11 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "the cluster is still on hold after a takeover: expired credentials are not revoked", runbook: runbooks/StrongroomOnHold.md}
+      - alert: StrongroomNoRecoveryKeys
+        expr: max by (job) (vault_core_recovery_keys_missing) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "the cluster has no recovery keys, so no root token can be generated", runbook: runbooks/StrongroomNoRecoveryKeys.md}
       - alert: StrongroomReplicationLag
         # Standbys add their own delay, so the lowest value is the site's.
         expr: min by (job) (vault_replication_lag_seconds) > 60

@@ -129,6 +129,17 @@ tests:
       - {eval_time: 75m, alertname: StrongroomOnHold, exp_alerts: []}
   - interval: 1m
     input_series:
+      - {series: 'vault_core_recovery_keys_missing{job="strongroom", instance="one:8200"}', values: '1x70 0x10'}
+    alert_rule_test:
+      - {eval_time: 59m, alertname: StrongroomNoRecoveryKeys, exp_alerts: []}
+      - eval_time: 65m
+        alertname: StrongroomNoRecoveryKeys
+        exp_alerts:
+          - exp_labels: {job: strongroom, severity: warning}
+            exp_annotations: {summary: "the cluster has no recovery keys, so no root token can be generated", runbook: runbooks/StrongroomNoRecoveryKeys.md}
+      - {eval_time: 75m, alertname: StrongroomNoRecoveryKeys, exp_alerts: []}
+  - interval: 1m
+    input_series:
       - {series: 'vault_webhooks_attempts{job="strongroom", instance="one:8200", webhook="chat", outcome="failure"}', values: '0+1x60'}
       - {series: 'vault_webhooks_attempts{job="strongroom", instance="one:8200", webhook="chat", outcome="success"}', values: '0x30 1+1x30'}
       - {series: 'vault_webhooks_queued{job="strongroom", instance="one:8200", webhook="chat"}', values: '3x60'}

@@ -27,6 +27,15 @@ def test_operator_sees_an_expiring_ca_and_a_user_sees_only_usable_credentials(op
     expect(tab.page.locator("main")).not_to_contain_text("Needs attention")
 
 
+def test_checklist_reports_a_cluster_without_recovery_keys(open_tab, api):
+    tab = open_tab()
+    status = api.send("GET", "sys/seal-status")[1] | {"recovery_seal": True, "t": 0, "n": 0}
+    tab.page.route("**/v1/sys/seal-status", lambda route: route.fulfill(json=status))
+    tab.log_in(api.token)
+    item = tab.page.locator(".home-checklist li", has_text="Create recovery keys")
+    expect(item.locator(".home-check")).to_have_attribute("aria-label", "To do")
+
+
 def test_search_box_finds_each_kind_of_item_and_works_with_the_keyboard(open_tab, api):
     word, mount = unique("needle"), api.mount("kv-v2")
     api.write(f"{mount}/metadata/%3Cb%3E{word}", custom_metadata={"owner": word})

@@ -50,9 +50,11 @@ def collect_readings_without_scan(core: "Core") -> Iterable[MetricReading]:
         status = core.components.barrier.keyring.status()
         mounts = core.components.mounts.all()
         is_on_hold = core.components.takeover_hold.is_on_hold()
+        lacks_recovery_keys = core.seal_manager.rekey_recovery.lacks_recovery_keys
     except StorageError:  # the node was sealed meanwhile
         return
     yield MetricReading("core.on_hold", 1.0 if is_on_hold else 0.0)
+    yield MetricReading("core.recovery_keys_missing", 1.0 if lacks_recovery_keys else 0.0)
     yield MetricReading("barrier.estimated_encryptions", status.encryptions, (("term", str(status.term)),))
     mount_counts = Counter((mount.local, mount.is_auth) for mount in mounts.values())
     for local in (False, True):

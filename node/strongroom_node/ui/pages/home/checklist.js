@@ -21,6 +21,7 @@ function listItems(values) {
 			isDone: catalog.mounts.some((mount) => mount.isAuth && mount.type !== "token"),
 			path: "sys/auth",
 		},
+		{ title: "Create recovery keys", isDone: session.seal?.recovery_seal ? session.seal.n > 0 : undefined },
 		{ title: "Work without a root token", isDone: !session.token.policies.includes("root") },
 		{ title: "Set a rate limit", isDone: quotas && quotas.keys.length > 0, path: "sys/quotas/rate-limit/" },
 		{ title: "Schedule snapshots", isDone: backups && backups.count > 0, page: "backups" },
