@@ -30,15 +30,19 @@ class Router:
         self._runtime, self._listener, self._proxy, self._stop = runtime, listener, proxy, stop
 
     async def handle(self, request: ProxyRequest, cleanup: AsyncExitStack) -> Response | ResponseStream:
-        """Return the response to a request. As in Vault, `require_request_header` covers only proxied requests."""
+        """Return the response to a request.
+
+        As in OpenBao, `require_request_header` covers every route, except on a listener that serves only metrics.
+        """
         config = self._listener.config
+        is_metrics_only = config.role == "metrics_only"
+        if config.require_request_header and not is_metrics_only and request.get_header("X-Vault-Request") != "true":
+            return build_error_response(412, "missing 'X-Vault-Request' header")
         route = match[1] if (match := _LOCAL_ROUTE.fullmatch(request.path)) else ""
         is_disabled = route == "quit" and not self._listener.enable_quit
-        if is_disabled or (config.role == "metrics_only" and route != "metrics"):
+        if is_disabled or (is_metrics_only and route != "metrics"):
             return build_error_response(404)
         if not route:
-            if config.require_request_header and request.get_header("X-Vault-Request") != "true":
-                return build_error_response(412, "missing 'X-Vault-Request' header")
             return await self._proxy.handle(request, cleanup)
         return self._handle_locally(route, request, cleanup)
 

@@ -175,6 +175,21 @@ async def test_metrics_and_quit_are_handled_by_the_agent(app):
         assert await proxy.running.task == 0
 
 
+async def test_required_request_header_covers_the_agents_own_routes(app):
+    async with running_proxy(app, listener="require_request_header = true\n agent_api { enable_quit = true }") as proxy:
+        for prefix in ("/agent/v1", "/proxy/v1"):
+            for method, route in (("POST", "quit"), ("POST", "cache-clear"), ("GET", "metrics"), ("GET", "other")):
+                assert (await proxy.call(method, f"{prefix}/{route}", {"type": "all"})).status == 412
+        assert (await proxy.call("POST", "/agent/v1/quit", X_Vault_Request="true")).status == 200
+        assert await proxy.running.task == 0
+
+
+async def test_metrics_only_listener_needs_no_request_header(app):
+    async with running_proxy(app, listener='require_request_header = true\n role = "metrics_only"') as proxy:
+        assert (await proxy.get("/agent/v1/metrics")).status == 200
+        assert (await proxy.call("POST", "/agent/v1/cache-clear", {"type": "all"})).status == 404
+
+
 async def test_a_stream_is_relayed_unbuffered_and_closes_when_its_client_disconnects(app):
     disconnected = []
 
