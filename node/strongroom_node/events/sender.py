@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
+from urllib.parse import unquote
 
 from strongroom_node.events.event import PluginInfo, encode_event
 from strongroom_node.events.log import EventLog
@@ -12,6 +13,8 @@ from strongroom_node.sdk.system import EVENT_BYTES_MAX
 from strongroom_storage.transaction import Transaction
 
 _PATH_FIELDS: Final = ("path", "data_path")
+_RESERVED_TYPE_PREFIXES: Final = ("control-group/", "webhook/")
+"""The event types of the core. A mount that could send them could forge an approval request or a loss notice."""
 
 
 class ScopedEventSender:
@@ -32,7 +35,7 @@ class ScopedEventSender:
         return self._log.may_be_recording
 
     def emit(self, tx: Transaction, event_type: str, metadata: Mapping[str, Any]) -> None:
-        """Add an event to a transaction on any view. Raises BadRequest if it is too large or has no type."""
+        """Add an event to a transaction on any view. Raises BadRequest if it is invalid or too large."""
         if self._log.may_be_recording:
             self._append(tx, event_type, metadata, (), "")
 
@@ -53,10 +56,24 @@ class ScopedEventSender:
             raise BadRequest(f"an event must have a type, and must not exceed {EVENT_BYTES_MAX} bytes")
         mount = self._mount
         if mount is not None:
-            # The paths are not normalized, so that a plugin cannot use `..` to emit events for another mount.
+            if mount.type != "kv" or mount.is_external:  # KV's types are fixed, and its paths are those of requests
+                _validate_mount_event(event_type, metadata)
             metadata |= {name: f"{mount.path}{metadata[name]}" for name in _PATH_FIELDS if name in metadata}
         plugin = None if mount is None else _describe_mount(mount)
         self._log.append(tx, self._namespace, event_type, metadata, plugin, entity_ids, note)
+
+
+def _validate_mount_event(event_type: str, metadata: Mapping[str, Any]) -> None:
+    """Raise BadRequest if a consumer could take the event for one of the core, or of another mount or namespace."""
+    if not (event_type.isascii() and event_type.isprintable()) or " " in event_type:
+        raise BadRequest("an event type must be printable ASCII without spaces")
+    if event_type.lower().startswith(_RESERVED_TYPE_PREFIXES):
+        raise BadRequest(f"the event type {event_type} is reserved for the server")
+    for name in _PATH_FIELDS:
+        path = metadata.get(name, "")
+        # Consumers request these paths, and their HTTP clients resolve `..`.
+        if not isinstance(path, str) or ".." in unquote(path).split("/"):
+            raise BadRequest(f'the {name} of an event must be a string without ".." segments')
 
 
 def _describe_mount(mount: Mount) -> PluginInfo:

@@ -1,6 +1,7 @@
 """The body and the signature of a webhook request, as the Standard Webhooks specification defines them. No I/O."""
 
 import hmac
+import re
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
 from typing import Final
@@ -24,6 +25,7 @@ TEXT_CHARACTERS_MAX: Final = 2000
 _LINE_CHARACTERS_MAX: Final = 300
 _REDUNDANT_FIELDS: Final = frozenset({"modified", "operation"})
 """Metadata that the event's type already implies."""
+_PLAIN_KEY: Final = re.compile(r"[a-z0-9_]+")
 _ELLIPSIS: Final = "\N{HORIZONTAL ELLIPSIS}"
 _MARKUP_REPLACEMENTS: Final = str.maketrans(
     "`<>", "'\N{SINGLE LEFT-POINTING ANGLE QUOTATION MARK}\N{SINGLE RIGHT-POINTING ANGLE QUOTATION MARK}"
@@ -75,11 +77,14 @@ def encode_body(logged: LoggedEvent, body_format: str, cluster_name: str, cluste
 
 
 def format_text(event: Event, cluster_name: str) -> str:
-    """Describe an event for a chat: a headline, and a line for each item of its metadata."""
+    """Describe an event for a chat: a headline, its namespace, and a line for each item of its metadata."""
     text = f"{_format_code(event.type)} on {_format_code(cluster_name)}"
-    for name, value in {"namespace": event.namespace, "path": "", **event.metadata}.items():
-        if not value or name in _REDUNDANT_FIELDS:
+    text += "\n" + _format_code(f"namespace: {event.namespace or '(root)'}")
+    for key, value in {"path": "", **event.metadata}.items():
+        if not value or key in _REDUNDANT_FIELDS:
             continue
+        # A plugin chooses its keys, and must not be able to add a line that reads like the namespace or the path.
+        name = key if _PLAIN_KEY.fullmatch(key) and key != "namespace" else f"metadata.{key}"
         line = "\n" + _format_code(
             f"{name}: {value if isinstance(value, str) else msgspec.json.encode(value).decode()}"
         )

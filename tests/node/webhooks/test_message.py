@@ -34,3 +34,15 @@ def test_long_chat_text_is_truncated_at_a_line_boundary():
     text = format_text(Event("1", 0, "t" * 1000, metadata={str(number): "x" * 400 for number in range(10)}), "east")
     assert len(text) <= TEXT_CHARACTERS_MAX
     assert text.endswith("`\N{HORIZONTAL ELLIPSIS}")
+
+
+@pytest.mark.parametrize(("namespace", "shown"), [("team/", "team/"), ("", "(root)")])
+def test_metadata_cannot_replace_or_imitate_the_namespace_in_chat_text(namespace, shown):
+    lines = format_text(Event("1", 0, "a/b", namespace=namespace, metadata={"namespace": ""}), "east").splitlines()
+    assert lines[1:] == [f"`namespace: {shown}`"]
+    metadata = {"namespace": "other/", "namespace ": "other/"}
+    assert format_text(Event("1", 0, "a/b", namespace=namespace, metadata=metadata), "east").splitlines()[1:] == [
+        f"`namespace: {shown}`",
+        "`metadata.namespace: other/`",
+        "`metadata.namespace : other/`",
+    ]
