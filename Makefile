@@ -140,7 +140,7 @@ conformance: $(READY) ## Replay the recorded responses (needs ../shared/conforma
 
 # The part that CI runs: at most six minutes on two idle cores.
 INTEROP_CI := $(addprefix tests/interop/,terraform takeover test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
-  test_agent.py test_agent_templates.py test_proxy.py test_client.py test_namespaces.py \
+  test_agent.py test_agent_templates.py test_proxy.py test_vault_proxy_cache.py test_client.py test_namespaces.py \
   test_kubernetes.py test_kubernetes_engine.py test_consul.py test_consul_engine.py test_seal_pkcs11.py \
   test_database_redis.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py)
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 from strongroom_node.engines.database import external_users
 from strongroom_node.engines.database.database import REVOCATION_TIMEOUT_SECONDS, Database
 from strongroom_node.engines.database.engine import DatabaseEngine
-from strongroom_node.engines.database.events import emit_events
+from strongroom_node.engines.database.events import emit_events, send_events_on_failure
 from strongroom_node.engines.database.plugins.port import (
     PluginWithUserDatabases,
     StatementRejected,
@@ -75,12 +75,12 @@ async def _issue_credentials(engine: DatabaseEngine, request: Request) -> Respon
     config = engine.get_config(role.db_name)
     require_allowed(name, config)
     require_credential_type(role.credential_type, config)
-    if not config.is_external:
-        return await _issue_with_intent(engine, request, name, role)
-    secret = Secret(
-        USER_SECRET.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=_build_revocation_data(name, role, "")
-    )
-    return await external_users.issue_credentials(engine, request, role, secret, EXPIRY_GRACE_SECONDS)
+    async with send_events_on_failure(engine, name, "creds-create-fail"):
+        if not config.is_external:
+            return await _issue_with_intent(engine, request, name, role)
+        internal = _build_revocation_data(name, role, "")
+        secret = Secret(USER_SECRET.name, ttl=role.default_ttl, max_ttl=role.max_ttl, internal=internal)
+        return await external_users.issue_credentials(engine, request, role, secret, EXPIRY_GRACE_SECONDS)
 
 
 async def _issue_with_intent(engine: DatabaseEngine, request: Request, role_name: str, role: Role) -> Response:

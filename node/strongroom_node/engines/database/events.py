@@ -13,6 +13,7 @@ _PATH_PREFIXES: Final = {
     "config-delete": "config/",
     "config-write": "config/",
     "creds-create": "creds/",
+    "creds-create-fail": "creds/",
     "reload": "reload/",
     "reset": "reset/",
     "role-create": "roles/",

@@ -1,6 +1,9 @@
 """The events of KV mounts, with Vault's types and metadata."""
 
+from collections.abc import Iterable
 from typing import Final
+
+import msgspec
 
 from strongroom_node.engines.kv.engine import KVEngine
 from strongroom_node.engines.kv.record import SecretMetadata
@@ -15,35 +18,68 @@ _PREFIXES: Final = {
     "destroy": ("destroy/", ""),
     "metadata-write": ("metadata/", "metadata/"),
     "metadata-patch": ("metadata/", "metadata/"),
-    "metadata-delete": ("metadata/", ""),
 }
 """For each operation on a KV v2 secret, the prefixes of its event's `path` and `data_path`; "" omits `data_path`."""
 
+_VERSION_FIELDS: Final = {
+    "delete": "deleted_versions",
+    "undelete": "undeleted_versions",
+    "destroy": "destroyed_versions",
+}
+"""The metadata that names an operation's versions. Without it, Vault Proxy does not find the secret in its cache."""
+
+_VERSIONS_PER_EVENT: Final = 100
+"""A longer list of versions takes several events. A hundred numbers of 16 digits leave half of an event for paths."""
+
 _EVENT_OVERHEAD_BYTES: Final = 400
 """Bytes that an event's keys and fixed fields add to a transaction."""
+_DATA_DELETE_OVERHEAD_BYTES: Final = 240
+"""Bytes that the second event of a removal adds to a transaction, besides its paths."""
 
 
 def emit_change(engine: KVEngine, tx: Transaction, event_type: str, path: str, data_path: str = "") -> None:
-    """Emit the event of a KV v1 secret, or of a mount's configuration."""
+    """Emit an event without version numbers, such as that of a KV v1 secret or of a mount's configuration."""
     engine.system.events.emit(tx, event_type, _build_metadata(event_type.partition("/")[2], path, data_path))
 
 
 def emit_secret_change(
-    engine: KVEngine, tx: Transaction, operation: str, path: str, secret: SecretMetadata | None
+    engine: KVEngine, tx: Transaction, operation: str, path: str, secret: SecretMetadata, versions: Iterable[int] = ()
 ) -> None:
-    """Emit the event of a KV v2 secret. `secret` is its new record."""
+    """Emit the event of a KV v2 secret. `secret` provides the current and the oldest version.
+
+    A `delete`, `undelete` or `destroy` names those of `versions` that the secret has ever had. This includes trimmed
+    versions, which a client may still have in its cache.
+    """
     prefix, data_prefix = _PREFIXES[operation]
     metadata = _build_metadata(operation, prefix + path, data_prefix and data_prefix + path)
-    if secret is not None:
-        metadata |= {"current_version": str(secret.current_version), "oldest_version": str(secret.oldest_version)}
-    engine.system.events.emit(tx, f"kv-v2/{operation}", metadata)
+    metadata |= {"current_version": str(secret.current_version), "oldest_version": str(secret.oldest_version)}
+    if (field := _VERSION_FIELDS.get(operation)) is None:
+        engine.system.events.emit(tx, f"kv-v2/{operation}", metadata)
+        return
+    numbers = sorted(number for number in versions if 0 < number <= secret.current_version)
+    for start in range(0, len(numbers), _VERSIONS_PER_EVENT):
+        batch = numbers[start : start + _VERSIONS_PER_EVENT]
+        engine.system.events.emit(tx, f"kv-v2/{operation}", metadata | {field: msgspec.json.encode(batch).decode()})
 
 
-def estimate_event_bytes(engine: KVEngine, path: str) -> int:
-    """Return an upper bound for the bytes that the event of one change adds to a transaction."""
+def emit_secret_removal(engine: KVEngine, tx: Transaction, path: str) -> None:
+    """Emit the events of a KV v2 secret that no longer exists at `path`.
+
+    Vault sends only `metadata-delete`. Its clients compare an event's `path` with the data path that they have read,
+    so without the `data-delete` they would keep serving the removed secret.
+    """
+    emit_change(engine, tx, "kv-v2/data-delete", f"data/{path}")
+    emit_change(engine, tx, "kv-v2/metadata-delete", f"metadata/{path}")
+
+
+def estimate_event_bytes(engine: KVEngine, path: str, *, is_removal: bool = False) -> int:
+    """Return an upper bound for the bytes that the events of one change add to a transaction."""
     if not engine.system.events.is_enabled:
         return 0
-    return _EVENT_OVERHEAD_BYTES + len((engine.system.namespace.path + 3 * engine.mount.path + 2 * path).encode())
+    namespace, mount = engine.system.namespace.path, engine.mount.path
+    if is_removal:
+        return _EVENT_OVERHEAD_BYTES + _DATA_DELETE_OVERHEAD_BYTES + 2 * len((namespace + 2 * mount + path).encode())
+    return _EVENT_OVERHEAD_BYTES + len((namespace + 3 * mount + 2 * path).encode())
 
 
 def _build_metadata(operation: str, path: str, data_path: str) -> dict[str, str]:

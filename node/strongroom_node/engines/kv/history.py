@@ -7,11 +7,13 @@ import msgspec
 
 from strongroom_node.engines.kv import custom_metadata
 from strongroom_node.engines.kv.body import decode_members, validate_secret_json
-from strongroom_node.engines.kv.engine import KVEngine, new_secret
+from strongroom_node.engines.kv.engine import KVEngine, build_data_key, new_secret
+from strongroom_node.engines.kv.events import emit_secret_change
 from strongroom_node.engines.kv.record import VERSIONS_MAX, SecretMetadata, SecretVersion
 from strongroom_node.engines.kv.store import list_data_keys, load_secret, store_secret
 from strongroom_node.engines.kv.upgrade import finish_upgrade
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.transaction import Transaction
 
 TIMESTAMP_MICROSECONDS_MAX: Final = 253_402_300_799_999_999
 """The end of the year 9999, the last time that RFC 3339 can express."""
@@ -101,6 +103,24 @@ def build_record(
     return SecretMetadata(id=old_metadata.id, at_path_since=old_metadata.at_path_since, **fields), bodies
 
 
+def _emit_version_changes(
+    engine: KVEngine, tx: Transaction, path: str, old: SecretMetadata, new: SecretMetadata, bodies: dict[int, bytes]
+) -> None:
+    """Emit the events of the stored versions that an import erases, replaces, deletes or undeletes."""
+    numbers_by_operation: dict[str, list[int]] = {"destroy": [], "delete": [], "undelete": []}
+    for number, before in enumerate(old.versions, old.first_version):
+        after = new.get_version(number)
+        if before.destroyed:
+            continue
+        is_replaced = number in bodies and bodies[number] != tx.get(build_data_key(old, number))
+        if after is None or after.destroyed or is_replaced:
+            numbers_by_operation["destroy"].append(number)
+        elif after.deletion_time != before.deletion_time:
+            numbers_by_operation["delete" if after.is_deleted(engine.now()) else "undelete"].append(number)
+    for operation, numbers in numbers_by_operation.items():
+        emit_secret_change(engine, tx, operation, path, old, numbers)
+
+
 async def replace_history(engine: KVEngine, path: str, history: ImportedHistory, cas: str) -> None:
     """Replace a secret in one transaction. Raises BadRequest unless `cas` is the digest of its current metadata."""
     if not engine.is_upgraded:
@@ -112,5 +132,7 @@ async def replace_history(engine: KVEngine, path: str, history: ImportedHistory,
         old_metadata = stored or msgspec.structs.replace(new_secret(engine.now()), at_path_since=engine.now())
         new_metadata, bodies = build_record(history, old_metadata)
         erased_keys = set(list_data_keys(old_metadata)).difference(list_data_keys(new_metadata))
+        if engine.system.events.is_enabled:
+            _emit_version_changes(engine, tx, path, old_metadata, new_metadata, dict(bodies))
         store_secret(engine, tx, path, new_metadata, bodies=bodies, erased_keys=sorted(erased_keys))
     await tx.commit()

@@ -50,7 +50,7 @@ class SecretMover:
             record_bytes
             + _RECORD_GROWTH_BYTES
             + prefix_bytes
-            + estimate_event_bytes(self.source, name)
+            + (0 if self.is_copy else estimate_event_bytes(self.source, name, is_removal=True))
             + estimate_event_bytes(self.target, target_name)
             + len((METADATA + name + METADATA + target_name).encode())
         )

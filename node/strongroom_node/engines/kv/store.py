@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import CONFIG_STORAGE_KEY, METADATA, KVEngine, build_data_key
-from strongroom_node.engines.kv.events import emit_secret_change
+from strongroom_node.engines.kv.events import emit_secret_change, emit_secret_removal
 from strongroom_node.engines.kv.record import Config, SecretMetadata
 from strongroom_node.sdk.errors import Internal
 from strongroom_storage.transaction import Transaction
@@ -42,6 +42,7 @@ def store_secret(
     erased_keys: Iterable[str] = (),
     config: Config | None = None,
     operation: str = "data-write",
+    versions: Iterable[int] = (),
 ) -> None:
     """Write the metadata of the secret at `path`, or delete it if `secret` is None. `tx` is on the engine's view.
 
@@ -49,7 +50,7 @@ def store_secret(
     keys of the version data to delete, from `build_data_key` or `list_data_keys`. Other version data is not touched, so
     renaming a secret moves only its metadata record.
     A caller that has loaded the mount's `config` in this transaction passes it, which saves a lookup.
-    `operation` selects the type of the event to emit; "" emits no event.
+    `operation` selects the type of the event to emit; "" emits no event. `versions` are those that the event names.
     """
     sync_filter = (config or load_config(tx)).sync_filter
     if sync_filter:
@@ -57,7 +58,10 @@ def store_secret(
         if sync_filter[checksum % SYNC_FILTER_BYTES] & 1 << (checksum >> 29):
             engine.system.queue_sync(tx, path)
     if engine.system.events.is_enabled and operation:
-        emit_secret_change(engine, tx, "metadata-delete" if secret is None else operation, path, secret)
+        if secret is None:
+            emit_secret_removal(engine, tx, path)
+        else:
+            emit_secret_change(engine, tx, operation, path, secret, versions)
     for key in erased_keys:
         tx.delete(key)
     if secret is None:

@@ -147,7 +147,6 @@ class SecretUndoer:
             secret = record.undelete_versions(config, secret, {number}, now, self.author)
         else:
             secret = record.delete_versions(secret, {number}, now, self.author)
-        store_secret(
-            self.engine, tx, name, secret, operation="undelete" if plan.action is VersionAction.UNDELETE else "delete"
-        )
+        operation = "undelete" if plan.action is VersionAction.UNDELETE else "delete"
+        store_secret(self.engine, tx, name, secret, operation=operation, versions=[number])
         return secret

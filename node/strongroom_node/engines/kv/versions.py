@@ -10,6 +10,8 @@ from strongroom_node.engines.kv.engine import (
     rebuild_empty_response,
     require_write_path,
 )
+from strongroom_node.engines.kv.events import emit_secret_change
+from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.engines.kv.store import load_config, load_secret, store_secret
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest
@@ -17,6 +19,7 @@ from strongroom_node.sdk.fields import Field, Int, StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_storage.transaction import Transaction
 
 _INT = Int()
 
@@ -38,6 +41,24 @@ def _require_version_numbers(request: Request, message: str) -> set[int]:
     return set(version_numbers)
 
 
+def _store_change(
+    engine: KVEngine,
+    tx: Transaction,
+    path: str,
+    operation: str,
+    version_numbers: set[int],
+    before: SecretMetadata,
+    after: SecretMetadata,
+) -> None:
+    """Store a changed record. As in Vault, an unchanged one has an event too, which evicts an expired version."""
+    if after is before:
+        emit_secret_change(engine, tx, operation, path, before, version_numbers)
+        return
+    destroyed_numbers = version_numbers.intersection(before.list_stored_versions()) if operation == "destroy" else ()
+    erased_keys = [build_data_key(before, number) for number in sorted(destroyed_numbers)]
+    store_secret(engine, tx, path, after, erased_keys=erased_keys, operation=operation, versions=version_numbers)
+
+
 async def delete(engine: KVEngine, request: Request) -> Response | None:
     """Soft-delete versions."""
     path, version_numbers, now = (
@@ -49,8 +70,7 @@ async def delete(engine: KVEngine, request: Request) -> Response | None:
         secret = load_secret(tx, path)
         if secret is not None:
             changed = record.delete_versions(secret, version_numbers, now, identify_author(request))
-            if changed is not secret:
-                store_secret(engine, tx, path, changed, operation="delete")
+            _store_change(engine, tx, path, "delete", version_numbers, secret, changed)
     await tx.commit()
     return None
 
@@ -68,8 +88,7 @@ async def undelete(engine: KVEngine, request: Request) -> Response | None:
             changed = record.undelete_versions(
                 load_config(tx), secret, version_numbers, now, identify_author(request, "undelete")
             )
-            if changed is not secret:
-                store_secret(engine, tx, path, changed, operation="undelete")
+            _store_change(engine, tx, path, "undelete", version_numbers, secret, changed)
     await tx.commit()
     return None
 
@@ -79,12 +98,9 @@ async def destroy(engine: KVEngine, request: Request) -> Response | None:
     path, version_numbers = require_write_path(request), _require_version_numbers(request, "no version number provided")
     with engine.view.transaction() as tx:
         secret = load_secret(tx, path)
-        if (
-            secret is not None
-            and (changed := record.destroy_versions(secret, version_numbers, engine.now())) is not secret
-        ):
-            erased_keys = [build_data_key(secret, n) for n in secret.list_stored_versions() if n in version_numbers]
-            store_secret(engine, tx, path, changed, erased_keys=erased_keys, operation="destroy")
+        if secret is not None:
+            changed = record.destroy_versions(secret, version_numbers, engine.now())
+            _store_change(engine, tx, path, "destroy", version_numbers, secret, changed)
     await tx.commit()
     return None
 
