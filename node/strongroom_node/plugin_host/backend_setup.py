@@ -2,9 +2,10 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
-from strongroom_node.plugin_host.errors import PluginCallRejected, PluginUnavailable, sanitize_text
+from strongroom_node.plugin_host.errors import CallbackUnsupported, PluginCallRejected, PluginUnavailable, sanitize_text
 from strongroom_node.plugin_host.instance import PluginInstance
 from strongroom_node.plugin_host.messages import (
     BACKEND_KINDS,
@@ -20,6 +21,7 @@ from strongroom_node.version import VAULT_VERSION
 
 _METHODS_WITH_EMPTY_REPLY: Final = (
     "/pb.SystemView/CachingDisabled",
+    "/pb.SystemView/DeregisterRotationJob",  # called for every configuration that has no rotation schedule
     "/pb.SystemView/MlockEnabled",
     "/pb.SystemView/ReplicationState",
     "/pb.Events/SendEvent",
@@ -31,6 +33,17 @@ _METHODS_WITH_EMPTY_REPLY: Final = (
 A plugin's observations are always discarded. Its events are discarded unless it is serving a mount.
 """
 
+_NO_ROTATION_MANAGER: Final = "rotation manager capabilities not supported in Vault community edition"
+_ENTERPRISE_METHOD_ERRORS: Final = {
+    "/pb.SystemView/GenerateIdentityToken": (
+        "failed to generate plugin identity token: plugin workload identity not supported in Vault community edition"
+    ),
+    "/pb.SystemView/GetRotationInformation": _NO_ROTATION_MANAGER,
+    "/pb.SystemView/RegisterRotationJob": f"error registering rotation job: {_NO_ROTATION_MANAGER}",
+    "/pb.SystemView/RegisterRotationJobWithResponse": f"error registering rotation job: {_NO_ROTATION_MANAGER}",
+}
+"""The errors of Vault's community edition. Plugins match their text to recognize that edition."""
+
 
 def reply_with(build_reply: Callable[[], object]) -> tuple[type, Callable[[Any], Awaitable[object]]]:
     """Declare a callback that takes no arguments and replies with the result of `build_reply`."""
@@ -41,10 +54,15 @@ def reply_with(build_reply: Callable[[], object]) -> tuple[type, Callable[[Any],
     return Empty, handle
 
 
+async def _reject_call(reason: str, _: Empty) -> object:
+    raise CallbackUnsupported(reason)
+
+
 def build_node_callbacks(describe_cluster: Callable[[], tuple[str, str]]) -> Callbacks:
     """Return the callbacks that need no mount."""
     return {
         **dict.fromkeys(_METHODS_WITH_EMPTY_REPLY, reply_with(Empty)),
+        **{method: (Empty, partial(_reject_call, reason)) for method, reason in _ENTERPRISE_METHOD_ERRORS.items()},
         "/pb.SystemView/PluginEnv": reply_with(lambda: PluginEnvReply(TextMessage(VAULT_VERSION))),
         "/pb.SystemView/ClusterInfo": reply_with(lambda: ClusterInfoReply(*describe_cluster())),
     }

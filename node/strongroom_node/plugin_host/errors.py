@@ -45,3 +45,7 @@ class PluginCallRejected(Internal):
     def is_unimplemented(self) -> bool:
         """Return whether the plugin lacks the method, as one built with an older SDK may."""
         return self.code == _GRPC_UNIMPLEMENTED
+
+
+class CallbackUnsupported(Internal):
+    """A plugin called a method that needs Vault Enterprise. As in Vault, it gets the gRPC status INTERNAL."""

@@ -14,7 +14,7 @@ from grpclib.encoding.base import CodecBase
 from grpclib.exceptions import GRPCError, ProtocolError, StreamTerminatedError
 from grpclib.server import Server
 
-from strongroom_node.plugin_host.errors import PluginCallRejected, PluginFailed
+from strongroom_node.plugin_host.errors import CallbackUnsupported, PluginCallRejected, PluginFailed, sanitize_text
 from strongroom_node.plugin_host.handshake import SERVER_NAME
 from strongroom_node.plugin_host.messages import Callbacks
 from strongroom_node.sdk.errors import RequestError
@@ -110,19 +110,32 @@ class PluginChannel:
             raise PluginFailed(self._name, "the response is not a valid message") from None
 
 
+class _MethodTable(dict[str, Handler]):
+    """Has a handler for every method name.
+
+    grpclib's own response to an unknown method lacks `content-type`. Go reports it as a malformed header, and not as
+    UNIMPLEMENTED, which is the status on which an SDK falls back to an older method.
+    """
+
+    def get(self, method: str, _default: object = None, /) -> Handler:
+        if method in self:
+            return self[method]
+        return Handler(partial(_reject_unknown_method, method), Cardinality.UNARY_UNARY, Empty, Empty)
+
+
+async def _reject_unknown_method(method: str, _stream: Any) -> None:
+    raise GRPCError(Status.UNIMPLEMENTED, f"unknown method {sanitize_text(method)}")
+
+
 class CallbackServer:
     """Serves the methods that one backend may call. Other methods are reported as unimplemented."""
 
     def __init__(self, callbacks: Callbacks) -> None:
-        self._callbacks = callbacks
-        self._server = Server([self], codec=_MessageCodec())
-
-    def __mapping__(self) -> dict[str, Handler]:
-        """Return the methods in grpclib's form."""
-        return {
-            method: Handler(partial(_serve_call, handle), Cardinality.UNARY_UNARY, message_type, object)
-            for method, (message_type, handle) in self._callbacks.items()
-        }
+        self._server = Server([], codec=_MessageCodec())
+        self._server._mapping = _MethodTable(  # noqa: SLF001 -- the constructor would copy it into a plain dict
+            (method, Handler(partial(_serve_call, handle), Cardinality.UNARY_UNARY, message_type, object))
+            for method, (message_type, handle) in callbacks.items()
+        )
 
     async def start(self, address: str, tls: ssl.SSLContext) -> None:
         """Listen on a Unix socket. Raises OSError."""
@@ -143,6 +156,8 @@ async def _serve_call(handle: Callable[[Any], Awaitable[object]], stream: Any) -
         raise GRPCError(Status.INVALID_ARGUMENT, "the message is invalid or too large")
     try:
         reply = await handle(message)
+    except CallbackUnsupported as error:
+        raise GRPCError(Status.INTERNAL, str(error)) from None
     except (RequestError, StorageError) as error:
         raise GRPCError(Status.UNKNOWN, str(error) or type(error).__name__) from None
     await stream.send_message(reply)

@@ -92,6 +92,18 @@ async def test_plugin_gets_only_authorized_requests_and_no_secret_of_the_node(no
     assert "quota exceeded" in str(await node.expect_error("update", "team/fake/items/b", value="x" * 20_000))
 
 
+async def test_rotation_and_unknown_callbacks_get_the_responses_of_vaults_community_edition(node):
+    async def call(method):
+        return (await node.request("read", "fake/call", method=f"/pb.SystemView/{method}")).data
+
+    assert await call("DeregisterRotationJob") == {"status": "OK"}
+    assert await call("Other") == {"status": "UNIMPLEMENTED", "message": "unknown method /pb.SystemView/Other"}
+    for method in ("RegisterRotationJob", "GenerateIdentityToken"):
+        result = await call(method)
+        assert result["status"] == "INTERNAL"
+        assert result["message"].endswith("not supported in Vault community edition")
+
+
 async def test_plugin_lease_is_capped_by_the_mount_ttl_and_a_secret_without_a_lease_is_revoked(node):
     reply = encode_reply(secret=PluginSecret(YEAR, '{"user": "a"}'), data='{"password": "p"}')
     secret = (await node.request("read", "fake/creds", reply=reply)).secret

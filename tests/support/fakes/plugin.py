@@ -3,6 +3,7 @@
 Its arguments are `auth` for an auth method, and `single` not to multiplex. Its paths:
 
     items/KEY   reads, writes, lists and deletes KEY in the mount's storage, and has an existence check
+    call        calls the method in the field `method`, and returns its gRPC status and message
     hang, exit  never responds; ends the process
     any other   returns the encoded reply in the field `reply`, or else describes the request and the process
 
@@ -115,8 +116,10 @@ class FakePlugin:
         return Empty()
 
     async def call_storage(self, backend, method, message, reply_type=Empty):
-        channel = self.channels[backend]
-        async with channel.request(f"/pb.Storage/{method}", Cardinality.UNARY_UNARY, object, reply_type) as call:
+        return await self.call(backend, f"/pb.Storage/{method}", message, reply_type)
+
+    async def call(self, backend, method, message, reply_type=Empty):
+        async with self.channels[backend].request(method, Cardinality.UNARY_UNARY, object, reply_type) as call:
             await call.send_message(message, end=True)
             return await call.recv_message()
 
@@ -140,6 +143,12 @@ class FakePlugin:
                 return await self.access_item(backend, request.operation, data.pop("key", request.path[6:]), data)
             except GRPCError as error:
                 return messages.RequestReply(error=messages.ProtoError(text=error.message))
+        if request.path == "call":
+            try:
+                await self.call(backend, data["method"], Empty())
+            except GRPCError as error:
+                return build_reply({"status": error.status.name, "message": error.message})
+            return build_reply({"status": "OK"})
         if request.path == "hang":
             await asyncio.Event().wait()
         if request.path == "exit":

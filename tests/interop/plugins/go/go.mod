@@ -2,7 +2,10 @@ module strongroom.test/plugins
 
 go 1.26.8
 
-require github.com/hashicorp/vault/sdk v0.23.0
+require (
+	github.com/hashicorp/vault/sdk v0.23.0
+	google.golang.org/grpc v1.70.0
+)
 
 require (
 	cloud.google.com/go/auth v0.14.1 // indirect
@@ -101,7 +104,6 @@ require (
 	golang.org/x/time v0.10.0 // indirect
 	google.golang.org/api v0.221.0 // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20250207221924-e9438ea467c6 // indirect
-	google.golang.org/grpc v1.70.0 // indirect
 	google.golang.org/protobuf v1.36.5 // indirect
 	gopkg.in/yaml.v3 v3.0.1 // indirect
 	nhooyr.io/websocket v1.8.17
