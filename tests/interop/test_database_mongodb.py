@@ -183,6 +183,16 @@ async def test_server_certificate_from_an_untrusted_ca_is_rejected(node, monkeyp
     assert "CERTIFICATE_VERIFY_FAILED" in str(error)
 
 
+async def test_ssl_option_after_a_semicolon_enables_tls(node, mongodb, connection, monkeypatch):
+    """The server requires TLS, and `tls_ca` would enable it too."""
+    monkeypatch.setattr(mongodb_session, "CONNECT_TIMEOUT_SECONDS", 1)
+    url = connection["connection_url"].partition("?")[0] + "?authSource=admin;ssl=true"
+    fields = connection | {"connection_url": url, "tls_ca": ""}
+    assert "CERTIFICATE_VERIFY_FAILED" in str(await node.expect_error("update", "database/config/mongo", **fields))
+    await configure(node, **fields | {"connection_url": url + ";sslInsecure=true;ssl_ca_certs=bundle.pem"})
+    assert mongodb.can_read(*await issue(node), "shop")
+
+
 async def test_creation_fails_if_its_write_concern_is_not_met(node):
     await configure(node, write_concern='{"w": 2, "wtimeout": 50}')
     assert "write concern" in str(await node.expect_error("read", "database/creds/app"))

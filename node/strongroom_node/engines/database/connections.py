@@ -312,6 +312,8 @@ def _list_setting_warnings(request: Request, config: Config, dialect: Dialect) -
     warnings = []
     if request.get("connection_url", config.connection_url) != config.connection_url:
         warnings.append("the password in connection_url is stored separately, and is not returned by reads")
+    if ignored_options := parse_address(config).ignored_options:
+        warnings.append(f"these options in connection_url have no effect: {', '.join(ignored_options)}")
     statements = parse_statements(config.root_rotation_statements, dialect)
     warnings += list_statement_warnings("root_rotation_statements", statements)
     if config.password_authentication not in {"", "scram-sha-256", PLAINTEXT_AUTHENTICATION}:

@@ -14,6 +14,7 @@ from strongroom_node.engines.database.plugins.mongodb_url import (
     parse_write_concern,
 )
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.response import WARNING_HEADER
 from strongroom_storage.view import StorageView
 
 CONNECTION = {
@@ -47,12 +48,43 @@ def test_url_is_split_into_its_hosts_options_and_password():
         ("mongodb://a.test/?ssl=true", "verify-full"),
         ("mongodb://a.test/?tls=true&tlsInsecure=false", "verify-full"),
         ("mongodb://a.test/?tls=true&tlsInsecure=true", "require"),
+        ("mongodb://a.test/admin?authSource=admin;ssl=true", "verify-full"),
+        ("mongodb://a.test/?retryWrites=true;tls=true;", "verify-full"),
+        ("mongodb://a.test/?w=1&amp;ssl=true", "verify-full"),
+        ("mongodb://a.test/?tlsDisableOCSPEndpointCheck=true", "verify-full"),
+        ("mongodb://ann:ssl=true@a.test/?ssl=false", "disable"),
         ("mongodb+srv://a.test", "verify-full"),
         ("mongodb+srv://a.test/?tls=false", "disable"),
     ],
 )
 def test_url_selects_the_tls_mode(url, mode):
     assert parse_mongodb_url(url).address.tls == mode
+
+
+@pytest.mark.parametrize(
+    "suffix",
+    ["?ssl", "?tls=&w=1", "?ssl=true&ssl=false", "?authSource=admin,ssl=true", "?w=1?tls=true", "&ssl=true"],
+)
+def test_url_that_mentions_tls_without_enabling_it_is_rejected(suffix):
+    with pytest.raises(BadRequest, match="mentions TLS but does not enable it"):
+        parse_mongodb_url(f"mongodb://a.test/admin{suffix}")
+
+
+def test_options_of_the_go_driver_are_translated_and_unknown_ones_never_reach_the_driver():
+    url = parse_mongodb_url("mongodb://a.test/?connect=direct;wtimeout=5&ssl_ca_certs=a.pem;uuidRepresentation=x")
+    assert url.address.settings == (("directconnection", "true"), ("wtimeoutms", "5"))
+    assert url.ignored_options == ("ssl_ca_certs", "uuidrepresentation")
+
+
+async def test_unknown_option_is_stored_with_a_warning(node):
+    url = CONNECTION["connection_url"] + "?gssapiServiceName=mongodb&maxPoolSize=1"
+    response = await node.request("update", "database/config/one", **CONNECTION | {"connection_url": url})
+    assert response.headers[WARNING_HEADER] == "these options in connection_url have no effect: gssapiservicename"
+
+
+async def test_root_rotation_is_rejected_without_a_username(node):
+    await node.request("update", "database/config/one", **CONNECTION | {"username": ""})
+    assert "no username in configuration" in str(await node.expect_error("update", "database/rotate-root/one"))
 
 
 @pytest.mark.parametrize(
@@ -63,6 +95,8 @@ def test_url_selects_the_tls_mode(url, mode):
         "mongodb://a.test/?authMechanism=MONGODB-AWS",
         "mongodb://a.test/?authMechanism=GSSAPI",
         "mongodb://a.test/?authMechanismProperties=ENVIRONMENT:gcp",
+        "mongodb://a.test/?appName=a;tlsCAFile=ca.pem",
+        "mongodb://a.test/?sslClientCertificateKeyPassword=marked",
         "mongodb://a.test/?tls=yes",
         "mongodb://%2Fabsent%2Fmongodb.sock",
         "mongodb://a.test,mongodb.SOCK:1",

@@ -1,13 +1,14 @@
 """Parse the connection string and the `write_concern` of a MongoDB connection, without the driver.
 
 Only known options reach the driver. Others could read the node's files, or log in with the node's cloud identity.
-Source: https://www.mongodb.com/docs/manual/reference/connection-string-options/.
+Sources: https://www.mongodb.com/docs/manual/reference/connection-string-options/, and `connstring.go` of the Go
+driver, which Vault uses.
 """
 
 import re
 from contextlib import suppress
 from typing import Any, Final
-from urllib.parse import parse_qsl, unquote
+from urllib.parse import unquote, unquote_plus
 
 import msgspec
 
@@ -34,12 +35,19 @@ _URL: Final = re.compile(
 )
 _HOST: Final = re.compile(r"(?:\[(?P<ipv6>[0-9a-f:.]+)\]|(?P<name>[a-z0-9_.-]+))(?::(?P<port>[0-9]{1,5}))?")
 
+_TLS_OPTIONS: Final = ("tls", "ssl")
+_INSECURE_OPTIONS: Final = ("tlsinsecure", "sslinsecure", "tlsallowinvalidcertificates")
+_OCSP_OPTION: Final = "tlsdisableocspendpointcheck"
+"""The Go driver enables TLS for any value of this option. It has no other effect here."""
+_TLS_REQUEST: Final = re.compile(r"(?:ssl|tls)=true|[?&;](?:ssl|tls)=?(?:[&;]|$)", re.IGNORECASE)
+"""Matches a request for TLS anywhere in a URL, even after a wrong separator or without its value."""
+
 _BOOLEAN_PATTERN: Final = "true|false"
 _NUMBER_PATTERN: Final = "[0-9]{1,9}"
 _OPTIONS: Final = {
     **dict.fromkeys(("appname", "authsource", "replicaset", "srvservicename", "w"), r"[^\x00-\x1f]{1,128}"),
     **dict.fromkeys(("directconnection", "journal", "loadbalanced"), _BOOLEAN_PATTERN),
-    **dict.fromkeys(("tls", "ssl", "tlsinsecure", "sslinsecure", "tlsallowinvalidcertificates"), _BOOLEAN_PATTERN),
+    **dict.fromkeys((*_TLS_OPTIONS, *_INSECURE_OPTIONS, _OCSP_OPTION), _BOOLEAN_PATTERN),
     **dict.fromkeys(("srvmaxhosts", "wtimeoutms"), _NUMBER_PATTERN),
     "authmechanism": f"SCRAM-SHA-1|SCRAM-SHA-256|PLAIN|{X509}",
 }
@@ -49,10 +57,16 @@ _TUNING_OPTIONS: Final = frozenset(
         *("compressors", "zlibcompressionlevel", "zstdcompressionlevel", "retryreads", "retrywrites"),
         *("maxconnecting", "maxidletimems", "maxpoolsize", "minpoolsize", "waitqueuetimeoutms"),
         *("connecttimeoutms", "serverselectiontimeoutms", "sockettimeoutms", "timeoutms", "heartbeatfrequencyms"),
+        *("heartbeatintervalms", "maxstaleness", "servermonitoringmode"),
         *("localthresholdms", "maxstalenessseconds", "readconcernlevel", "readpreference", "readpreferencetags"),
     }
 )
 """Options that are accepted and ignored. They tune an application's traffic, not a session that manages users."""
+_REJECTED_OPTION: Final = re.compile(r"file|password|authmechanismproperties")
+"""Matches the options that name a file of the node, select its identity, or have a secret that reads would return."""
+_ALIASES: Final = {"wtimeout": "wtimeoutms"}
+_CONNECT_MODES: Final = {"direct": "true", "automatic": "false"}
+"""The value of `directConnection` for each value of the Go driver's option `connect`."""
 
 
 class _WriteConcern(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -75,13 +89,21 @@ def parse_mongodb_url(url: str) -> ConnectionURL:
         if hosts != ((match["hosts"].lower(), DEFAULT_PORT),):
             raise BadRequest("a mongodb+srv URL must have one hostname and no port")
         hosts = ((hosts[0][0], SRV_PORT),)
-    options = _parse_options(match["query"] or "")
+    options, ignored_options = _parse_options(match["query"] or "")
     tls = _pop_tls_mode(options, is_enabled_by_default=bool(match["srv"]))
+    if tls == "disable" and _TLS_REQUEST.search(unquote(url[match.end("hosts") :].rstrip())):
+        raise BadRequest("connection_url mentions TLS but does not enable it: write tls=true once, after ?, & or ;")
     password = match["password"] or ""
     template = url[: match.start("password")] + PASSWORD + url[match.end("password") :] if password else url
     address = DatabaseAddress(hosts, unquote(match["database"] or ""), tls, tuple(options.items()))
-    # Vault does not escape the password that it inserts into a MongoDB URL.
-    return ConnectionURL(template, address, unquote(match["user"] or ""), unquote(password), is_never_escaped=True)
+    return ConnectionURL(
+        template,
+        address,
+        unquote(match["user"] or ""),
+        unquote(password),
+        is_never_escaped=True,  # Vault does not escape the password that it inserts into a MongoDB URL
+        ignored_options=ignored_options,
+    )
 
 
 def _parse_host(text: str) -> tuple[str, int]:
@@ -93,21 +115,40 @@ def _parse_host(text: str) -> tuple[str, int]:
     return match["ipv6"] or match["name"], int(match["port"] or DEFAULT_PORT)
 
 
-def _parse_options(query: str) -> dict[str, str]:
-    options = {name.lower(): value for name, value in parse_qsl(query) if name.lower() not in _TUNING_OPTIONS}
-    for name, value in options.items():
-        if name not in _OPTIONS:
+def _parse_options(query: str) -> tuple[dict[str, str], tuple[str, ...]]:
+    """Return the supported options, and the names of the unknown ones. Both `&` and `;` separate options."""
+    options: dict[str, str] = {}
+    ignored_names: set[str] = set()
+    for pair in filter(None, re.split("[&;]", query)):
+        name, value = _parse_option(pair)
+        if value and _REJECTED_OPTION.search(name):
             advice = ": provide certificates as tls_ca and tls_certificate_key" if "file" in name else ""
             raise BadRequest(f"the option {name[:40]} in connection_url is not supported{advice}")
+        if value and name in _OPTIONS:
+            options[name] = value
+        elif name not in _TUNING_OPTIONS:
+            ignored_names.add(name[:40])
+    for name, value in options.items():
         if not re.fullmatch(_OPTIONS[name], value):
             raise BadRequest(f"the option {name} in connection_url must match {_OPTIONS[name]}")
-    return options
+    return options, tuple(sorted(ignored_names))
+
+
+def _parse_option(pair: str) -> tuple[str, str]:
+    """Return an option's standard name in lower case, and its value."""
+    name, _, value = map(unquote_plus, pair.partition("="))
+    name = name.lower()
+    if name in {"connect", "directconnection"}:
+        return "directconnection", _CONNECT_MODES.get(value.lower(), value.lower())
+    return _ALIASES.get(name, name), value
 
 
 def _pop_tls_mode(options: dict[str, str], *, is_enabled_by_default: bool) -> str:
     """Remove the TLS options, and return the mode that they select."""
-    tls_flags = [options.pop(name) for name in ("tls", "ssl") if name in options]
-    insecure = [options.pop(name, "") for name in ("tlsinsecure", "sslinsecure", "tlsallowinvalidcertificates")]
+    tls_flags = [options.pop(name) for name in _TLS_OPTIONS if name in options]
+    if options.pop(_OCSP_OPTION, ""):
+        tls_flags.append("true")
+    insecure = [options.pop(name, "") for name in _INSECURE_OPTIONS]
     if "true" in insecure:
         return "require"
     return "verify-full" if "true" in tls_flags or (is_enabled_by_default and not tls_flags) else "disable"

@@ -70,6 +70,8 @@ class ConnectionURL:
     """Whether this is a PostgreSQL URI, whose password is percent-encoded, and not a `key=value` list."""
     is_never_escaped: bool = False
     """Whether Vault inserts `password` into this kind of URL unescaped, so that its driver percent-decodes it."""
+    ignored_options: tuple[str, ...] = ()
+    """The names of the unknown options, which have no effect."""
 
 
 @renamed_fields(may_outlast="may_outlast_timeout")
