@@ -125,8 +125,7 @@ async def rotate_static_role(engine: DatabaseEngine, role: StaticRole, store: St
 async def rotate_root(engine: DatabaseEngine, name: str, store: StorePasswords) -> None:
     """Rotate the password of a connection's root user."""
     config = engine.get_config(name)
-    for field in ("username", "password"):
-        if not getattr(config.root.current_account, field):
-            raise BadRequest(f"unable to rotate root credentials: no {field} in configuration")
+    if not config.root.current_account.password:
+        raise BadRequest("unable to rotate root credentials: no password in configuration")
     password = engine.generate_password({}, config)
     await _RootRotation(engine, name, config.root_rotation_statements, "password", password, store).run(config.root)

@@ -35,6 +35,8 @@ async def _rotate(engine: DatabaseEngine, name: str, *, is_task: bool = False) -
         config = CONFIGS.get(engine.view, name)
         if config is None:
             return ""
+        if not config.username:
+            raise BadRequest("unable to rotate root credentials: no username in configuration")
         if config.is_external:
             await rotate_root(engine, name, partial(SCHEDULER.store_step, engine, name, is_task=is_task))
             return ""
@@ -64,13 +66,15 @@ async def _read_password_and_schedule_rotation(engine: DatabaseEngine, request: 
         raise NotFound
     if config.hide_root:
         raise BadRequest("the root password cannot be read: hide_root is set for this connection")
+    current_account, next_password = config.root.current_account, config.root.pending_password
+    data = {"username": current_account.username, "password": current_account.password}
+    if not config.username or (config.is_external and not current_account.password):  # every rotation would fail
+        return Response(data=data, warnings=["no rotation is scheduled: the connection lacks a username or a password"])
     task, rotate_at = engine.system.get_task(ROTATION_TASK.name, name), engine.system.now() + ROTATE_AFTER_READ_SECONDS
     if task is None or task.at > rotate_at:  # repeated reads must not postpone the rotation
         with engine.view.transaction() as tx:
             engine.system.schedule(tx, ROTATION_TASK.name, name, rotate_at, name)
         await tx.commit()
-    current_account, next_password = config.root.current_account, config.root.pending_password
-    data = {"username": current_account.username, "password": current_account.password}
     return Response(data={**data, "next_password": next_password} if next_password else data)
 
 

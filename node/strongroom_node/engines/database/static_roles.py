@@ -102,7 +102,7 @@ def _build_role(engine: DatabaseEngine, existing_role: StaticRole | None, reques
 def _require_role_allowed_and_not_root(name: str, role: StaticRole, config: Config) -> None:
     """Raise RoleNotAllowed if the connection does not allow the role, or BadRequest if the role names the root user."""
     require_allowed(name, config)
-    if config.username in {role.username, role.second_username}:
+    if config.username and config.username in {role.username, role.second_username}:
         raise BadRequest("the connection's root user cannot be the user of a static role: use rotate-root")
 
 

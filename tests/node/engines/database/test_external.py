@@ -99,6 +99,17 @@ async def test_settings_reach_the_plugin_with_their_json_types(node, database):
         assert "settings" in str(await node.expect_error("update", "db/config/one", extra=value))
 
 
+async def test_connection_without_a_username_has_static_roles_and_schedules_no_root_rotation(node, database):
+    await node.request("update", "db/config/keyed", plugin_name="fake", password="first", allowed_roles="*")
+    await node.request("update", "db/static-roles/fixed", db_name="keyed", username="app", rotation_period=3600)
+    await node.request("update", "db/rotate-role/fixed")
+    assert (await node.request("read", "db/static-creds/fixed")).data["password"] == database.users["app"] != "old"
+
+    assert "no username in configuration" in str(await node.expect_error("update", "db/rotate-root/keyed"))
+    assert "no rotation is scheduled" in (await node.request("read", "db/root-creds/keyed")).warnings[0]
+    assert node.core.components.router.find("db/").engine.system.get_task("rotate-root", "keyed") is None
+
+
 async def test_user_is_deleted_if_its_token_is_revoked_during_the_creation(node, database):
     token = await node.token("root")
     database.hooks["NewUser"] = lambda: node.request("update", "auth/token/revoke", token=token)
