@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 import msgspec
 
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_members, renamed_method
+from strongroom_node.sdk.internal.credential_headers import is_bearer_authorization, is_credential_header
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 
 if TYPE_CHECKING:
@@ -199,10 +200,12 @@ class Request(Call):
         )
 
     def header(self, name: str) -> str:
-        """Return a passthrough header of the mount, or "" if it is absent or contains the caller's token."""
+        """Return a passthrough header of the mount, or "" if it is absent or carries the caller's credentials."""
+        if is_credential_header(name):
+            return ""
         passthrough_names = () if self.mount is None else self.mount.config.passthrough_request_headers
         value = self.headers.get(name, "") if name.lower() in (allowed.lower() for allowed in passthrough_names) else ""
-        return "" if self.token and self.token in value else value
+        return "" if (self.token and self.token in value) or is_bearer_authorization(name, value) else value
 
     @property
     def page(self) -> tuple[str, int]:

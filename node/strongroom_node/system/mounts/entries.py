@@ -18,6 +18,7 @@ from strongroom_node.engines.registry import ALIASES, LEGACY_TYPES
 from strongroom_node.identity.lockout import describe_lockout
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, coerce_fields
+from strongroom_node.sdk.internal.credential_headers import is_credential_header
 from strongroom_node.sdk.mount import RUNNING_VERSION
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.response import Response
@@ -298,6 +299,8 @@ def build_ignored_settings_response(components: Components, mount: Mount, fields
             f"the built-in plugin, {RUNNING_VERSION}" if package is None else f"the plugin of the package {package}"
         )
         warnings.append(f"plugin_version has no effect: This mount runs {plugin}.")
+    if withheld_names := list(filter(is_credential_header, settings.get("passthrough_request_headers") or ())):
+        warnings.append(f"passthrough_request_headers has no effect on credentials: {', '.join(withheld_names)}.")
     if lockout := settings.get("user_lockout_config"):
         if components.plugins.find_mount_type(mount).get_login_alias is None:
             warnings.append(f"user_lockout_config has no effect: Mounts of type {mount.type} have no user lockout.")
