@@ -127,9 +127,12 @@ async def _list_setting_names(route: Route, path: Path) -> list[str]:
     matched = route.match(path.pattern.rpartition("/")[0], Operation.LIST)
     if matched is None or matched[0].list is None:
         return []
-    response = await matched[0].list(
-        route.engine, Request(Operation.LIST, "", declaration=matched[0], fields=matched[1])
-    )
+    try:
+        response = await matched[0].list(
+            route.engine, Request(Operation.LIST, "", declaration=matched[0], fields=matched[1])
+        )
+    except RequestError:  # as for a read, one mount's failure must not hide the others
+        return []
     names = [] if response is None or response.data is None else response.data.get("keys", [])
     return sorted(name for name in names if not name.endswith("/"))
 

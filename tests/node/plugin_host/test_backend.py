@@ -92,6 +92,37 @@ async def test_plugin_gets_only_authorized_requests_and_no_secret_of_the_node(no
     assert "quota exceeded" in str(await node.expect_error("update", "team/fake/items/b", value="x" * 20_000))
 
 
+async def test_plugin_gets_no_credential_header_although_its_mount_passes_them_through(node):
+    credentials = {
+        "x-vault-mfa": "totp:123456",
+        "X-Vault-Token": "another token",
+        "X-Vault-DR-Operation-Token": "secret",
+        "X-Vault-Unlock-Key": "secret",
+        "X-Vault-Inline-Auth-Parameter-Password": "secret",
+        "Cookie": "session=secret",
+        "Proxy-Authorization": "Basic secret",
+    }
+    passed_names = [*credentials, "Authorization"]
+    response = await node.request("update", "sys/mounts/fake/tune", passthrough_request_headers=passed_names)
+    assert response.warnings == [f"passthrough_request_headers has no effect on credentials: {', '.join(credentials)}."]
+    for value, expected in [("bearer secret", {}), ("Negotiate a", {"Authorization": {"values": ["Negotiate a"]}})]:
+        response = await node.request("read", "fake/describe", headers=credentials | {"Authorization": value})
+        assert response.data["request"]["headers"] == expected
+
+
+async def test_only_an_authorized_caller_learns_why_a_plugin_cannot_start(node, tmp_path):
+    (tmp_path / "fake").write_text("modified")
+    await node.policy("p", 'path "fake/*" { capabilities = ["read", "update"] }')
+    for operation in ("read", "update"):
+        for token in ("", "invalid", await node.token("default")):
+            error = await node.expect_error(operation, "fake/login", token)
+            assert isinstance(error, PermissionDenied)
+            assert repr(error) == repr(await node.expect_error(operation, "missing/login", token))
+        error = await node.expect_error(operation, "fake/login", await node.token("p"))
+        assert isinstance(error, PluginUnavailable)
+        assert "checksums did not match" in str(error)
+
+
 async def test_rotation_and_unknown_callbacks_get_the_responses_of_vaults_community_edition(node):
     async def call(method):
         return (await node.request("read", "fake/call", method=f"/pb.SystemView/{method}")).data

@@ -8,15 +8,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
 
-import msgspec
-
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.expiration.reachability import Reachability
 from strongroom_node.sdk.deprecation import renamed_members
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.telemetry.metrics import TENANT_MOUNT_LABEL, Metrics
-from strongroom_storage.errors import StorageError
 
 QUEUED_MAX: Final = 256
 """Maximum requests queued for one system. A database creates hundreds of accounts a second, so the wait is short."""
@@ -188,7 +185,7 @@ def _list_system_names(route: Route) -> tuple[str, ...]:
     """
     try:
         return () if route.type.list_external_systems is None else tuple(route.type.list_external_systems(route.engine))
-    except (StorageError, msgspec.DecodeError):
+    except Exception:  # noqa: BLE001 -- one engine's failure must not hide the other mounts
         return ()
 
 

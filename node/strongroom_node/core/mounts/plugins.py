@@ -9,9 +9,10 @@ from strongroom_node.engines import registry as engine_registry
 from strongroom_node.plugin_host.backend.declaration import build_external_engine_type
 from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, Internal, RequestError
 from strongroom_node.sdk.internal.entry_points import AUTH_METHODS, ENGINES, PluginBroken, find_plugins, load_plugin
 from strongroom_node.sdk.mount import Mount
+from strongroom_storage.errors import StorageError
 from strongroom_storage.scope import Scope
 
 _FIXED_STORAGE_PREFIXES = {"cubbyhole": "cubbyhole/", "identity": "identity/"}
@@ -114,7 +115,12 @@ class PluginCatalog:
         engine_type = self.find_mount_type(mount)
         view = self._scope.view(get_storage_prefix(mount))
         context = MountContext(view=view, mount=mount, system=MountSystemView(self._services, mount))
-        return engine_type, engine_type.create(context)
+        try:
+            return engine_type, engine_type.create(context)
+        except Exception as error:
+            if isinstance(error, RequestError | StorageError) or not self.find_package(mount.plugin_kind, mount.type):
+                raise
+            raise Internal(f"plugin {mount.type} cannot create its engine: {type(error).__name__}") from error
 
     def list_names(self, kind: str) -> list[str]:
         """List the plugins of a kind: `secret`, `auth` or `database`."""

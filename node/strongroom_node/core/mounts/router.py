@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from strongroom_node.core.mounts.engine_cleanup import close_in_background
 from strongroom_node.core.mounts.table import MountTable, build_no_route_error
+from strongroom_node.core.mounts.unavailable import UNAVAILABLE_TYPE, UnavailableEngine
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
@@ -121,7 +122,10 @@ class Router:
         self._is_closed = False
 
     def find(self, path: str) -> Route | None:
-        """Return the route whose mount path is a prefix of `path`, or equals it without the trailing slash."""
+        """Return the route whose mount path is a prefix of `path`, or equals it without the trailing slash.
+
+        A mount whose engine cannot be created gets an `UnavailableEngine`, so that it fails only its own requests.
+        """
         mounts = self._mounts.all()
         if mounts is not self._loaded_mounts:
             self._sync_routes(mounts)
@@ -169,11 +173,14 @@ class Router:
     def get_route(self, mount: Mount) -> Route:
         """Return a mount's current route, even if the mount is tainted, because its leases must still be revoked.
 
-        Raises NotFound if the mount is gone, because a route created for it now would serve requests again.
+        Raises NotFound if the mount is gone, because a route created for it now would serve requests again. Raises
+        RequestError if its engine cannot be created.
         """
         route = self.find(mount.path)
         if route is None or route.mount.accessor != mount.accessor:
             raise build_no_route_error(mount.path)
+        if isinstance(route.engine, UnavailableEngine):
+            raise route.engine.get_start_error()
         return route
 
     def iter_routes(self) -> Iterator[Route]:
@@ -230,7 +237,10 @@ class Router:
     def _create_route(self, mount: Mount) -> Route:
         if self._is_closed:
             raise Sealed
-        engine_type, engine = self._create_engine(mount)
+        try:
+            engine_type, engine = self._create_engine(mount)
+        except RequestError as error:
+            engine_type, engine = UNAVAILABLE_TYPE, UnavailableEngine(error)
         paths = engine_type.paths_for(mount) if engine_type.paths_for is not None else engine_type.paths
         path_table = self._tables.get(id(paths))
         if path_table is None or path_table[0].paths is not paths:
@@ -238,5 +248,6 @@ class Router:
         route = Route(
             mount=mount, type=engine_type, engine=engine, table=path_table[0], canonicalizable_paths=path_table[1]
         )
-        self._routes[mount.path] = route
+        if engine_type is not UNAVAILABLE_TYPE:  # otherwise the next use tries again
+            self._routes[mount.path] = route
         return route

@@ -36,7 +36,7 @@ The delay is needed because any unauthenticated request can trigger a setup, whi
 """
 
 _SETUP_FAILED_REASON: Final = "backend setup failed; see the server's log"
-"""The reason returned to the unauthenticated caller in place of the plugin's error, which may quote its settings."""
+"""The reason returned to the caller in place of the plugin's error, which may quote its settings."""
 
 _ERROR_TYPE_USER: Final = 1
 _ERROR_TYPE_UNSUPPORTED_PATH: Final = 6
@@ -76,6 +76,7 @@ class PluginEngine(Engine):
         self._setup_lock = asyncio.Lock()
         self._setup_retry_at = 0.0
         """When the next setup may start, in monotonic seconds."""
+        self._start_failure_reason = ""
         self._calls_in_flight = 0
         self._is_closed = False
 
@@ -155,8 +156,16 @@ class PluginEngine(Engine):
 
     async def select_declaration(self, request: Request) -> Path:
         """Return the request's `Path` declaration, which determines whether a token or sudo is required."""
-        async with self._use_backend() as backend:
-            return backend.select_declaration(request.relative)
+        try:
+            async with self._use_backend() as backend:
+                return backend.select_declaration(request.relative)
+        except PluginUnavailable as error:
+            self._start_failure_reason = error.reason
+            return paths.UNAVAILABLE
+
+    def get_start_error(self) -> PluginUnavailable:
+        """Return the error for an authorized request for which the plugin could not be started."""
+        return PluginUnavailable(self._name, self._start_failure_reason)
 
     async def check_existence(self, request: Request) -> bool:
         """Return whether a write is an update, and not a create."""

@@ -1,10 +1,12 @@
-"""The three `Path` declarations of a plugin mount, selected by the plugin's special paths. No I/O."""
+"""The `Path` declarations of a plugin mount, selected by the plugin's special paths. No I/O."""
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from strongroom_node.sdk.path import Handler, Path, Where
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
 
 SECRET_KIND: Final = "plugin"
 """The secret type of every lease that a plugin issues."""
@@ -30,6 +32,25 @@ CATCH_ALL: Final = Path(
 )
 SUDO: Final = replace(CATCH_ALL, sudo=True)
 UNAUTHENTICATED: Final = replace(CATCH_ALL, unauthenticated=True)
+
+
+async def _fail(engine: Any, _request: Request) -> Response:
+    raise engine.get_start_error()
+
+
+UNAVAILABLE: Final = replace(
+    CATCH_ALL,
+    read=_fail,
+    head=_fail,
+    update=_fail,
+    patch=_fail,
+    delete=_fail,
+    list=_fail,
+    on_help=_fail,
+    resolve_declaration=None,
+    query_exists=None,
+)
+"""Any path of a plugin that cannot start. Only an authorized caller learns the plugin's name and the reason."""
 
 
 def select_declaration(relative_path: str, *, sudo_paths: Iterable[str], unauthenticated_paths: Iterable[str]) -> Path:

@@ -2,7 +2,6 @@
 
 import asyncio
 import re
-from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -10,7 +9,7 @@ import msgspec
 from strongroom_node.core.components import Components
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-from strongroom_storage.errors import WriteFenced
+from strongroom_storage.errors import FrameInvalid, StorageError, WriteFenced
 
 LOAD_TIMEOUT_SECONDS: Final = 5.0
 """Timeout for a plugin's document. A slower plugin is left out, so that it does not hold up the other mounts."""
@@ -21,18 +20,27 @@ _PARENT_SEGMENT: Final = re.compile(r"(?:\.|%2e){2}", re.IGNORECASE)
 
 
 async def load_documents(components: Components, mount_paths: tuple[str, ...]) -> dict[str, bytes]:
-    """Return the documents of the mounts that generate their own, by path. Raises NotActive on a standby."""
+    """Return the documents of the mounts that generate their own, by path. Raises NotActive on a standby.
+
+    The document of a mount whose plugin fails, or cannot be loaded, is `null`.
+    """
     pending_loads = {}
+    failed_paths = []
     for path in mount_paths:
-        with suppress(RequestError):
-            route = components.router.find(path)
-            if route is not None and route.type.load_openapi is not None:
-                pending_loads[path] = asyncio.wait_for(route.type.load_openapi(route.engine), LOAD_TIMEOUT_SECONDS)
+        if (mount := components.mounts.get(path)) is None:
+            continue
+        try:
+            route = components.router.get_route(mount)
+        except RequestError:
+            failed_paths.append(path)
+            continue
+        if route.type.load_openapi is not None:
+            pending_loads[path] = asyncio.wait_for(route.type.load_openapi(route.engine), LOAD_TIMEOUT_SECONDS)
     documents = await asyncio.gather(*pending_loads.values(), return_exceptions=True)
     for error in documents:
-        if isinstance(error, BaseException) and not isinstance(error, RequestError | WriteFenced | TimeoutError):
+        if isinstance(error, StorageError) and not isinstance(error, WriteFenced | FrameInvalid):
             raise error
-    return {
+    return dict.fromkeys(failed_paths, b"null") | {
         path: data if isinstance(data, bytes) else b"null" for path, data in zip(pending_loads, documents, strict=True)
     }
 
