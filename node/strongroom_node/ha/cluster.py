@@ -100,7 +100,7 @@ class RaftCluster(ClusterComponents):
             store.barrier, store.log, self.membership, self.node_records, now, monotonic, autopilot_interval_seconds
         )
         self.restorer = SnapshotRestorer(
-            store, RaftRestoreTarget(store), self.membership, seal_info, self.get_active_address
+            store, RaftRestoreTarget(store), self.membership, seal_info, self.find_redirect_address
         )
         self._removal_timer: asyncio.TimerHandle | None = None
         store.log.after_apply(self._after_apply)

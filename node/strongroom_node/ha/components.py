@@ -26,6 +26,7 @@ from strongroom_node.ha.snapshots.directory import AllowedDirectories
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.ha.snapshots.stream import SnapshotSourceMetadata, SnapshotStreamer
 from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
+from strongroom_node.sdk.errors import NoActiveNode
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +87,7 @@ class ClusterComponents(ABC):
         """Construct the components without reading or starting anything. `forward` sends to the active node."""
         now = hooks.now
         self.node_id = node_info.node_id
+        self._get_leader = lambda: store.log.leader
         self.ca_store = ClusterCAStore(store.barrier, now)
         self.node_records = NodeRecordStore(store.barrier, monotonic)
         self.statuses = StatusTracker(node_info.node_id, self._read_status, monotonic)
@@ -93,7 +95,7 @@ class ClusterComponents(ABC):
         self.leader_history.record(store.log.leader)
         store.log.watch_leader(self.leader_history.record)
         self.root_key_distributor = RootKeyDistributor(store, self._seal_for_unavailable_keys)
-        self.forwarder = RequestForwarder(store.log, hooks.forwarder, forward, self.get_active_address, store.traces)
+        self.forwarder = RequestForwarder(store.log, hooks.forwarder, forward, self.find_redirect_address, store.traces)
         self.snapshots = SnapshotStreamer(store, hooks.get_snapshot_source, now)
         self.verifier = SnapshotVerifier(store.directory, "upload", hooks.seal_info)
         auto_verifier = SnapshotVerifier(store.directory, "auto", hooks.seal_info)
@@ -109,6 +111,19 @@ class ClusterComponents(ABC):
         self.snapshots.close()
         self.auto_snapshots.close()
         self.restorer.close()
+
+    def find_redirect_address(self) -> str:
+        """Return the API address of another node that is the leader, or "". Raises NoActiveNode if it is ours too.
+
+        A client that is redirected to this node again may take the second redirect for a success.
+        """
+        address = "" if self._get_leader() == self.node_id else self.get_active_address()
+        if address and address.rstrip("/") == self._own_record.api_address.rstrip("/"):
+            raise NoActiveNode(
+                "this standby cannot redirect to the active node, which has the same api_addr: send the request to"
+                " the active node, or give each node its own api_addr"
+            )
+        return address
 
     @abstractmethod
     def get_active_address(self) -> str:

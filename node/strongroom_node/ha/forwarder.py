@@ -45,6 +45,7 @@ INDEX_TIMEOUT_SECONDS: Final = 2.0
 _NEEDS_ACTIVE_NODE: Final = frozenset({Where.DEFAULT, Where.ACTIVE})
 _LOCAL: Final = Where.LOCAL
 _RETRY_INTERVAL_SECONDS: Final = 0.05
+_NO_ACTIVE_NODE_MESSAGE: Final = "no active Vault instance found"
 _NO_QUORUM_MESSAGE: Final = "this node cannot reach a majority of the cluster and cannot serve requests"
 _TRUE_HEADER_VALUES: Final = frozenset({"1", "t", "T", "true", "True", "TRUE"})
 _NO_FORWARDING_HEADER: Final = "X-Vault-No-Request-Forwarding"
@@ -98,9 +99,9 @@ class _NothingWritten(ForwardRejected):
 class RequestForwarder:
     """Handles requests from clients (`handle`) and from other nodes (`handle_forwarded`).
 
-    `log` is the replicated log. `forward` sends a message to the active node. `active_address` returns the active
-    node's address, or an empty string if it is unknown. `traces` records what forwarded requests have written to the
-    log.
+    `log` is the replicated log. `forward` sends a message to the active node. `active_address` returns the address
+    to redirect a client to, or an empty string if there is none. `traces` records what forwarded requests have written
+    to the log.
     """
 
     def __init__(
@@ -161,7 +162,8 @@ class RequestForwarder:
                 except ForwardRejected:
                     pass  # the request had no effect, so it can be retried on the next active node
             if time.monotonic() >= deadline:
-                raise self._build_redirect()
+                # Not a redirect: its target may redirect too, and Vault's Go client takes a second 307 for a success.
+                raise NoActiveNode(_NO_ACTIVE_NODE_MESSAGE)
             await self._log.wait_for_change(_RETRY_INTERVAL_SECONDS)
             active_term = self._log.active_term
 
@@ -186,7 +188,7 @@ class RequestForwarder:
                 return (await self._forward_or_raise_unknown(header, payload))[0]
             except ForwardRejected as error:
                 if time.monotonic() >= deadline:
-                    raise Unavailable("no active Vault instance found") from error
+                    raise Unavailable(_NO_ACTIVE_NODE_MESSAGE) from error
             await self._log.wait_for_change(_RETRY_INTERVAL_SECONDS)
 
     async def obtain_read_index(self) -> int:
@@ -388,8 +390,8 @@ class RequestForwarder:
 
     def _build_redirect(self) -> RequestError:
         """Return the error that redirects a client to the active node, or NoActiveNode if its address is unknown."""
-        address = "" if self._log.active_term else self._active_address()
-        return RedirectToActive(address) if address else NoActiveNode("no active Vault instance found")
+        address = self._active_address()
+        return RedirectToActive(address) if address else NoActiveNode(_NO_ACTIVE_NODE_MESSAGE)
 
 
 def _can_skip_leadership_check(request: Request, request_writes: RequestWrites) -> bool:

@@ -24,6 +24,7 @@ from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.sites.announcer import Announcer
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.gate import POLL_INTERVAL_SECONDS, SiteGate
+from strongroom_node.sites.sender import NOT_PRIMARY
 from strongroom_node.sites.state import Phase, SiteState
 from strongroom_node.tokens.ids import generate_service_token
 from strongroom_storage.errors import WriteFenced
@@ -241,7 +242,10 @@ class CoreSiteGate(SiteGate):
     def _build_redirect(self) -> RedirectToActive | NoActiveNode:
         state = self.store.state
         link = state.links[state.upstream]
-        address = self._context.get_link_status(link.id).address
+        link_status = self._context.get_link_status(link.id)
+        address = link_status.address
+        if link_status.error == NOT_PRIMARY:  # it may redirect too, which Vault's Go client takes for a success
+            return NoActiveNode(f"this request must go to the primary, but {NOT_PRIMARY}")
         if not link.addresses:
             return NoActiveNode("this request must go to the primary, which has no api_addr")
         return RedirectToActive(address if address in link.addresses else link.addresses[0])

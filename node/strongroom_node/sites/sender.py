@@ -31,6 +31,9 @@ Applying this much blocks the secondary's event loop for as long as two group co
 
 COPY_PART_BYTES: Final = 1 << 20
 
+NOT_PRIMARY: Final = 'the other site is not the primary; link this site to the primary with "replication link"'
+"""The rejection of a pull by a site that is a secondary itself. The other site matches the text, so keep it."""
+
 LONG_POLL_TIMEOUT_SECONDS: Final = 0.5
 """How long a pull waits for a write. An idle secondary's lag stays below twice this time."""
 
@@ -140,7 +143,7 @@ class LogSender:
         if current is None or current.peer_keys != link.peer_keys:
             raise BadRequest("this secondary was revoked")
         if state.phase not in {Phase.RUNNING, Phase.DEMOTED}:
-            raise BadRequest('the other site is not the primary; link this site to the primary with "replication link"')
+            raise BadRequest(NOT_PRIMARY)
         return state.phase
 
     def _start_copy(self, copy_id: bytes) -> _Copy:

@@ -383,21 +383,20 @@ async def test_unknown_forward_outcome_is_reported_and_not_retried() -> None:
 
 
 @pytest.mark.integration
-async def test_client_is_redirected_if_the_active_node_is_unreachable() -> None:
+async def test_request_that_cannot_be_forwarded_in_time_gets_a_503_that_allows_a_retry() -> None:
     harness = ForwarderHarness()
     harness.forward_results = [ForwardRejected("cannot be reached")] * 1_000_000
-    with pytest.raises(RedirectToActive) as raised:
+    with pytest.raises(Unavailable, match="no active") as raised:
         await harness.request("update")
-    assert raised.value.address == "http://active:8200"
-    harness.address = ""
-    with pytest.raises(Unavailable, match="no active"):
-        await harness.request("update")
+    response = build_exception_response(raised.value, has_effect=harness.last_request.has_effect)
+    assert (response.status, response.headers["X-Strongroom-Outcome"]) == (503, "rejected")
 
 
 async def test_with_x_vault_no_request_forwarding_writes_are_redirected_and_reads_are_served() -> None:
     harness = ForwarderHarness()
-    with pytest.raises(RedirectToActive):
+    with pytest.raises(RedirectToActive) as raised:
         await harness.request("update", X_Vault_No_Request_Forwarding="1")
+    assert raised.value.address == "http://active:8200"
     assert not harness.events
     await harness.request("read", X_Vault_No_Request_Forwarding="1")
     assert harness.events == ["read index", "run"]

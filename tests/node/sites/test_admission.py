@@ -61,6 +61,19 @@ async def test_secondary_serves_reads_and_transit_operations_and_redirects_write
         assert error.address == east.address
 
 
+async def test_secondary_does_not_redirect_to_a_former_primary_that_would_redirect_again(pair):
+    east, west, north = pair.east, pair.west, await pair.add_site("north")
+    await pair.link()
+    await north.dr("secondary/config", serve_reads=True)
+    await pair.follow("enable", north, await pair.issue_token(east, "north"))
+    await pair.converge(east, north)
+    await east.dr("primary/demote")
+    await west.dr("secondary/promote")
+    await pair.converge(west, east)
+    await pair.until(lambda: "not the primary" in north.core.replication.context.last_error)
+    assert isinstance(await north.expect_error("update", "kv/data/a", data={}), NoActiveNode)
+
+
 async def test_secondary_redirects_a_request_that_needs_control_group_approval(pair):
     east, west = pair.east, pair.west
     stanza = 'control_group { factor "f" { identity { group_names = ["g"]\n approvals = 1 } } }'

@@ -73,7 +73,7 @@ class DatabaseBackend(ClusterComponents):
         super().__init__(store, node_info, build_hooks(core, hooks), store.forward, time.monotonic)
         self.store, self.log = store, store.log
         self.restorer = SnapshotRestorer(
-            store, store.restorer, self, core.seal_manager.key_store, self.get_active_address
+            store, store.restorer, self, core.seal_manager.key_store, self.find_redirect_address
         )
         self.is_restore_in_progress = False  # echoes do not update node records during a restore
         self.peer_handlers = self.snapshot_services = self.drill_cluster = self
