@@ -87,7 +87,7 @@ class ClusterComponents(ABC):
         """Construct the components without reading or starting anything. `forward` sends to the active node."""
         now = hooks.now
         self.node_id = node_info.node_id
-        self._get_leader = lambda: store.log.leader
+        self._member_log = store.log
         self.ca_store = ClusterCAStore(store.barrier, now)
         self.node_records = NodeRecordStore(store.barrier, monotonic)
         self.statuses = StatusTracker(node_info.node_id, self._read_status, monotonic)
@@ -117,7 +117,7 @@ class ClusterComponents(ABC):
 
         A client that is redirected to this node again may take the second redirect for a success.
         """
-        address = "" if self._get_leader() == self.node_id else self.get_active_address()
+        address = "" if self._member_log.leader == self.node_id else self.get_active_address()
         if address and address.rstrip("/") == self._own_record.api_address.rstrip("/"):
             raise NoActiveNode(
                 "this standby cannot redirect to the active node, which has the same api_addr: send the request to"
