@@ -18,8 +18,8 @@ from strongroom_node.engines.registry import ALIASES, LEGACY_TYPES
 from strongroom_node.identity.lockout import describe_lockout
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, coerce_fields
-from strongroom_node.sdk.internal.credential_headers import is_credential_header
 from strongroom_node.sdk.mount import RUNNING_VERSION
+from strongroom_node.sdk.parsing._credential_headers import is_credential_header
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_uuid
