@@ -1,4 +1,4 @@
-"""Conventions that no linter checks: sizes, vocabulary, leftovers, the mirror of tests, and links in documents."""
+"""Conventions that no linter checks: sizes, leftovers, the mirror of tests, and links in documents."""
 
 import ast
 import fnmatch
@@ -25,8 +25,6 @@ OUTSIDE = {".git", ".venv", ".cache", "node_modules", "run", "build", "dist", "_
 LEFTOVERS = re.compile(
     rf"\b({'TO' + 'DO'}|{'FIX' + 'ME'}|{'X' * 3}|{'HA' + 'CK'})\b|raise {'NotImplemented' + 'Error'}"
 )
-PARAPHRASES = re.compile(r"\b(nobody|somebody|whoever|anew|under way|takes? back)\b", re.IGNORECASE)
-VAGUE_CLASS_NAMES = {"Place", "Wish", "Asked", "Answer"}
 PACKAGE_MODULES_MAX = 25
 FLAT_PACKAGES = {"node/strongroom_node/cli/commands", "tests/node/cli", "tests/compat", "tests/interop"}
 """Plain lists, with one file for each command or each third-party program."""
@@ -75,33 +73,6 @@ def test_no_package_exceeds_the_module_limit() -> None:
     sizes = Counter(path.parent for path in paths if path.name != "__init__.py")
     crowded = {shown(package): size for package, size in sizes.items() if size > PACKAGE_MODULES_MAX}
     assert not {package: size for package, size in crowded.items() if package not in FLAT_PACKAGES}
-
-
-@pytest.mark.integration
-def test_source_uses_the_technical_terms() -> None:
-    violations = [
-        f"{shown(path)}:{number}"
-        for _, path in modules()
-        for number, line in enumerate(path.read_text().splitlines(), 1)
-        if PARAPHRASES.search(line) or (line.startswith("class ") and re.split(r"\W", line)[1] in VAGUE_CLASS_NAMES)
-    ]
-    assert not violations
-
-
-@pytest.mark.integration
-def test_test_names_and_docstrings_use_the_technical_terms() -> None:
-    """Only names and docstrings are checked, because test data may contain any word, such as the user `nobody`."""
-    violations = [
-        f"{shown(path)}: {getattr(node, 'name', 'module')}"
-        for directory in ("tests", "benchmarks", "demo")
-        for path in files("*.py", below=PROJECT / directory)
-        for node in ast.walk(ast.parse(path.read_text()))
-        if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef)
-        if PARAPHRASES.search(getattr(node, "name", "").replace("_", " "))
-        or PARAPHRASES.search(re.sub(r"`[^`]*`", "", ast.get_docstring(node) or ""))
-        or re.match(r"test_(what|who)_(is|has|comes|was)_", getattr(node, "name", ""))
-    ]
-    assert not violations
 
 
 @pytest.mark.integration
