@@ -2,12 +2,11 @@
 
 import hmac
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric.dsa import DSAPublicKey
 from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
@@ -71,16 +70,19 @@ def verify_signed_data(data: bytes, certificates: list[x509.Certificate]) -> byt
 
 
 def is_signed_by(certificate: x509.Certificate, signature: bytes, data: bytes, algorithm: hashes.HashAlgorithm) -> bool:
-    """Return whether the signature verifies with the certificate's public key."""
-    key = certificate.public_key()
+    """Return whether the signature verifies with the certificate's public key.
+
+    `cryptography` has deprecated DSA. Its classes are not imported, so that RSA still works after their removal.
+    """
     try:
+        key: Any = certificate.public_key()
         if isinstance(key, RSAPublicKey):
             key.verify(signature, data, PKCS1v15(), algorithm)
-        elif isinstance(key, DSAPublicKey):
+        elif certificate.public_key_algorithm_oid == x509.PublicKeyAlgorithmOID.DSA:
             key.verify(signature, data, algorithm)
         else:
             return False
-    except InvalidSignature:
+    except (InvalidSignature, UnsupportedAlgorithm):
         return False
     return True
 

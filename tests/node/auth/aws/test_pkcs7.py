@@ -2,14 +2,18 @@
 
 import base64
 import json
+import runpy
+import sys
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from strongroom_node.auth.aws import pkcs7
 from strongroom_node.auth.aws.documents import COMMERCIAL_REGIONS_CERTIFICATE, load_certificate
 from strongroom_node.auth.aws.pkcs7 import is_signed_by, verify_signed_data
 
@@ -54,3 +58,20 @@ def test_bundled_aws_certificate_has_a_valid_self_signature():
     certificate = load_certificate(COMMERCIAL_REGIONS_CERTIFICATE)
     algorithm = certificate.signature_hash_algorithm
     assert is_signed_by(certificate, certificate.signature, certificate.tbs_certificate_bytes, algorithm)
+
+
+def test_rsa_signatures_verify_with_a_library_that_has_no_dsa(monkeypatch):
+    load_key = x509.Certificate.public_key
+
+    def load_key_unless_dsa(certificate):
+        if certificate.public_key_algorithm_oid == x509.PublicKeyAlgorithmOID.DSA:
+            raise UnsupportedAlgorithm("unknown key type")
+        return load_key(certificate)
+
+    monkeypatch.setattr(x509.Certificate, "public_key", load_key_unless_dsa)
+    monkeypatch.setitem(sys.modules, "cryptography.hazmat.primitives.asymmetric.dsa", None)
+    verify = runpy.run_path(pkcs7.__file__)["verify_signed_data"]
+    (dsa_data, dsa_certificate), (rsa_data, rsa_certificate) = VECTORS["dsa-sha1"], VECTORS["rsa-sha256"]
+    assert verify(rsa_data, [dsa_certificate, rsa_certificate]) == CONTENT
+    with pytest.raises(ValueError, match="verify"):
+        verify(dsa_data, [dsa_certificate])
