@@ -44,6 +44,7 @@ def declare_release(version: str) -> None:
     if obstacle := find_obstacle(PROJECT, version):
         raise SystemExit(obstacle)
     print(run(sys.executable, "tests/vectors/make_release.py", version, "HEAD"), end="")
+    run(sys.executable, "tests/support/suites/sdk_names.py")
     path = Path(build_version.__file__)
     text = path.read_text()
     for name, value in (("RELEASE", version), ("RELEASE_SOURCE_SHA256", build_version.hash_source(PROJECT))):
@@ -84,7 +85,7 @@ def main() -> None:
     write_checksums(DIST)
     print(*sorted(path.relative_to(PROJECT) for path in DIST.iterdir()), sep="\n")
     if options.version:
-        print(f"Commit build_version.py and tests/vectors/releases/{options.version}, and tag v{options.version}.")
+        print(f"Commit build_version.py and tests/vectors, and tag v{options.version}.")
 
 
 if __name__ == "__main__":

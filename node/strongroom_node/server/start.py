@@ -25,6 +25,7 @@ from strongroom_node.server.development import DevCertificates, generate_certifi
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import ServerPlan, build_log_settings, load_server_plan
 from strongroom_node.server.registrations import create_publishers, create_state_reader
+from strongroom_node.telemetry.deprecations import log_deprecated_names
 from strongroom_node.telemetry.log import ServerLog
 from strongroom_storage import process_memory
 from strongroom_storage.errors import StorageError
@@ -61,7 +62,7 @@ def run(options: ServerOptions) -> int:
     pid_file = PidFile(plan.config.pid_file)
     try:
         pid_file.write()
-        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        with log_deprecated_names(), asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             return runner.run(_serve_node(options, plan, log, certificates))
     except (StorageError, ConfigInvalid, TLSInvalid, OSError) as error:
         return _report_failure(f"error starting the server: {_format_error(error)}")
