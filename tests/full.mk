@@ -109,6 +109,22 @@ full-python: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on cond
 	@$(CONDA_VENV)/bin/pytest -m "not slow" -rs $(ARGS) $(CORE_TESTS)
 	@trap '$(MAKE) stop-demo' EXIT; $(CONDA_VENV)/bin/python demo/demo.py
 
+# The environment is created again for each run. The second installation lifts the limits that only a test tool sets.
+# Two tests and AWS's `pkcs7` signature need DSA, for as long as `cryptography` has it.
+NEWEST := $(VENV)/newest
+NEWEST_INSTALL := $(NEWEST)/bin/python -m pip install --quiet --root-user-action=ignore --no-compile
+NEWEST_PYTEST := PYTHONWARNINGS=error::DeprecationWarning $(NEWEST)/bin/pytest -n 2 --dist worksteal -W "ignore:DSA is deprecated"
+
+.PHONY: full-newest
+full-newest: ## Test the newest allowed libraries on the newest Python, with deprecation warnings as errors (needs micromamba)
+	@rm -rf $(NEWEST)
+	@micromamba create --yes --quiet --root-prefix .cache/newest --prefix "$(abspath $(NEWEST))" --channel conda-forge python pip
+	@$(NEWEST_INSTALL) --group dev
+	@$(NEWEST_INSTALL) --upgrade --upgrade-strategy eager --editable '.[awskms,azure,gcp,mongodb,pkcs11]'
+	@$(NEWEST)/bin/python --version; $(NEWEST)/bin/python -m pip freeze --exclude-editable | xargs
+	@$(NEWEST_PYTEST) --quick -m "not slow and not integration" $(ARGS) tests/storage tests/cluster tests/node tests/client
+	@$(NEWEST_PYTEST) -m "not slow and integration" $(ARGS) $(CORE_TESTS) tests/compat/test_hvac.py
+
 .PHONY: full-sync
 full-sync: $(READY) ## Sync 200 changes of 50 secrets to three fake clouds, through an outage and a failover
 	@STRONGROOM_SYNC_SECRETS=50 $(BIN)/pytest $(ARGS) tests/faults/test_sync.py
