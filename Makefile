@@ -110,8 +110,12 @@ dev: $(RUNS) ## Start an in-memory dev server on 127.0.0.1:8200, with the root t
 
 # --- Tests
 
+.PHONY: changed
+changed: $(READY) ## Check what changed since main (or BASE=commit) and run its tests; `make quick` runs all fast tests
+	@PYTHONPATH=tests $(BIN)/python -m changed --base "$(or $(BASE),main)" -- $(ARGS)
+
 .PHONY: quick
-quick: $(READY) ## Run the in-process tests (about two minutes on two cores)
+quick: $(READY)
 	@$(BIN)/pytest -n 2 --dist worksteal --quick -m "not slow and not integration" $(ARGS) \
 	  tests/storage tests/cluster tests/node tests/client
 

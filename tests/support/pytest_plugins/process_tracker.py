@@ -1,6 +1,6 @@
 """A pytest plugin that knows which tests start a process, themselves or through a fixture.
 
-`make quick` fails for such a test, and CI reruns no other kind.
+`make quick` fails for such a test, `--in-process` skips it, and CI reruns no other kind.
 """
 
 import sys
@@ -16,17 +16,24 @@ class ProcessTracker:
         self._config = config
         self.started = 0
         self._started_before_test = 0
+        self._is_skipping = False
         self._process_fixtures: set[str] = set()
         self._in_process_failures: list[str] = []
         sys.addaudithook(self._count_process)
 
     def _count_process(self, event: str, _arguments: tuple) -> None:
         if event in PROCESS_EVENTS:
+            if self._is_skipping:
+                pytest.skip("starts a process")
             self.started += 1
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logstart(self) -> None:
         self._started_before_test = self.started
+        self._is_skipping = self._config.option.in_process
+
+    def pytest_runtest_logfinish(self) -> None:
+        self._is_skipping = False
 
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef):
