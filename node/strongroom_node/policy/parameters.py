@@ -1,26 +1,42 @@
-"""Constraints on the parameters of a request."""
+"""Constraints on the parameters of a request.
 
-from collections.abc import Collection, Mapping
-from functools import partial
+The result is Vault's, except that a value is also compared as its handler parses it. `docs/policies.md` lists the
+differences, and `tests/support/suites/parameter_oracle.py` has Vault's rules.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from strongroom_node.policy.rules import ParameterValues
-from strongroom_node.sdk.fields import Field, FieldInvalid
+from strongroom_node.sdk.fields import Bool, Field, FieldInvalid, Int, KeyValue, SignedDuration, StringList
 
 Fields = Mapping[str, Field]
 
 COMPARISONS_MAX: Final = 1_000_000
-"""A request is denied if checking its parameters needs more comparisons than this. This many take about 0.2 s.
+"""A request is denied if checking its parameters needs more comparisons than this. This many take up to 30 ms.
 
-A policy can list 100,000 patterns and a request 10,000 items, and the check cannot yield to the event loop.
+A policy can list thousands of patterns and a request 10,000 items, and the check cannot yield to the event loop.
 """
 
-_COMPARISONS_PER_PATTERN: Final = 15
-_CHARACTERS_PER_COMPARISON: Final = 100
-"""Parsing a pattern takes as long as 15 comparisons, and searching 100 characters as long as one."""
+_COMPARISONS_PER_PARAMETER: Final = 500
+_COMPARISONS_PER_VALUE: Final = 50
+_COMPARISONS_PER_NUMBER: Final = 150
+_CHARACTERS_PER_COMPARISON: Final = 10
+"""Measured costs, relative to matching a short string with one glob.
+
+They are those of preparing a parameter, of parsing a string or another scalar, and of searching a string.
+"""
 
 _INVALID: Final = object()
 """Sentinel for a value that does not parse as its field's type, so that the request will fail."""
+
+_LIST: Final = StringList()
+_MAP: Final = KeyValue()
+_BOOLEAN: Final = Bool()
+_NUMBERS: Final = (Int(), SignedDuration())
+
+_IMPLIED_FIELDS: Final[Fields] = {"policies": _LIST, "token_policies": _LIST}
+"""The fields that every plugin reads as a list of case-insensitive names, although its paths declare nothing here."""
 
 
 class Violation(NamedTuple):
@@ -43,7 +59,7 @@ def find_violation(
     allows the rest). Names are case-insensitive. A request without parameters passes if none is required.
 
     Values are compared as the handler parses them, using the path's `fields`: `true`, `"true"` and 1 are the same
-    boolean. An undeclared parameter has no type and is compared as sent.
+    boolean. An undeclared parameter is denied if any way to parse it is.
     """
     for name in required:
         if name.lower() not in data:
@@ -54,11 +70,11 @@ def find_violation(
         for name, value in data.items() if values_by_name else ():
             patterns = () if is_denial and "*" in denied else values_by_name.get(name.lower())
             if patterns:
-                parameter = _Parameter(value, fields.get(name), treat_null_as_empty=is_denial)
-                comparisons += len(patterns) * parameter.count_comparisons()
+                comparisons += _count_comparisons(value, patterns, COMPARISONS_MAX - comparisons)
                 if comparisons > COMPARISONS_MAX:
                     return Violation("comparison_limit", name)
-                is_listed = any(map(parameter.is_denied if is_denial else parameter.is_allowed, patterns))
+                field = fields.get(name) or _IMPLIED_FIELDS.get(name.lower())
+                is_listed = (_is_denied if is_denial else _is_allowed)(value, field, patterns)
             else:
                 is_listed = patterns is not None or "*" in values_by_name
             if is_listed == is_denial:
@@ -66,54 +82,149 @@ def find_violation(
     return None
 
 
-class _Parameter:
-    """The value of a request parameter, parsed once so that it can be compared with many policy values."""
-
-    __slots__ = ("_field", "_folded_texts", "_parsed", "_value")
-
-    def __init__(self, value: Any, field: Field | None, *, treat_null_as_empty: bool) -> None:
-        self._value = value
-        self._field = field
-        self._parsed: Any = _INVALID
-        if field is not None:
-            self._parsed = _parse_value(field, field.coerce_null() if value is None and treat_null_as_empty else value)
-        if isinstance(self._parsed, list):
-            self._folded_texts = sorted(map(_fold_case, self._parsed))
+def _count_comparisons(value: Any, patterns: Sequence[Any], limit: int) -> int:
+    """Estimate the work of comparing a value with policy values. Stop counting once it exceeds `limit`."""
+    item_count, characters = _measure_value(value, limit // _COMPARISONS_PER_VALUE)
+    search_cost = item_count + characters // _CHARACTERS_PER_COMPARISON
+    comparisons = _COMPARISONS_PER_PARAMETER + _COMPARISONS_PER_VALUE * item_count + search_cost
+    for pattern in patterns:
+        if comparisons > limit:
+            break
+        if isinstance(pattern, str):
+            comparisons += _COMPARISONS_PER_VALUE * (1 + pattern.count(",")) + (search_cost if "*" in pattern else 0)
+            comparisons += len(pattern) // _CHARACTERS_PER_COMPARISON
+            comparisons += _COMPARISONS_PER_NUMBER if pattern[:1].isdigit() else 0
         else:
-            self._folded_texts = (
-                [] if self._parsed is _INVALID or isinstance(self._parsed, dict) else [_fold_case(self._parsed)]
-            )
+            size = _measure_value(pattern, limit // _COMPARISONS_PER_VALUE)[0]
+            comparisons += _COMPARISONS_PER_NUMBER * size + _COMPARISONS_PER_VALUE * min(size, 5) * item_count
+    return comparisons
 
-    def count_comparisons(self) -> int:
-        """Estimate the work of comparing the value with one pattern, in comparisons of short strings."""
-        characters = sum(map(len, self._folded_texts)) + (len(self._value) if isinstance(self._value, str) else 0)
-        return _COMPARISONS_PER_PATTERN + len(self._folded_texts) + characters // _CHARACTERS_PER_COMPARISON
 
-    def is_denied(self, pattern: Any) -> bool:
-        """Return whether the value matches or may be equivalent to a denied one, ignoring case and list order."""
-        if _is_match(self._value, pattern):
-            return True
-        if self._field is None or self._parsed is _INVALID:
-            return False
-        if isinstance(pattern, str) and any(map(partial(_is_glob_match, _fold_case(pattern)), self._folded_texts)):
-            return True
-        parsed_pattern = _parse_value(self._field, pattern)
-        if not isinstance(self._parsed, list):
-            return _is_match(self._parsed, parsed_pattern)
-        return isinstance(parsed_pattern, list) and self._folded_texts == sorted(map(_fold_case, parsed_pattern))
+def _measure_value(value: Any, items_max: int) -> tuple[int, int]:
+    """Return the number of items and characters in a value, at any depth. Stop counting above `items_max` items."""
+    item_count = 1
+    characters = 0
+    pending = [value]
+    while pending and item_count <= items_max:
+        item = pending.pop()
+        if isinstance(item, str):
+            characters += len(item)
+            item_count += item.count(",")
+        elif isinstance(item, list | dict):
+            item_count += len(item)
+            pending += item.values() if isinstance(item, dict) else item
+    return item_count, characters
 
-    def is_allowed(self, pattern: Any) -> bool:
-        """Return whether the value strictly matches an allowed one.
 
-        Every item of a list must match: `dev*` allows `dev-a,dev-b` but not `dev-a,root`, although that would match as
-        a single string.
-        """
-        parsed = self._parsed
-        if self._field is not None and parsed is not _INVALID and _is_match(parsed, _parse_value(self._field, pattern)):
-            return True
-        if isinstance(parsed, list) and isinstance(pattern, str) and "," not in pattern:
-            return bool(parsed) and all(isinstance(item, str) and _is_glob_match(pattern, item) for item in parsed)
-        return _is_match(self._value, pattern)
+class _Patterns:
+    """Policy values, grouped by kind so that one call compares a string with all of a kind.
+
+    A leading or trailing `*` is a wildcard. A lone `*` is literal. Numbers can match here, unlike in Vault, which also
+    compares their Go types and therefore never finds a number listed.
+    """
+
+    def __init__(self, patterns: Iterable[Any]) -> None:
+        self._literals: set[str] = set()
+        self._globs: list[str] = []
+        self._others: list[Any] = []
+        for pattern in patterns:
+            if not isinstance(pattern, str):
+                self._others.append(pattern)
+            elif len(pattern) > 1 and "*" in (pattern[0], pattern[-1]):
+                self._globs.append(pattern)
+            else:
+                self._literals.add(pattern)
+        self._prefixes = tuple(glob[:-1] for glob in self._globs if glob[0] != "*")
+        self._suffixes = tuple(glob[1:] for glob in self._globs if glob[-1] != "*")
+        self._infixes = [glob[1:-1] for glob in self._globs if glob[0] == glob[-1]]
+
+    def matches(self, value: Any) -> bool:
+        """Return whether a value matches one of the patterns."""
+        if not isinstance(value, str):
+            return any(_is_equal(value, pattern) for pattern in self._others)
+        return (
+            value in self._literals
+            or value.startswith(self._prefixes)
+            or value.endswith(self._suffixes)
+            or any(map(value.__contains__, self._infixes))
+        )
+
+
+def _split_items(value: Any) -> list[Any]:
+    """Return the items that Vault compares one by one: those of a list, or of a comma-separated string."""
+    if isinstance(value, str):
+        return [item.strip() for item in value.split(",")] if value else []
+    return value if isinstance(value, list) else [value]
+
+
+def _is_denied(value: Any, field: Field | None, patterns: Sequence[Any]) -> bool:
+    """Return whether a value, or one of its items, matches or may be equivalent to a denied one."""
+    denied = _Patterns(patterns)
+    if denied.matches(value) or any(map(denied.matches, _split_items(value))):
+        return True
+    if field is not None and _is_denied_as(field, value, patterns, ignore_case=True):
+        return True
+    if field is not None and field.schema:
+        return False
+    patterns_by_field: dict[int, tuple[Field, list[Any]]] = {}
+    for pattern in patterns:
+        for possible_field in _infer_fields(pattern):
+            patterns_by_field.setdefault(id(possible_field), (possible_field, []))[1].append(pattern)
+    return any(
+        _is_denied_as(possible_field, value, typed_patterns, ignore_case=False)
+        for possible_field, typed_patterns in patterns_by_field.values()
+    )
+
+
+def _infer_fields(pattern: Any) -> tuple[Field, ...]:
+    """Return the types that an undeclared field may have if a policy lists this value for it."""
+    if isinstance(pattern, dict):
+        return (_MAP,)
+    if isinstance(pattern, bool) or pattern in ("true", "false"):
+        return (_BOOLEAN, _LIST)
+    if isinstance(pattern, int | float) or (isinstance(pattern, str) and pattern[:1].isdigit()):
+        return (*_NUMBERS, _LIST)
+    return (_LIST,)
+
+
+def _is_denied_as(field: Field, value: Any, patterns: Sequence[Any], *, ignore_case: bool) -> bool:
+    """Return whether a value is denied once it is parsed as a field, in any order of its items."""
+    parsed = _parse_value(field, field.coerce_null() if value is None else value)
+    if parsed is _INVALID:
+        return False
+    normalize = _fold_case if ignore_case else str
+    is_list = isinstance(parsed, list)
+    texts = sorted(map(normalize, parsed if is_list else () if isinstance(parsed, dict) else (parsed,)))
+    denied_texts = _Patterns(normalize(pattern) for pattern in patterns if isinstance(pattern, str))
+    if any(map(denied_texts.matches, texts)):
+        return True
+    parsed_patterns = (_parse_value(field, pattern) for pattern in patterns)
+    if not is_list:
+        return _Patterns(parsed_patterns).matches(parsed)
+    return any(
+        isinstance(items, list) and len(items) == len(texts) and texts == sorted(map(normalize, items))
+        for items in parsed_patterns
+    )
+
+
+def _is_allowed(value: Any, field: Field | None, patterns: Sequence[Any]) -> bool:
+    """Return whether a value, or each of its items, matches an allowed one.
+
+    A declared field is stricter than in Vault. An empty value must be listed, because it often selects a default or
+    lifts a restriction. For a list, `dev*` allows `dev-a,dev-b` but not `dev-a,root`, which matches as one string.
+    """
+    allowed = _Patterns(patterns)
+    if field is None:
+        return allowed.matches(value) or all(map(allowed.matches, _split_items(value)))
+    parsed = _parse_value(field, value)
+    if parsed is _INVALID:
+        return allowed.matches(value)
+    items = _split_items(parsed if isinstance(parsed, list) else value)
+    if items and all(map(allowed.matches, items)):
+        return True
+    if isinstance(parsed, list):
+        allowed = _Patterns(pattern for pattern in patterns if not isinstance(pattern, str) or "," in pattern)
+    return allowed.matches(value) or _Patterns(_parse_value(field, pattern) for pattern in patterns).matches(parsed)
 
 
 def _parse_value(field: Field, value: Any) -> Any:
@@ -130,17 +241,6 @@ def _fold_case(value: Any) -> str:
     return (value if isinstance(value, str) else str(value)).strip().casefold()
 
 
-def _is_match(value: Any, pattern: Any) -> bool:
-    """Return whether a value matches a policy value, which may be a glob.
-
-    Numbers can match here, unlike in Vault. Vault also compares their Go types, which differ, so it denies a number
-    even if `allowed_parameters` lists it.
-    """
-    if isinstance(pattern, str) and isinstance(value, str):
-        return _is_glob_match(pattern, value)
-    return _is_equal(value, pattern)
-
-
 def _is_equal(value: Any, pattern: Any) -> bool:
     """Compare strictly: `true` does not equal 1, and globs do not apply inside lists and objects."""
     if isinstance(pattern, bool) or isinstance(value, bool):
@@ -150,17 +250,3 @@ def _is_equal(value: Any, pattern: Any) -> bool:
     if isinstance(pattern, dict) and isinstance(value, dict):
         return pattern.keys() == value.keys() and all(_is_equal(value[name], pattern[name]) for name in pattern)
     return bool(pattern == value)
-
-
-def _is_glob_match(pattern: str, value: str) -> bool:
-    """Match a pattern in which a leading or trailing `*` is a wildcard. A lone `*` is literal."""
-    if len(pattern) < 2:
-        return pattern == value
-    has_leading_star, has_trailing_star = pattern.startswith("*"), pattern.endswith("*")
-    if has_leading_star and has_trailing_star:
-        return pattern[1:-1] in value
-    if has_leading_star:
-        return value.endswith(pattern[1:])
-    if has_trailing_star:
-        return value.startswith(pattern[:-1])
-    return pattern == value

@@ -3,6 +3,7 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from support.suites import parameter_oracle as oracle
 
 from strongroom_node.policy.parameters import find_violation
 from strongroom_node.sdk.fields import AnyValue, Bool, Duration, Int, KeyValue, StringList, Text
@@ -143,3 +144,68 @@ def test_one_offending_parameter_denies_the_request(data, allowed, denied, requi
 def test_value_that_nearly_matches_an_allowed_one_is_denied(pattern, value):
     assert is_allowed("untyped", pattern, allowed=[pattern])
     assert not is_allowed("untyped", value, allowed=[pattern])
+
+
+@pytest.mark.parametrize(
+    ("name", "denied", "values", "others"),
+    [
+        ("untyped", "admin", [["admin"], ["dev", "admin"], "dev, admin", [" admin"]], [["dev"], "dev,ops", [], 1]),
+        ("token_policies", "admin", [["ADMIN"], "dev,Admin"], [["dev"]]),
+        ("untyped", True, ["true", "T", 1, "1", [True]], [False, "no", 0]),
+        ("untyped", "false", [False, "0", "", None], [True, "no"]),
+        ("untyped", 16, ["16", "0x10", "16s", ["16"]], [1, True, "x"]),
+        ("untyped", "1h", ["60m", 3600], ["2h", 1]),
+        ("untyped", ["a", "b"], ["b,a", ["b", "a"]], ["a", ["a", "b", "c"]]),
+        ("untyped", {"a": "1"}, ["a=1", {"a": 1}], [{"a": "2"}]),
+        ("any", "1h", ["60m"], ["2h"]),
+    ],
+)
+def test_undeclared_parameter_is_denied_if_any_way_to_parse_it_matches(name, denied, values, others):
+    assert [value for value in values if is_allowed(name, value, denied=[denied])] == []
+    assert [value for value in others if not is_allowed(name, value, denied=[denied])] == []
+
+
+def test_declared_parameter_is_parsed_only_as_its_own_type():
+    assert is_allowed("role", "60m", denied=["1h"])
+
+
+def decide(name, value, constraint, patterns):
+    return is_allowed(name, value, **{constraint.removesuffix("_parameters"): patterns})
+
+
+@given(st.sampled_from(["untyped", "token_policies", "policies", "role"]), st.data(), oracle.CONSTRAINTS)
+def test_constraint_on_names_gives_the_result_of_vault(name, data, constraint):
+    value = data.draw(oracle.TIDY_TEXTS if name == "role" else oracle.TIDY_VALUES)
+    patterns = data.draw(oracle.TIDY_PATTERNS)
+    expected = oracle.is_allowed_by_vault(value, constraint, patterns)
+    if name.endswith("policies") and oracle.hides_unlisted_item(value, constraint, patterns):
+        expected = False
+    assert decide(name, value, constraint, patterns) == expected
+
+
+@given(st.sampled_from(["untyped", "token_policies", *FIELDS]), oracle.VALUES, oracle.PATTERNS)
+def test_every_value_that_vault_denies_is_denied(name, value, patterns):
+    assert is_allowed(name, value, denied=patterns) <= oracle.is_allowed_by_vault(value, "denied_parameters", patterns)
+
+
+@given(oracle.VALUES, oracle.PATTERNS.map(lambda patterns: [each for each in patterns if not oracle.is_number(each)]))
+def test_allowed_values_of_an_undeclared_parameter_give_the_result_of_vault(value, patterns):
+    expected = oracle.is_allowed_by_vault(value, "allowed_parameters", patterns)
+    assert is_allowed("untyped", value, allowed=patterns) == expected
+
+
+@pytest.mark.parametrize(
+    ("value", "patterns"),
+    [
+        (["a"] * 30_000, ["b"]),
+        ("a," * 30_000, ["b"]),
+        ([["a"] * 30_000], ["b"]),
+        ("a", ["b," * 30_000]),
+        ("a", [["b"] * 10_000]),
+        ("a", ["1h"] * 10_000),
+        ([1] * 1000, [2] * 1000),
+    ],
+    ids=["list", "string", "nested list", "string pattern", "list pattern", "durations", "numbers"],
+)
+def test_every_item_of_a_value_or_a_pattern_counts_towards_the_comparison_limit(value, patterns):
+    assert find_violation({"p": value}, {}, {"p": patterns}, (), {}) == ("comparison_limit", "p")
