@@ -133,11 +133,11 @@ def plan(storage, tmp_path, configuration="", **options):
     return _take_over(storage, tmp_path, configuration, **options)[0]
 
 
-def _take_over(storage, tmp_path, configuration, **options):
+def _take_over(storage, tmp_path, configuration, access="enable_unauthenticated_access = []\n", **options):
     directory = Path(tempfile.mkdtemp(dir=tmp_path))
     (directory / "backup.snap").write_bytes(pack_snapshot(storage.build_files()))
     stanzas = f'storage "file" {{ path = "{directory}/data" }}\nlistener "tcp" {{ tls_disable = true }}\n'
-    (directory / "server.hcl").write_text(stanzas + configuration)
+    (directory / "server.hcl").write_text(stanzas + access + configuration)
     defaults = {
         "config_paths": [f"{directory}/server.hcl"],
         "environ": {"TMPDIR": str(directory)},

@@ -12,6 +12,10 @@ from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.records import Outcome
 from strongroom_storage.barrier.keyring import OPERATIONS_MAX_DEFAULT, RotationConfig
 
+_UNAUTHENTICATED_REASON: Final = (
+    "needs no token, unlike in Vault 2.0; set enable_unauthenticated_access = [] in the new configuration"
+)
+
 
 def convert_settings(namespace: SourceNamespace) -> None:
     """Convert the settings, which only the root namespace has."""
@@ -25,6 +29,9 @@ def convert_settings(namespace: SourceNamespace) -> None:
         namespace.store.set_outcome(record.number, Outcome.OBSOLETE)
     if namespace.get("sys/counters/activity/config"):
         namespace.report_change("sys/internal/counters/config", "client counting and its settings are not supported")
+    if namespace.conversion.config.enable_unauthenticated_access is None:
+        for path in ("sys/generate-root", "sys/rekey"):
+            namespace.report_change(path, _UNAUTHENTICATED_REASON)
     _convert_rotation(namespace)
     _convert_autopilot(namespace)
 
