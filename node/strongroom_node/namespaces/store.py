@@ -126,6 +126,11 @@ class NamespaceStore:
         """Return whether the cluster has ever had a namespace."""
         return self._scope.generation(_GENERATION_NAME) != 0
 
+    @property
+    def records_view(self) -> StorageView:
+        """Return the view of all records, by namespace ID."""
+        return self._records
+
     def create_scope(self, namespace_id: str) -> Scope:
         """Return the part of the store that holds a namespace's data."""
         return self._barrier if namespace_id == ROOT_ID else self.create_tenant_scope(namespace_id)

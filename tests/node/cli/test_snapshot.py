@@ -230,6 +230,13 @@ def test_restore_follows_at_most_one_redirect_and_uploads_the_whole_file_again(
     assert strongroom(*SNAPSHOT, "restore", str(path)).code == 2
 
 
+def test_restore_prints_the_warning_of_the_server(strongroom, vault: FakeVault, tmp_path: Path) -> None:
+    path = tmp_path / "a.snap"
+    path.write_bytes(ARCHIVE)
+    vault.add_response("PUT", "sys/storage/raft/snapshot", status=204, **{"X-Strongroom-Warning": "It is on hold."})
+    assert "* It is on hold." in strongroom(*SNAPSHOT, "restore", str(path)).err
+
+
 def test_error_response_during_the_upload_is_reported(strongroom, tmp_path: Path) -> None:
     path = tmp_path / "large.snap"
     with path.open("wb") as file:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from strongroom_client.common.files import sync_directory
 from strongroom_client.errors import ClientError, ResponseInvalid
+from strongroom_client.request import WARNING_HEADER
 from strongroom_client.sync_client import DryRun, iter_chunks
 from strongroom_node.cli.archive import CorruptArchive, SnapshotArchive, read_archive, read_meta
 from strongroom_node.cli.archive_keys import KeyCounter
@@ -16,7 +17,7 @@ from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value, wrap_text
 from strongroom_node.cli.formats.table import format_table
-from strongroom_node.cli.output import print_value
+from strongroom_node.cli.output import print_value, print_warnings
 from strongroom_node.cli.progress import ProgressLine, format_bytes, track_upload
 
 CHUNK_BYTES: Final = 256 * 1024
@@ -114,7 +115,10 @@ def _restore_snapshot(context: Context) -> int:
             file.seek(0)
             upload: Any = track_upload(file, progress, "The cluster is restoring the snapshot")
             client = context.create_client()
-            client.open("PUT", f"sys/storage/raft/{suffix}", upload, timeout_seconds=TRANSFER_TIMEOUT_SECONDS).close()
+            response = client.open(
+                "PUT", f"sys/storage/raft/{suffix}", upload, timeout_seconds=TRANSFER_TIMEOUT_SECONDS
+            )
+            response.close()
     except DryRun:
         raise
     except OSError as error:
@@ -126,6 +130,8 @@ def _restore_snapshot(context: Context) -> int:
     if context.flags.get_bool("force"):
         context.streams.print_stderr(wrap_text(DIFFERENT_UNSEAL_KEYS_NOTICE.format(program=context.program), 0))
     context.streams.print_stderr(wrap_text(RESTORED_TOKENS_NOTICE.format(program=context.program), 0))
+    if warning := response.headers.get(WARNING_HEADER):
+        print_warnings(context, [warning])
     return OK
 
 

@@ -3,18 +3,23 @@
 from typing import TYPE_CHECKING
 
 import msgspec
+import structlog
 
 from strongroom_node.ha.snapshots.services import SnapshotServices
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, Stream
+from strongroom_node.sdk.response import Response, Stream, build_warning_response
 from strongroom_node.sdk.treatment import OnSecondary
+from strongroom_node.system.cluster.restore_warnings import describe_changes, read_modes
+from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 GZIP = "application/gzip"
+
+_log = structlog.get_logger("core")
 
 
 def require_snapshot_support(engine: "SystemEngine") -> SnapshotServices:
@@ -30,21 +35,30 @@ async def save_snapshot(engine: "SystemEngine", _request: Request) -> Response:
     return Response(stream=Stream(require_snapshot_support(engine).snapshots.open_stream(), GZIP))
 
 
-async def restore_snapshot(engine: "SystemEngine", request: Request) -> None:
+async def restore_snapshot(engine: "SystemEngine", request: Request) -> Response | None:
     """Restore a snapshot, which must have been taken under the cluster's current keys."""
-    await _restore_snapshot(engine, request, is_forced=False)
+    return await _restore_snapshot(engine, request, is_forced=False)
 
 
-async def force_restore_snapshot(engine: "SystemEngine", request: Request) -> None:
+async def force_restore_snapshot(engine: "SystemEngine", request: Request) -> Response | None:
     """Restore a snapshot, even one that was taken under different keys."""
-    await _restore_snapshot(engine, request, is_forced=True)
+    return await _restore_snapshot(engine, request, is_forced=True)
 
 
-async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forced: bool) -> None:
+async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forced: bool) -> Response | None:
     snapshot_services = require_snapshot_support(engine)
     if request.upload is None:
         raise BadRequest("no snapshot provided: send it as the request body")
+    modes_before = await read_modes(engine.core)
     await snapshot_services.restorer.restore(request.upload, is_forced=is_forced)
+    try:
+        warning = " ".join(describe_changes(modes_before, await read_modes(engine.core)))
+    except StorageError:  # the snapshot has other keys, so the node is sealed; its status shows a hold after the unseal
+        return None
+    if not warning:
+        return None
+    _log.warning("the restore changed the cluster's mode", changes=warning)
+    return build_warning_response(warning)
 
 
 async def verify_snapshot(engine: "SystemEngine", request: Request) -> Response:

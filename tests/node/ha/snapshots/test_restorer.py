@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 from support.fakes.kms import FakeKMS
 from support.harness.ceremonies import STATIC
+from support.harness.hold import start_hold
 from support.harness.raft_node import Body, running_raft_node
 
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
@@ -68,6 +69,39 @@ async def test_restore_replaces_the_state_and_deletes_its_files(node, archive):
     assert not node.cluster.restorer.is_busy
     await node.put("k", "after")
     assert not node.failures
+
+
+async def restore_and_get_warning(node, archive) -> str:
+    response = await node.request("update", SNAPSHOT, upload=Body(archive))
+    assert response.raw.status == 204
+    return response.headers["X-Strongroom-Warning"]
+
+
+async def test_restore_warns_if_it_starts_or_ends_the_takeover_hold(node):
+    await start_hold(node)
+    held = await save_snapshot(node)
+    await node.request("update", "sys/takeover/activate")
+    activated = await save_snapshot(node)
+    assert "until you write to sys/takeover/activate" in await restore_and_get_warning(node, held)
+    assert "has ended the hold" in await restore_and_get_warning(node, activated)
+
+
+async def test_restore_warns_of_changes_to_audit_devices_namespace_locks_and_secret_sync(node):
+    for name in ("locked", "open"):
+        await node.request("update", f"sys/namespaces/{name}")
+    earlier = await save_snapshot(node)
+    await node.request("update", "sys/namespaces/api-lock/lock/locked")
+    await node.request("update", "sys/audit/main", type="file", options={"file_path": "discard"})
+    await node.request("patch", "sys/sync/config", disabled=True)
+    later = await save_snapshot(node)
+    assert await restore_and_get_warning(node, earlier) == (
+        "Secret sync is now enabled (sys/sync/config). Audit devices that the snapshot lacks are disabled, unless"
+        " declared: main/. Namespaces that are no longer locked: locked/."
+    )
+    assert await restore_and_get_warning(node, later) == (
+        "Secret sync is now disabled (sys/sync/config). Audit devices that are enabled again: main/. Namespaces that"
+        " are locked again: locked/."
+    )
 
 
 async def test_upload_file_has_mode_0600(node, archive):

@@ -1,0 +1,62 @@
+"""Warn of the cluster-wide modes that a restore has changed, which an operator does not think of as data."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
+
+if TYPE_CHECKING:
+    from strongroom_node.runtime.core import Core
+
+_NAMES_MAX: Final = 3
+"""Maximum number of names in a warning. All warnings must fit in one response header."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterModes:
+    """The state that decides what a cluster does at all."""
+
+    is_on_hold: bool
+    is_sync_disabled: bool
+    audit_devices: set[str]
+    locked_namespaces: set[str]
+
+
+async def read_modes(core: "Core") -> ClusterModes:
+    """Read the current modes. Raises StorageError if the node is sealed."""
+    namespaces = core.namespaces.store
+    locked_namespaces: set[str] = set()
+    async for ids in iter_key_pages(namespaces.records_view, "", FOREGROUND_DELAY_FACTOR):
+        locked_namespaces.update(record.path for record in map(namespaces.get, ids) if record and record.lock)
+    return ClusterModes(
+        is_on_hold=core.components.takeover_hold.is_on_hold(),
+        is_sync_disabled=core.components.sync.get_config().disabled,
+        audit_devices=set(core.audit_manager.table.all()),
+        locked_namespaces=locked_namespaces,
+    )
+
+
+def describe_changes(before: ClusterModes, after: ClusterModes) -> Iterator[str]:
+    """Yield a sentence for each mode that the restore has changed, and for a hold that remains."""
+    if after.is_on_hold:
+        yield (
+            "The snapshot was saved on hold, so the cluster issues, revokes and rotates no external credential until"
+            " you write to sys/takeover/activate."
+        )
+    elif before.is_on_hold:
+        yield "The snapshot has ended the hold: the cluster now revokes and rotates external credentials."
+    if before.is_sync_disabled != after.is_sync_disabled:
+        yield f"Secret sync is now {'disabled' if after.is_sync_disabled else 'enabled'} (sys/sync/config)."
+    for text, names in (
+        (
+            "Audit devices that the snapshot lacks are disabled, unless declared",
+            before.audit_devices - after.audit_devices,
+        ),
+        ("Audit devices that are enabled again", after.audit_devices - before.audit_devices),
+        ("Namespaces that are no longer locked", before.locked_namespaces - after.locked_namespaces),
+        ("Namespaces that are locked again", after.locked_namespaces - before.locked_namespaces),
+    ):
+        if names:
+            remainder = f" and {len(names) - _NAMES_MAX} more" if len(names) > _NAMES_MAX else ""
+            yield f"{text}: {', '.join(sorted(names)[:_NAMES_MAX])}{remainder}."
