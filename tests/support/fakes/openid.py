@@ -30,7 +30,10 @@ from werkzeug.serving import WSGIRequestHandler, make_server
 CLIENT_ID, CLIENT_SECRET = "strongroom", "s3cret &+%:"
 
 
+@dataclass
 class _Client(ClientMixin):
+    provider: "OpenIDProvider"
+
     def get_client_id(self):
         return CLIENT_ID
 
@@ -44,7 +47,10 @@ class _Client(ClientMixin):
         return client_secret == CLIENT_SECRET
 
     def check_endpoint_auth_method(self, method, endpoint):
-        return method == "client_secret_basic"
+        is_device_flow = request.path == "/device" or request.form.get("grant_type") == DeviceCodeGrant.GRANT_TYPE
+        if is_device_flow and self.provider.requires_public_device_client:
+            return method == "none"
+        return method == self.provider.client_auth_method
 
     def check_response_type(self, response_type):
         return response_type == "code"
@@ -124,6 +130,9 @@ class OpenIDProvider:
         self.decisions: dict[str, bool] = {}
         """Whether the user has allowed or denied each user code."""
         self.demands_slow_down = False
+        self.client_auth_method = "client_secret_basic"
+        self.requires_public_device_client = False
+        """Whether the device flow rejects a client that sends its secret, as in Entra ID."""
         self.tokens: dict[str, _Token] = {}
         self.ca = trustme.CA()
         self.certificate = self.ca.cert_pem.bytes().decode()
@@ -196,7 +205,7 @@ class OpenIDProvider:
         def save(token, _request):
             provider.tokens[token["access_token"]] = _Token(token["scope"])
 
-        server = AuthorizationServer(app, lambda name: _Client() if name == CLIENT_ID else None, save)
+        server = AuthorizationServer(app, lambda name: _Client(provider) if name == CLIENT_ID else None, save)
         server.register_grant(Grant, [Code(require_nonce=True), CodeChallenge(required=True)])
         self._add_device_flow(app, server)
         protect = ResourceProtector()
@@ -205,6 +214,9 @@ class OpenIDProvider:
         @app.before_request
         def note():
             provider.requests.append(request.path)
+            if "Authorization" in request.headers and "client_id" in request.form:  # Okta counts two credentials
+                return jsonify({"error": "invalid_request"}), 400
+            return None
 
         @app.get("/.well-known/openid-configuration")
         def document():
@@ -242,7 +254,7 @@ class OpenIDProvider:
 
             def save_device_credential(self, client_id, scope, data):
                 expires_at = time.time() + data["expires_in"]
-                credential = DeviceCredentialDict(data, client_id=client_id, scope=scope, expires_at=expires_at)
+                credential = DeviceCredentialDict(data, client_id=CLIENT_ID, scope=scope, expires_at=expires_at)
                 provider.devices[data["device_code"]] = credential
 
         class Grant(DeviceCodeGrant):

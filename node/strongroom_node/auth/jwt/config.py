@@ -53,6 +53,8 @@ class _JWKSPairs(Field):
 def _describe_config(config: Config) -> dict[str, Any]:
     """Return the configuration without the client secret and the service account's key."""
     settings = {name: getattr(config, name) for name in _FIELDS if name != "oidc_client_secret"}
+    if not config.oidc_public_device_client:  # Vault lacks the field
+        del settings["oidc_public_device_client"]
     provider_config = {key: value for key, value in config.provider_config.items() if key != "gsuite_service_account"}
     return settings | {"provider_config": provider_config}
 
@@ -119,7 +121,9 @@ def _check_key_source(config: Config) -> None:
 
 
 def _check_oidc_client(config: Config) -> None:
-    if bool(config.oidc_client_id) != bool(config.oidc_client_secret):
+    if config.oidc_public_device_client and not config.oidc_client_id:
+        raise BadRequest("'oidc_public_device_client' needs 'oidc_client_id'")
+    if bool(config.oidc_client_id) != bool(config.oidc_client_secret or config.oidc_public_device_client):
         raise BadRequest("both 'oidc_client_id' and 'oidc_client_secret' must be set for OIDC")
     if config.oidc_client_id and not config.oidc_discovery_url:
         raise BadRequest("'oidc_discovery_url' must be set for OIDC")
@@ -170,6 +174,9 @@ _FIELDS: Final[dict[str, Field]] = {
         "CA certificates for oidc_discovery_url, in PEM. Default: the system's.", syntax="file"
     ),
     "oidc_discovery_url": Text("The provider's issuer URL, without /.well-known.", common=True),
+    "oidc_public_device_client": Bool(
+        "Send no client secret in device logins, as Entra ID requires. Only other logins then need a secret."
+    ),
     "oidc_response_mode": Text("OAuth response mode: query or form_post.", options=("query", "form_post")),
     "oidc_response_types": StringList("OAuth response types: code, id_token or both."),
     "provider_config": Map("Provider-specific settings. Set provider to azure, gsuite, ibmisam or secureauth."),

@@ -37,6 +37,8 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
     if role.role_type == "oidc" and role.callback_mode == CALLBACK_MODE_DEVICE:
         pending_login = state.create_state(config.state_key, name, "", client_nonce, now, CALLBACK_MODE_DEVICE)
         return await polling.start_device_login(issuer, pending_login, role)
+    if not config.oidc_client_secret:
+        raise BadRequest("this mount has no oidc_client_secret, so it supports only roles with callback_mode=device")
     if not redirect_uri:
         raise BadRequest("missing redirect_uri")
     if role.role_type != "oidc" or not any(

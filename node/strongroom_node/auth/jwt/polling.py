@@ -54,7 +54,9 @@ async def start_device_login(issuer: TokenIssuer, pending_login: OAuthState, rol
     except WebRequestFailed as error:
         raise UpstreamFailed(f"error authorizing device: {error}") from error
     pending_login = state.attach_device_code(issuer.config.state_key, pending_login, device.device_code)
-    polling = build_polling_fields(issuer, pending_login, role.poll_interval or max(device.interval, 0))
+    interval_seconds = role.poll_interval or min(max(device.interval, 0), state.STATE_TTL_SECONDS)
+    pending_login = msgspec.structs.replace(pending_login, poll_interval=interval_seconds)
+    polling = build_polling_fields(issuer, pending_login, interval_seconds)
     return Response(data={"auth_url": device.url, "user_code": device.user_code, **polling})
 
 
@@ -127,6 +129,9 @@ def _load_confirmed_login(engine: JWTEngine, pending_login: OAuthState) -> Login
 
 
 async def _poll_provider(engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role) -> Login:
+    interval_seconds = pending_login.poll_interval or role.poll_interval or POLL_INTERVAL_SECONDS
+    if not issuer.poll_limiter.admit(pending_login.id, interval_seconds, engine.system.now()):
+        raise BadRequest(SLOW_DOWN)
     metadata = await issuer.metadata.get()
     device_code = state.read_device_code(issuer.config.state_key, pending_login)
     async with issuer.exchange_semaphore:
@@ -137,6 +142,6 @@ async def _poll_provider(engine: JWTEngine, issuer: TokenIssuer, pending_login: 
         if error_code := str(tokens.get("error") or ""):
             if error_code in {PENDING, SLOW_DOWN}:
                 raise BadRequest(error_code)
-            raise BadRequest(f"authorization failed: {error_code[: exchange.ERROR_CODE_CHARACTERS_MAX]}")
+            raise BadRequest(f"authorization failed: {issuer.provider.describe_device_error(error_code)}")
         id_claims, access_token = await exchange.read_claims(engine, issuer, pending_login, role, tokens)
     return await exchange.build_login(engine, issuer, pending_login, role, id_claims, access_token)

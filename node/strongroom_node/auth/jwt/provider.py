@@ -1,5 +1,6 @@
 """Requests to an OIDC provider: discovery, JWKS, code exchange, the device flow and UserInfo."""
 
+import re
 import ssl
 from base64 import b64encode
 from http import HTTPStatus
@@ -21,6 +22,14 @@ DEVICE_CODE_BYTES_MAX: Final = 4096
 
 _DEVICE_GRANT: Final = "urn:ietf:params:oauth:grant-type:device_code"
 
+_BASIC: Final = "client_secret_basic"
+_POST: Final = "client_secret_post"
+_PUBLIC: Final = "none"
+"""The methods of client authentication (OpenID Connect Core 1.0, section 9)."""
+
+_INVALID_CLIENT: Final = "invalid_client"
+_ERROR_CODE: Final = re.compile(r"\w{1,40}", re.ASCII)
+
 
 class DiscoveryDocument(msgspec.Struct, frozen=True, kw_only=True):
     """The required subset of a provider's discovery document (OpenID Connect Discovery 1.0, section 3)."""
@@ -30,7 +39,7 @@ class DiscoveryDocument(msgspec.Struct, frozen=True, kw_only=True):
     authorization_endpoint: str = ""
     token_endpoint: str = ""
     userinfo_endpoint: str = ""
-    token_endpoint_auth_methods_supported: tuple[str, ...] = ("client_secret_basic",)
+    token_endpoint_auth_methods_supported: tuple[str, ...] = (_BASIC,)
     device_authorization_endpoint: str = ""
 
 
@@ -69,6 +78,7 @@ class ProviderClient:
     def __init__(self, config: Config) -> None:
         """Prepare the discovery URL and the TLS context, without sending a request."""
         self._config = config
+        self._device_auth_methods = [_POST, _BASIC]  # the one that the provider last accepted is first
         self._discovery_url = (
             config.oidc_discovery_url.rstrip("/") + DISCOVERY_PATH if config.oidc_discovery_url else ""
         )
@@ -109,13 +119,15 @@ class ProviderClient:
             "redirect_uri": redirect_uri,
             "code_verifier": verifier,
         }
-        document = await self._fetch_json("POST", metadata.token_endpoint, *self._encode_form(metadata, form))
+        auth_method = _BASIC if _BASIC in metadata.token_endpoint_auth_methods_supported else _POST
+        document = await self._fetch_json("POST", metadata.token_endpoint, *self._encode_form(form, auth_method))
         return document if isinstance(document, dict) else {}
 
     async def authorize_device(self, metadata: DiscoveryDocument, scope: str) -> DeviceAuthorization:
         """Request a device code, and the user code and verification URL (RFC 8628, section 3.1)."""
-        headers, body = self._encode_form(metadata, {"client_id": self._config.oidc_client_id, "scope": scope})
-        document = await self._fetch_json("POST", metadata.device_authorization_endpoint, headers, body)
+        document = await self._post_device_form(metadata, metadata.device_authorization_endpoint, {"scope": scope})
+        if error_code := document.get("error"):
+            raise WebRequestFailed(self.describe_device_error(error_code))
         try:
             device = msgspec.convert(document, DeviceAuthorization, strict=False)
         except msgspec.ValidationError:
@@ -128,16 +140,14 @@ class ProviderClient:
 
     async def poll_device(self, metadata: DiscoveryDocument, device_code: str) -> dict[str, Any]:
         """Return the tokens for a device code, or a document with `error` (RFC 8628, section 3.5)."""
-        form = {"client_id": self._config.oidc_client_id, "device_code": device_code, "grant_type": _DEVICE_GRANT}
-        headers, body = self._encode_form(metadata, form)
-        response = await send_request(
-            "POST", metadata.token_endpoint, named_by=self._discovery_url, headers=headers, body=body, tls=self.tls
-        )
-        # Providers differ in the status that they send with an error: Google's for a pending login is 428.
-        document = response.json() if response.status < HTTPStatus.INTERNAL_SERVER_ERROR else None
-        if not isinstance(document, dict) or not (document.get("error") or response.status == HTTPStatus.OK):
-            raise WebRequestFailed(f"the provider returned status {response.status}")
-        return document
+        form = {"device_code": device_code, "grant_type": _DEVICE_GRANT}
+        return await self._post_device_form(metadata, metadata.token_endpoint, form)
+
+    def describe_device_error(self, code: object) -> str:
+        """Return the error code of a device request for a message. No other text of the provider is echoed."""
+        if code == _INVALID_CLIENT and not self._config.oidc_public_device_client:
+            return f"{code}; if the provider requires a public client, as Entra ID does, set oidc_public_device_client"
+        return code if isinstance(code, str) and _ERROR_CODE.fullmatch(code) else "the provider reported an error"
 
     async def fetch_userinfo(self, metadata: DiscoveryDocument, access_token: str) -> dict[str, Any]:
         """Fetch the user's claims from the UserInfo endpoint."""
@@ -146,15 +156,45 @@ class ProviderClient:
         )
         return document if isinstance(document, dict) else {}
 
-    def _encode_form(self, metadata: DiscoveryDocument, form: dict[str, str]) -> tuple[dict[str, str], bytes]:
-        """Return the headers and the body of a form that is sent with the client's credentials."""
+    async def _post_device_form(self, metadata: DiscoveryDocument, url: str, form: dict[str, str]) -> dict[str, Any]:
+        """Send a request of the device flow, and return the response, which may be a document with `error`.
+
+        Credentials go in the body if the provider supports that, because some providers read `client_id` only there.
+        A client may be registered for one method only, so the other is tried if the provider rejects the client.
+        """
+        if self._config.oidc_public_device_client:
+            return await self._post_form(url, form, _PUBLIC)
+        supported = metadata.token_endpoint_auth_methods_supported
+        methods = [method for method in self._device_auth_methods if method in supported] or [_POST]
+        document = await self._post_form(url, form, methods[0])
+        if document.get("error") == _INVALID_CLIENT and len(methods) > 1:
+            document = await self._post_form(url, form, methods[1])
+            if document.get("error") != _INVALID_CLIENT:
+                self._device_auth_methods = methods[::-1]
+        return document
+
+    async def _post_form(self, url: str, form: dict[str, str], auth_method: str) -> dict[str, Any]:
+        headers, body = self._encode_form(form, auth_method)
+        response = await send_request(
+            "POST", url, named_by=self._discovery_url, headers=headers, body=body, tls=self.tls
+        )
+        # Providers differ in the status that they send with an error: Google's for a pending login is 428.
+        document = response.json() if response.status < HTTPStatus.INTERNAL_SERVER_ERROR else None
+        if not isinstance(document, dict) or not (document.get("error") or response.status == HTTPStatus.OK):
+            raise WebRequestFailed(f"the provider returned status {response.status}")
+        return document
+
+    def _encode_form(self, form: dict[str, str], auth_method: str) -> tuple[dict[str, str], bytes]:
+        """Return the headers and the body of a form. It identifies the client only once, or Okta would reject it."""
         config = self._config
         headers = {"Content-Type": "application/x-www-form-urlencoded", "Accept": "application/json"}
-        if "client_secret_basic" in metadata.token_endpoint_auth_methods_supported:
+        if auth_method == _BASIC:
             pair = ":".join(quote(text, safe="") for text in (config.oidc_client_id, config.oidc_client_secret))
             headers["Authorization"] = f"Basic {b64encode(pair.encode()).decode()}"
-        else:
+        elif auth_method == _POST:
             form = form | {"client_id": config.oidc_client_id, "client_secret": config.oidc_client_secret}
+        else:
+            form = form | {"client_id": config.oidc_client_id}
         return headers, urlencode(form).encode()
 
     async def _fetch_json(

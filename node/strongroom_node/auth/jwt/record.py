@@ -38,6 +38,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     jwks_pairs: tuple[dict[str, Any], ...] = ()
     unsupported_critical_cert_extensions: tuple[str, ...] = ()
     """Has no effect. It is stored so that a read returns what was written."""
+    oidc_public_device_client: bool = False
 
     def __repr__(self) -> str:
         """Omit keys and secrets."""

@@ -48,6 +48,8 @@ class OAuthState(msgspec.Struct, frozen=True, array_like=True):
     client_address: str = ""
     """The address of the client that started a direct login, which the confirmation page shows."""
     encrypted_device_code: bytes = b""
+    poll_interval: int = 0
+    """The seconds between polls that the client of a device login was told; 0 for the default."""
 
     @property
     def result_key(self) -> str:

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from strongroom_node.auth.jwt import oidc, state
+from strongroom_node.auth.jwt import oidc, poll_limiter, state
 from strongroom_node.auth.jwt.provider import ProviderClient
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 
@@ -45,6 +45,7 @@ async def test_device_login_completes_once_after_the_user_allows_it(oidc_mount, 
     for provider.demands_slow_down, message in ((False, "authorization_pending"), (True, "slow_down")):
         with pytest.raises(BadRequest, match=f"^{message}$"):
             await poll(oidc_mount, started)
+        oidc_mount.clock.advance(5)
     assert not oidc_mount.engine.view.walk(state.STATE_PREFIX)
     packed = base64.urlsafe_b64decode(started["state"] + "==")
     assert not any(code.encode() in packed for code in provider.devices)
@@ -70,6 +71,70 @@ async def test_device_login_fails_if_denied_or_with_wrong_claims(oidc_mount, pro
         await poll(oidc_mount, started)
 
 
+async def log_in_with_device(mount, provider):
+    started = await start(mount, "device")
+    provider.decisions[started["user_code"]] = True
+    return await poll(mount, started)
+
+
+@pytest.mark.parametrize(("method", "rejected_count"), [("client_secret_post", 0), ("client_secret_basic", 1)])
+async def test_device_login_finds_the_auth_method_that_its_client_is_registered_for(
+    mount, provider, method, rejected_count
+):
+    provider.document = {"token_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post"]}
+    provider.client_auth_method = method
+    await mount.configure(provider)
+    assert (await log_in_with_device(mount, provider)).alias == "ann@example.org"
+    assert (provider.requests.count("/device"), provider.requests.count("/token")) == (1 + rejected_count, 1)
+
+
+async def test_public_device_client_sends_its_secret_only_in_browser_logins(oidc_mount, provider):
+    provider.requires_public_device_client = True
+    with pytest.raises(UpstreamFailed, match=r"invalid_client; .* set oidc_public_device_client"):
+        await start(oidc_mount, "device")
+    await oidc_mount.configure(provider, oidc_public_device_client=True)
+    assert (await oidc_mount.body("read", "config"))["oidc_public_device_client"] is True
+    assert (await log_in_with_device(oidc_mount, provider)).alias == "ann@example.org"
+    started = await start(oidc_mount, "direct", oidc_disable_confirmation=True)
+    await visit(oidc_mount, provider, started)
+    assert (await poll(oidc_mount, started)).alias == "ann@example.org"
+
+
+async def test_mount_without_a_client_secret_supports_only_device_logins(mount, provider):
+    provider.requires_public_device_client = True
+    with pytest.raises(BadRequest, match="needs 'oidc_client_id'"):
+        await mount.configure(provider, oidc_public_device_client=True, oidc_client_id="", oidc_client_secret="")
+    await mount.configure(provider, oidc_public_device_client=True, oidc_client_secret="")
+    assert (await log_in_with_device(mount, provider)).alias == "ann@example.org"
+    with pytest.raises(BadRequest, match="only roles with callback_mode=device"):
+        await start(mount, "direct")
+
+
+@pytest.mark.parametrize(("fields", "interval"), [({}, 5), ({"poll_interval": 20}, 20)])
+async def test_device_polls_within_the_interval_do_not_reach_the_provider(oidc_mount, provider, fields, interval):
+    started = await start(oidc_mount, "device", **fields)
+    other = await start(oidc_mount, "device", **fields)
+    errors = await asyncio.gather(*(poll(oidc_mount, started) for _ in range(50)), return_exceptions=True)
+    assert sorted(map(str, errors)) == ["authorization_pending"] + ["slow_down"] * 49
+    assert provider.requests.count("/token") == 1
+    for login, seconds, message in (
+        (other, 0, "pending"),
+        (started, interval - 3, "slow_down"),
+        (started, 3, "pending"),
+    ):
+        oidc_mount.clock.advance(seconds)
+        with pytest.raises(BadRequest, match=message):
+            await poll(oidc_mount, login)
+
+
+def test_poll_limiter_is_bounded_and_survives_a_clock_that_goes_back(monkeypatch):
+    monkeypatch.setattr(poll_limiter, "LOGINS_MAX", 2)
+    limiter = poll_limiter.PollLimiter()
+    assert [limiter.admit(login_id, 5, 100) for login_id in (b"a", b"b", b"c")] == [True, True, False]
+    assert limiter.admit(b"c", 5, 105)
+    assert limiter.admit(b"c", 5, 50)
+
+
 @pytest.mark.parametrize(("path", "error"), [("", BadRequest), ("/token", UpstreamFailed)])
 async def test_device_login_fails_if_the_provider_lacks_the_device_grant(mount, provider, path, error):
     provider.document = {"device_authorization_endpoint": path and provider.address + path}
@@ -87,7 +152,7 @@ async def test_device_flow_rejects_an_unsafe_verification_uri_or_user_code_from_
     async def respond(*_arguments):
         return {"device_code": "d", "user_code": "u", "verification_uri": "https://id.example/"} | fields
 
-    monkeypatch.setattr(ProviderClient, "_fetch_json", respond)
+    monkeypatch.setattr(ProviderClient, "_post_form", respond)
     with pytest.raises(UpstreamFailed, match="invalid verification URI or code"):
         await start(oidc_mount, "device")
 
