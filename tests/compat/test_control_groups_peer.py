@@ -42,6 +42,7 @@ IMPROVEMENTS = {
     "second unwrap": ((200, {"k": "v"}), (400, None)),
     "read that another policy grants": ((200, {"k": "v"}), (200, None)),
     "data for a caller who cannot read": ({"k": "w"}, {"k": "<redacted>"}),
+    "state for a caller who cannot approve": (200, 403),
     "own approval": ((500, None), (400, None)),
     "repeated approval": ((500, None), (400, None)),
     "unwrap after an approver left": ((200, {"k": "v"}), (400, None)),
@@ -145,7 +146,9 @@ class Scenario:
         self.record("read that another policy grants", token, "GET", f"{self.mount}/db")
 
         nested = self.defer("write", "POST", "other", k="w")
-        _, state = self.send("eve", "POST", "sys/control-group/request", accessor=nested["accessor"])
+        status, _ = self.send("eve", "POST", "sys/control-group/request", accessor=nested["accessor"])
+        self.results["state for a caller who cannot approve"] = status
+        _, state = self.send("bob", "POST", "sys/control-group/request", accessor=nested["accessor"])
         self.results["data for a caller who cannot read"] = state["data"]["request_data"]
         subgroup = self.root("identity/group", member_entity_ids=[self.entities["eve"]])["data"]["id"]
         self.root(f"identity/group/name/{self.mount}", member_group_ids=[subgroup])

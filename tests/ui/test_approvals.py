@@ -68,11 +68,12 @@ def test_preview_creates_no_approval_request_and_leaving_the_page_withdraws_a_pe
 
 def test_approver_sees_the_keys_but_no_value_and_denies_with_a_reason(tab, api, group):
     requester = API(api.address, group.requester)
-    requester.write(f"{group.mount}/data/app", data={HOSTILE: MARKED_SECRET})
+    requester.write(f"{group.mount}/data/app", data={HOSTILE: MARKED_SECRET}, options={"cas": 4711})
     tab.switch_token(group.approver)
     tab.go(PENDING)
     tab.click("Approve")
     expect(tab.page.get_by_role("dialog")).to_contain_text(f"data.{HOSTILE}Hidden from you")
+    expect(tab.page.get_by_role("dialog")).to_contain_text("options.cas4711")
     assert MARKED_SECRET not in tab.page.content()
     tab.click("Cancel")
     tab.click("Deny")

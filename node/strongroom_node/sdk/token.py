@@ -48,6 +48,11 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The ID of the namespace that issued the token, to which its policies and its entity belong; empty for root."""
     has_signed_form: bool = False
     """Whether the token was imported from Vault and clients may hold its ID inside a longer, signed `hvs.` token."""
+    creators: tuple[tuple[str, str], ...] = ()
+    """The namespace ID and entity ID of each other entity through whose tokens this one was created, earliest first.
+
+    They cannot approve its requests. Both IDs are empty for a root token without an entity. An older node drops this
+    field when it rewrites the record."""
 
     def __repr__(self) -> str:
         """Omit the metadata and the auth method's internal data."""

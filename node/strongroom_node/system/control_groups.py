@@ -1,15 +1,15 @@
 """`sys/control-group/` and `sys/config/control-group`: inspect, approve and deny requests that wait for approval."""
 
-import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
 from strongroom_node.core.approvals.records import ControlGroupConfig, Participant, PendingRequest
-from strongroom_node.core.approvals.redaction import redact_values
+from strongroom_node.core.approvals.redaction import select_kv_content, select_safe_data
 from strongroom_node.core.approvals.step import REASON_CHARACTERS_MAX, require_printable_reason
 from strongroom_node.core.components import Components
 from strongroom_node.policy.acl import ACL
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Field, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
@@ -25,9 +25,6 @@ if TYPE_CHECKING:
 AUTHORIZATIONS_MAX: Final = 128
 """Maximum authorizations of one request. Each approval check looks up every approver's entity."""
 
-_LISTING_BATCH_SIZE: Final = 16
-"""Number of requests that a listing processes before it yields to the event loop. A batch takes about 1 ms."""
-
 
 class _Reviewer:
     """The caller of a control group path, with checks of its role in a pending request: requester or approver."""
@@ -42,16 +39,13 @@ class _Reviewer:
         self._has_capability = decision.allowed or decision.is_conditional
 
     def is_requester(self, pending: PendingRequest) -> bool:
-        """Return whether the caller has the requester's token or entity."""
-        is_same_entity = self._approvals.approvers.is_same_entity(self.participant, pending.requester)
-        return is_same_entity or self._token_key == pending.requester_token_key
+        """Return whether the caller has the requester's token, its entity, or the entity of one of its creators."""
+        has_same_token = self._token_key == pending.requester_token_key
+        return has_same_token or self._approvals.approvers.is_requester(self.participant, pending)
 
     def is_approver(self, pending: PendingRequest) -> bool:
         """Return whether the caller's policies and groups let it approve a request, whatever the request's state."""
-        approvers = self._approvals.approvers
-        return self._has_capability and any(
-            approvers.may_approve(self.participant, pending, factor) for factor in pending.factors
-        )
+        return self._has_capability and self._approvals.approvers.may_approve(self.participant, pending)
 
     def has_approved(self, pending: PendingRequest) -> bool:
         """Return whether the caller's entity has already approved the request."""
@@ -60,14 +54,12 @@ class _Reviewer:
 
     def describe(self, pending: PendingRequest) -> dict[str, Any]:
         """Format a request without its data."""
-        approvers = self._approvals.approvers
-        approvers_by_factor = [approvers.list_counted_authorizations(pending, factor) for factor in pending.factors]
-        is_approved = approvers.is_approved(pending, pending.factors)
+        tally = self._approvals.approvers.count_approvals(pending, pending.factors, pending.authorizations)
         denial = pending.denial
         return {
             "accessor": pending.accessor,
-            "status": "denied" if denial is not None else "approved" if is_approved else "pending",
-            "approved": is_approved,
+            "status": "denied" if denial is not None else "approved" if tally.is_approved else "pending",
+            "approved": tally.is_approved,
             "request_path": pending.path,
             "request_operation": pending.operation.value,
             "request_entity": {
@@ -75,24 +67,26 @@ class _Reviewer:
                 "ID": pending.requester.entity_id,  # OpenBao's spelling
                 "name": pending.requester.entity_name,
             },
+            "request_creators": [
+                {"id": creator.entity_id, "name": creator.entity_name}
+                for creator in pending.creators
+                if creator.entity_id
+            ],
+            "is_requester_unknown": pending.is_requester_unknown,
             "request_display_name": pending.display_name,
             "reason": pending.requester.reason,
             "creation_time": format_micros(seconds_to_micros(pending.requester.time)),
             "expire_time": format_micros(seconds_to_micros(pending.expire_time)),
-            "authorizations": [
-                _describe_participant(approver)
-                for approver in pending.authorizations
-                if any(approver in factor_approvers for factor_approvers in approvers_by_factor)
-            ],
+            "authorizations": [_describe_participant(approver) for approver in tally.approvers],
             "factors": [
                 {
                     "name": factor.name,
                     "group_names": list(factor.group_names),
                     "group_ids": list(factor.group_ids),
                     "approvals": factor.approvals,
-                    "approved_by": len(factor_approvers),
+                    "approved_by": count,
                 }
-                for factor, factor_approvers in zip(pending.factors, approvers_by_factor, strict=True)
+                for factor, count in zip(pending.factors, tally.counts, strict=True)
             ],
             "denial": None if denial is None else {**_describe_participant(denial), "reason": denial.reason},
             "is_requester": self.is_requester(pending),
@@ -131,19 +125,32 @@ def _find_pending(components: Components, request: Request, tx: Transaction | No
 
 
 async def read_request(engine: "SystemEngine", request: Request) -> Response:
-    """Return the state of a request. Redact its data unless the caller may read the request's path without approval."""
+    """Return the state and the safe fields of a request to its requester, a possible approver or a root token."""
     components = engine.components
     acl = await _load_acl(components, request)
     pending = _find_pending(components, request)
-    description = _Reviewer(components, request, acl).describe(pending)
-    data, path = components.approvals.store.read_data(pending), pending.path
-    if (canonicalizer := components.router.find_canonicalizer(path)) is not None:
-        acl, path = (
-            await components.acl_resolver.load_canonical_acl(acl, canonicalizer),
-            canonicalizer.canonicalize(path),
-        )
-    is_readable = acl.check(Operation.READ, path).allowed
-    return Response(data={**description, "request_data": (data if is_readable else redact_values(data)) or None})
+    reviewer = _Reviewer(components, request, acl)
+    if not (acl.is_root or reviewer.is_requester(pending) or reviewer.is_approver(pending)):
+        raise deny_request(request)
+    return Response(data={**reviewer.describe(pending), **_describe_data(components, acl, pending)})
+
+
+def _describe_data(components: Components, acl: ACL, pending: PendingRequest) -> dict[str, Any]:
+    """Return the request's safe values, and the content of a KV secret if the caller may read that secret.
+
+    The stored data is filtered again, because an older node stores every field that is not marked as secret.
+    """
+    route = components.router.find(pending.path)
+    if route is None:
+        return {"request_data": None, "request_secret_fields": []}
+    matched = route.match(pending.path[len(route.mount.path) :], pending.operation)
+    declaration = None if matched is None else matched[0]
+    data = components.approvals.store.read_data(pending)
+    content = select_kv_content(route.mount, declaration, data)
+    if content and not acl.check(Operation.READ, pending.path).allowed:
+        content = {}
+    visible_data = select_safe_data(route.mount, declaration, data) | content
+    return {"request_data": visible_data or None, "request_secret_fields": list(content)}
 
 
 async def list_pending(engine: "SystemEngine", request: Request) -> Response:
@@ -151,12 +158,10 @@ async def list_pending(engine: "SystemEngine", request: Request) -> Response:
     components, store = engine.components, engine.components.approvals.store
     reviewer = await _authorize_reviewer(components, request)
     descriptions = []
-    for number, key in enumerate(store.list_keys(), 1):
+    async for key in iter_time_sliced(store.list_keys()):
         pending = store.find_by_key(key)
         if pending is not None and (reviewer.is_requester(pending) or reviewer.is_approver(pending)):
             descriptions.append(reviewer.describe(pending))
-        if not number % _LISTING_BATCH_SIZE:
-            await asyncio.sleep(0)
     return Response(data={"requests": descriptions})
 
 
@@ -169,9 +174,9 @@ async def authorize_request(engine: "SystemEngine", request: Request) -> Respons
         pending = _find_pending(components, request, tx)
         if pending.denial is not None:
             raise BadRequest("the request was denied")
-        if not any(approvers.is_member(caller, factor) for factor in pending.factors):
+        if not approvers.is_member(caller, pending.factors):
             warnings.append("the approval does not count: the caller is not a member of any approver group")
-        elif not any(approvers.may_approve(caller, pending, factor) for factor in pending.factors):
+        elif not approvers.may_approve(caller, pending):
             raise BadRequest("token owner cannot be approver")
         elif reviewer.has_approved(pending):
             raise BadRequest("approver has already authorized")

@@ -43,6 +43,7 @@ class BatchClaims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     role: str = ""
     bound_cidrs: tuple[str, ...] = ()
     no_default_policy: bool = False
+    creators: tuple[tuple[str, str], ...] = ()
 
 
 _ENCODER = msgspec.msgpack.Encoder()
@@ -68,6 +69,7 @@ def encrypt_token(key: bytes, entry: TokenEntry, suffix: str = "") -> str:
         role=entry.role,
         bound_cidrs=entry.bound_cidrs,
         no_default_policy=entry.no_default_policy,
+        creators=entry.creators,
     )
     header = _VERSION + random_bytes(_SALT_BYTES) + random_bytes(_NONCE_BYTES)
     body = _derive_cipher(key, header).encrypt(header[-_NONCE_BYTES:], _ENCODER.encode(claims), _CONTEXT + header)
@@ -138,4 +140,5 @@ def _build_entry(claims: BatchClaims, token_key: str, namespace_id: str) -> Toke
         no_default_policy=claims.no_default_policy,
         ttl=claims.ttl,
         namespace=namespace_id,
+        creators=claims.creators,
     )

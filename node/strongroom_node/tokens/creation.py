@@ -24,6 +24,13 @@ from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl, min
 _DISPLAY_NAME_CHARACTERS_MAX: Final = 4096
 _DISPLAY_NAME_INVALID: Final = re.compile(r"[^a-zA-Z0-9-]")
 
+CREATORS_MAX: Final = 8
+"""The number of entities that a token records as its creators. Only a token role with an alias adds one to a chain.
+
+The earliest are kept, so that a caller cannot remove itself by creating a chain of tokens."""
+
+_ROOT_CREATOR: Final = (("", ""),)
+
 
 class TokenRequest(msgspec.Struct, frozen=True):
     """The parameters of a token creation request. Durations are in seconds; 0 means unset."""
@@ -55,7 +62,8 @@ class TokenRequest(msgspec.Struct, frozen=True):
 class CreationContext(msgspec.Struct, frozen=True):
     """The context of a token creation request: its path, sudo capability, TTL limits and time.
 
-    `entity_id` is the entity resolved from the requested alias.
+    `entity_id` is the entity resolved from the requested alias. `creators` is the result of `list_creators`.
+    `namespace_id` is that of the new token, as in `TokenEntry.namespace`.
     """
 
     path: str
@@ -64,6 +72,8 @@ class CreationContext(msgspec.Struct, frozen=True):
     limits: TTLLimits
     now: float
     entity_id: str = ""
+    creators: tuple[tuple[str, str], ...] = ()
+    namespace_id: str = ""
 
 
 class TokenDraft(msgspec.Struct, frozen=True):
@@ -108,6 +118,17 @@ def require_parent(parent: TokenEntry | None) -> TokenEntry:
     return parent
 
 
+def list_creators(parent: TokenEntry) -> tuple[tuple[str, str], ...]:
+    """Return the creators of a parent's new tokens: the parent's own creators and its entity.
+
+    The result is empty if they are unknown.
+    """
+    if not parent.entity_id:
+        return parent.creators or (_ROOT_CREATOR if parent.is_root else ())
+    inherited = () if parent.creators == _ROOT_CREATOR else parent.creators
+    return (*inherited, (parent.namespace, parent.entity_id))
+
+
 def restrict_to_namespace(
     token_request: TokenRequest, parent: TokenEntry, namespace_id: str, *, is_sudo: bool
 ) -> TokenEntry:
@@ -150,6 +171,7 @@ def draft_token(
     is_orphan = _is_orphan(token_request, role, context)
     if token_request.period > 0 and not context.is_sudo:
         raise BadRequest("root or sudo privileges required to create periodic token")
+    entity_id = context.entity_id or ("" if is_orphan else parent.entity_id)
     entry = TokenEntry(
         key="",
         parent="" if is_orphan else parent.key,
@@ -163,12 +185,21 @@ def draft_token(
         period=token_request.period,
         renewable=token_request.renewable and token_type == "service" and (role is None or role.renewable),
         type=token_type,
-        entity_id=context.entity_id or ("" if is_orphan else parent.entity_id),
+        entity_id=entity_id,
         role="" if role is None else role.name,
         bound_cidrs=_resolve_bound_cidrs(parent, role, is_orphan=is_orphan or bool(context.entity_id)),
         no_default_policy=token_request.no_default_policy,
+        creators=_select_creators(context, entity_id),
     )
     return _apply_lifetime(entry, token_request, parent, role, context)
+
+
+def _select_creators(context: CreationContext, entity_id: str) -> tuple[tuple[str, str], ...]:
+    """Return the creators to record. A token with an entity omits a root token, and a parent with the same entity."""
+    creators = context.creators
+    if entity_id and (creators == _ROOT_CREATOR or creators[-1:] == ((context.namespace_id, entity_id),)):
+        creators = creators[:-1]
+    return tuple(dict.fromkeys(creators))[:CREATORS_MAX]
 
 
 def _apply_lifetime(

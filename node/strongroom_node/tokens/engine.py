@@ -58,6 +58,7 @@ async def _create_token(
     support = engine.support
     parent = creation.require_parent(request.auth)
     token_request = creation.parse_token_request(request)
+    creators = creation.list_creators(parent)  # before the parent's entity is removed for another namespace
     if namespace_id := engine.store.namespace.token_namespace_id:
         parent = creation.restrict_to_namespace(token_request, parent, namespace_id, is_sudo=support.is_sudo(request))
     alias = creation.validate_entity_alias(token_request, role)
@@ -68,6 +69,8 @@ async def _create_token(
         limits=support.get_mount_ttl_limits(request.path),
         now=engine.store.now(),
         entity_id=await support.resolve_entity_alias(alias) if alias else "",
+        creators=creators,
+        namespace_id=namespace_id,
     )
     draft = creation.draft_token(token_request, parent, role, context)
     await support.require_approval_and_mfa_inherited(request, draft.entry)

@@ -6,9 +6,9 @@ them the route needs. A changed row is a change of behaviour.
 
 from pathlib import Path
 
-from strongroom_node.auth import registry as auth_registry
+from support.harness.routes import list_declarations
+
 from strongroom_node.core.hold import is_rejected_on_hold
-from strongroom_node.engines import registry as engine_registry
 from strongroom_node.sdk.request import Operation
 from strongroom_node.sdk.treatment import OnSecondary
 
@@ -47,16 +47,6 @@ def format_row(route, path):
     treatment = describe_treatment(route, path)
     cells = (name if value is True else f"{name}={value}" for name, value in treatment.items() if value)
     return " ".join((route.mount.path + path.pattern, operations, *cells))
-
-
-async def list_declarations(node):
-    """Mount every built-in type, and return each declaration with the route of its mount."""
-    for name in engine_registry.BUILTIN.keys() - {"cubbyhole"}:
-        await node.request("update", f"sys/mounts/{name}", type=name)
-    for name in auth_registry.BUILTIN:
-        await node.request("update", f"sys/auth/{name}", type=name)
-    routes = node.core.components.router.iter_routes()
-    return [(route, path) for route in routes for path in route.table.paths]
 
 
 async def test_handling_of_every_built_in_route_matches_the_golden_file(node):

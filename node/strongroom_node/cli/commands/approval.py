@@ -35,11 +35,19 @@ def _summarize_request(request: Body) -> dict[str, str]:
         status = f"pending ({received_approvals} of {required_approvals})"
     return {
         "Accessor": request["accessor"],
-        "Requester": request["request_entity"]["name"] or request["request_display_name"],
+        "Requester": _format_requester(request),
         "Request": f"{request['request_operation']} {request['request_path']}",
         "Status": status,
         "Reason": request["reason"],
     }
+
+
+def _format_requester(request: Body) -> str:
+    name: str = request["request_entity"]["name"] or request["request_display_name"]
+    if request.get("is_requester_unknown"):
+        return f"{name} (unknown requester)"
+    creators = ", ".join(creator["name"] or creator["id"] for creator in request.get("request_creators", ()))
+    return f"{name} (token created by {creators})" if creators else name
 
 
 def _show_request(context: Context) -> int:
@@ -94,8 +102,8 @@ LIST: Final = Command(
 )
 SHOW: Final = Command(
     "[options] ACCESSOR",
-    """Shows a request with its requester, reason, fields and approvals. A field's value is
-shown only if you could read it.
+    """Shows a request with its requester, reason, fields and approvals. Values that may be
+secret are redacted, except those of a KV secret that you can read.
 
     $ vault approval show 4Xb1mA...""",
     _show_request,

@@ -57,6 +57,13 @@ class PendingRequest(msgspec.Struct, frozen=True):
     passed_mfa_methods: tuple[str, ...] = ()
     authorizations: tuple[Participant, ...] = ()
     denial: Participant | None = None
+    creators: tuple[Participant, ...] = ()
+    """The creators of the requester's token; see `TokenEntry.creators`."""
+
+    @property
+    def is_requester_unknown(self) -> bool:
+        """Return whether the requester's token has neither an entity nor a recorded creator."""
+        return not (self.requester.entity_id or self.creators)
 
 
 class ControlGroupConfig(msgspec.Struct, frozen=True):
@@ -70,11 +77,21 @@ decode_config: Final = msgspec.json.Decoder(ControlGroupConfig).decode
 
 
 def list_factors(decision: Decision, entry: TokenEntry) -> tuple[RequiredFactor, ...]:
-    """Return the distinct factors that a decision requires of the caller with this token."""
+    """Return the distinct factors that a decision requires of the caller with this token.
+
+    A token with neither an entity nor a recorded creator needs one more approval for each factor that forbids
+    self-authorization, because one of the approvers may be its holder.
+    """
+    is_holder_unknown = not (entry.entity_id or entry.creators)
     namespace_ids = _list_policy_namespace_ids(decision.control_group_namespaces, len(decision.control_groups), entry)
     factors = (
         RequiredFactor(
-            factor.name, factor.approvals, factor.group_names, factor.group_ids, factor.self_authorization, namespace_id
+            factor.name,
+            factor.approvals + (is_holder_unknown and not factor.self_authorization),
+            factor.group_names,
+            factor.group_ids,
+            factor.self_authorization,
+            namespace_id,
         )
         for group, namespace_id in zip(decision.control_groups, namespace_ids, strict=True)
         for factor in group.factors

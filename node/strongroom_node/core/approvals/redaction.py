@@ -1,29 +1,75 @@
-"""Hide the values of a pending request from approvers. No I/O."""
+"""Select the values of a pending request that its requester and approvers see. No I/O."""
 
+import re
+from collections.abc import Mapping
 from typing import Any, Final
 
+import msgspec
+
+from strongroom_node.core.approvals.safe_fields import ADDRESS_FIELDS, SAFE_FIELDS
+from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount
+from strongroom_node.sdk.fields import Placeholder
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.path import Path
 
 REDACTED: Final = "<redacted>"
 
-_VERBATIM_MOUNT_TYPES: Final = frozenset({"kv", "generic"})
-"""The engines whose reads return everything that was written."""
+_CREDENTIAL: Final = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY|://[^\s/@:]*:[^\s/@]*@")
+"""A private key or a URL with a password, which a safe field can have by mistake, as in a certificate bundle."""
+
+_ADDRESS_SECRET: Final = re.compile(rb"[@?#]")
+
+_KV_CONTENT_FIELDS: Final = {"data/{path+}": "data", "metadata/{path*}": "custom_metadata"}
+"""For each route of KV v2, the field whose value a read of the same path returns."""
 
 
-def select_readable_data(request: Request, data: dict[str, Any], mount: Mount) -> dict[str, Any]:
-    """Return a request's data with write-only values, such as a user's password, redacted.
+def select_safe_data(mount: Mount, declaration: Path | None, data: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a request's data with every value redacted that is not declared safe.
 
-    Secret and undeclared fields count as write-only. Nothing is redacted for a built-in KV mount.
+    The names of the fields are kept, and so are the keys of a KV secret and of a map that has a safe key.
     """
-    if mount.type in _VERBATIM_MOUNT_TYPES and not (mount.is_auth or mount.is_external):
-        return data
-    fields = {} if request.declaration is None else request.declaration.fields
-    return {name: value if name in fields and not fields[name].secret else REDACTED for name, value in data.items()}
+    safe_names = get_safe_names(mount)
+    maps_with_safe_keys = {name.partition(".")[0] for name in safe_names if "." in name}
+    selected: dict[str, Any] = dict.fromkeys(data, REDACTED)
+    for name, value in data.items():
+        visible_names = safe_names if _may_be_safe(declaration, name) else frozenset()
+        if name in visible_names and not _has_credential(name, value):
+            selected[name] = value
+        elif isinstance(value, dict) and (name in maps_with_safe_keys or is_kv_mount(mount)):
+            selected[name] = {
+                key: item if f"{name}.{key}" in visible_names and not _has_credential(key, item) else REDACTED
+                for key, item in value.items()
+            }
+    return selected
 
 
-def redact_values(data: dict[str, Any]) -> dict[str, Any]:
-    """Redact all values. Keep the field names of the top two levels, which include the keys of a KV v2 secret."""
-    return {
-        name: dict.fromkeys(value, REDACTED) if isinstance(value, dict) else REDACTED for name, value in data.items()
-    }
+def select_kv_content(mount: Mount, declaration: Path | None, data: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of a write to a built-in KV mount that a read of the same path would return afterwards."""
+    if declaration is None or not is_kv_mount(mount):
+        return {}
+    if not is_versioned_mount(mount):
+        return dict(data)
+    name = _KV_CONTENT_FIELDS.get(declaration.pattern, "")
+    return {name: data[name]} if name and name in data else {}
+
+
+def get_safe_names(mount: Mount) -> frozenset[str]:
+    """Return the safe fields of a mount's type. A plugin has none, even if it has the name of a built-in type."""
+    mount_type = "jwt" if mount.is_auth and mount.type == "oidc" else mount.type
+    key = f"auth/{mount_type}" if mount.is_auth else mount_type
+    return frozenset() if mount.is_external else SAFE_FIELDS.get(key, frozenset())
+
+
+def _may_be_safe(declaration: Path | None, name: str) -> bool:
+    """Return whether a route validates and uses a field of the body, and does not mark it as secret.
+
+    The value of a placeholder, or of a field that the URL also has, is ignored. It would mislead the approver.
+    """
+    if declaration is None or (field := declaration.fields.get(name)) is None:
+        return False
+    return not (field.secret or isinstance(field, Placeholder) or name in declaration.captures)
+
+
+def _has_credential(name: str, value: Any) -> bool:
+    encoded = msgspec.json.encode(value)
+    return bool(_CREDENTIAL.search(encoded) or (name in ADDRESS_FIELDS and _ADDRESS_SECRET.search(encoded)))

@@ -21,7 +21,7 @@ from strongroom_node.core.approvals.records import (
     list_factors,
     list_mfa_methods,
 )
-from strongroom_node.core.approvals.redaction import select_readable_data
+from strongroom_node.core.approvals.redaction import select_kv_content, select_safe_data
 from strongroom_node.core.approvals.store import ApprovalStore
 from strongroom_node.core.wrapping import INVALID_TOKEN
 from strongroom_node.events.sender import ScopedEventSender
@@ -167,7 +167,8 @@ class ApprovalStep:
     async def _defer(self, request: Request, entry: TokenEntry, mount: Mount, decision: Decision) -> Response:
         encoded_request = _encode_without_mfa(request)
         # Approvers see the data as it will be decoded for the engine.
-        data = select_readable_data(request, decode_request(encoded_request).data, mount)
+        data, declaration = decode_request(encoded_request).data, request.declaration
+        data = select_safe_data(mount, declaration, data) | select_kv_content(mount, declaration, data)
         requester = self.approvers.identify(entry, self._now(), _parse_reason(request))
         draft = PendingRequest(
             key="",
@@ -181,6 +182,7 @@ class ApprovalStep:
             client=derive_client_hash(entry, requester.entity_id),
             factors=list_factors(decision, entry),
             passed_mfa_methods=list_mfa_methods(decision, entry),
+            creators=self.approvers.identify_creators(entry),
         )
         ttl = min((group.ttl for group in decision.control_groups if group.ttl), default=DEFAULT_TTL_SECONDS)
         ttl = min(ttl, self.store.get_config().max_ttl or ttl)
@@ -198,7 +200,10 @@ class ApprovalStep:
             if pending is None:
                 raise BadRequest(INVALID_TOKEN)
             self._require_approved(pending)
-            if decision is not None and not self.approvers.is_approved(pending, list_factors(decision, entry)):
+            # An older node drops the creators when it rewrites the request or the token, so both are used.
+            creators = (*pending.creators, *self.approvers.identify_creators(entry))
+            factors = pending.factors if decision is None else list_factors(decision, entry)
+            if not self.approvers.is_approved(msgspec.structs.replace(pending, creators=creators), factors):
                 raise BadRequest("the required approvals have changed; send the request again")
             if request.operation is not pending.operation:
                 raise BadRequest(

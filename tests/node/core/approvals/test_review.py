@@ -3,6 +3,7 @@
 import pytest
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.system import control_groups
 
 DENY = "sys/control-group/deny"
 
@@ -64,6 +65,109 @@ async def test_write_only_value_is_always_redacted(team):
     pending = await team.defer("alice", "update", "auth/userpass/users/x", password="p", token_ttl="1h", unknown="p")
     expected = {"password": "<redacted>", "token_ttl": "1h", "unknown": "<redacted>"}
     assert (await team.show(pending, "root"))["request_data"] == expected
+
+
+@pytest.mark.parametrize("policy", ['path "*" { capabilities = ["read", "update"] }', ""])
+async def test_request_is_not_shown_to_a_caller_who_is_neither_its_requester_nor_a_possible_approver(team, policy):
+    pending = await team.defer("alice", "update", "kv/data/prod/db", data={"password": "new"})
+    await team.policy("other", policy or 'path "kv/*" { capabilities = ["read"] }')
+    # Eve may have the capability but is no member, and Carol is a member without the capability.
+    stranger = await team.add_person("eve" if policy else "carol", "other")
+    with pytest.raises(PermissionDenied):
+        await team.show(pending, stranger)
+    assert (await team.show(pending, await team.add_person("alice", "default")))["is_requester"]
+
+
+@pytest.mark.parametrize("namespace", ["root", "tenant"])
+@pytest.mark.parametrize(
+    ("path", "shown", "hidden"),
+    [
+        ("auth/token/create", {"policies": ["everything"], "ttl": "8760h"}, {"id": "s3cret", "meta": {"k": "v"}}),
+        ("pki/issue/web", {"common_name": "bank.example.com", "alt_names": "a.example.com"}, {"unknown": {"k": "v"}}),
+        ("sys/remount", {"from": "kv", "to": "open"}, {}),
+        ("sys/policies/acl/x", {"policy": 'path "*" { capabilities = ["sudo"] }'}, {"name": "harmless"}),
+        ("database/config/x", {"allowed_roles": "*"}, {"connection_url": "host=db password=s3cret"}),
+    ],
+)
+async def test_approver_sees_the_safe_fields_and_nobody_sees_the_others(team, tenant, namespace, path, shown, hidden):
+    team = tenant if namespace == "tenant" else team
+    if (mount := path.split("/")[0]) in {"pki", "database"}:
+        await team.root(f"sys/mounts/{mount}", type=mount)
+    await team.policy("gated", team.build_rule(path).replace("list", "sudo"))
+    pending = await team.defer("alice", "update", path, **shown, **hidden)
+    for name in ("bob", "root"):
+        assert (await team.show(pending, name))["request_data"] == shown | dict.fromkeys(hidden, "<redacted>")
+
+
+async def test_only_the_safe_keys_of_a_map_are_shown(team):
+    await team.policy("gated", team.build_rule("sys/mounts/*"))
+    config = {"max_lease_ttl": "1h", "plugin_name": "https://u:s3cret@host"}
+    pending = await team.defer("alice", "update", "sys/mounts/x", options={"version": "2", "k": "v"}, config=config)
+    assert (await team.show(pending, "bob"))["request_data"] == {
+        "options": {"version": "2", "k": "<redacted>"},
+        "config": {"max_lease_ttl": "1h", "plugin_name": "<redacted>"},
+    }
+
+
+async def test_unsafe_value_is_not_stored_for_approvers_and_is_redacted_if_an_older_node_stored_it(team):
+    await team.root("sys/mounts/database", type="database")
+    await team.policy("gated", team.build_rule("database/*"))
+    pending = await team.defer("alice", "update", "database/config/x", connection_url="password=s3cret")
+    components = team.node.core.components
+    record = components.approvals.store.find_by_accessor(pending.accessor)
+    assert components.approvals.store.read_data(record) == {"connection_url": "<redacted>"}
+    with components.scope.view("cubbyhole/").transaction() as tx:
+        tx.put(f"{record.key}/approval-data", b'{"connection_url": "password=s3cret"}')
+    await tx.commit()
+    assert (await team.show(pending, "root"))["request_data"] == {"connection_url": "<redacted>"}
+
+
+@pytest.mark.parametrize(
+    ("path", "field", "readable", "is_shown"),
+    [
+        ("kv/data/prod/db", "data", "kv/data/prod/db", True),
+        ("kv/data/prod/db", "data", "kv/metadata/prod/db", False),
+        ("kv/data/prod/db", "data", "kv/data/prod/db2", False),
+        ("kv/data/prod/db", "undeclared", "kv/*", False),
+        ("kv/metadata/prod/db", "custom_metadata", "kv/metadata/prod/db", True),
+        ("kv/metadata/prod/db", "data", "kv/metadata/prod/db", False),
+        ("kv/delete/prod/db", "data", "kv/*", False),
+        ("v1/db", "any", "v1/db", True),
+        ("v1/db", "any", "v1/other", False),
+    ],
+)
+async def test_kv_value_is_shown_only_if_the_approver_could_read_it_afterwards(team, path, field, readable, is_shown):
+    await team.root("sys/mounts/v1", type="kv")
+    await team.policy("gated", team.build_rule(path))
+    await team.policy("reader", f'path "{readable}" {{ capabilities = ["read"] }}')
+    pending = await team.defer("alice", "update", path, **{field: {"k": "v"}})
+    view = await team.show(pending, await team.add_person("bob", "approver", "reader"))
+    assert view["request_data"] == {field: {"k": "v" if is_shown else "<redacted>"}}
+    assert view["request_secret_fields"] == [field] * is_shown
+
+
+async def test_request_accepts_a_limited_number_of_authorizations(team, monkeypatch):
+    monkeypatch.setattr(control_groups, "AUTHORIZATIONS_MAX", 1)
+    pending = await team.defer()
+    await team.approve(pending, "bob")
+    with pytest.raises(BadRequest, match="at most 1 authorizations"):
+        await team.approve(pending, "carol")
+
+
+async def test_denial_with_control_characters_in_its_reason_is_rejected(team):
+    pending = await team.defer()
+    with pytest.raises(BadRequest, match="the reason must be a single line"):
+        await team.send("bob", "update", DENY, accessor=pending.accessor, reason="a\x1b[2Jb")
+    assert (await team.show(pending))["status"] == "pending"
+
+
+async def test_transaction_does_not_see_a_request_whose_wrapping_token_has_expired(team):
+    store = team.node.core.components.approvals.store
+    pending = store.find_by_accessor((await team.defer()).accessor)
+    with store.view.transaction() as tx:
+        assert store.get_in_transaction(tx, pending.key) == pending
+        team.node.time += 3601
+        assert store.get_in_transaction(tx, pending.key) is None
 
 
 async def test_denial_is_final_and_returns_its_reason_to_the_requester(team):

@@ -16,9 +16,12 @@ const BASE = "sys/control-group/";
 const REDACTED = "<redacted>";
 
 /** Name the requester. A token's creator chooses its display name, so that never replaces a proper name of an entity. */
-export function formatRequester({ request_entity: entity, request_display_name: login }) {
-	if (!entity.name) return `${login} (no entity)`;
-	return hasGeneratedName(entity) ? `${login} (${entity.name})` : entity.name;
+export function formatRequester(request) {
+	const { request_entity: entity, request_display_name: login, request_creators: creators = [] } = request;
+	if (request.is_requester_unknown) return `${login} (unknown requester)`;
+	const origin = creators.length ? ` (token created by ${creators.map(({ id, name }) => name || id).join(", ")})` : "";
+	if (!entity.name) return `${login}${origin || " (no entity)"}`;
+	return `${hasGeneratedName(entity) ? `${login} (${entity.name})` : entity.name}${origin}`;
 }
 
 const Summary = (request) =>
@@ -30,18 +33,22 @@ const Summary = (request) =>
 		["Approvals", Factors(request)],
 	]);
 
-// The keys of a version 2 secret are one level down.
-function Data(data) {
+// The keys of a version 2 secret are one level down. An older node does not say which fields are secret.
+function Data({ request_data: data, request_secret_fields: secretFields = Object.keys(data) }) {
 	const fields = Object.entries(data).flatMap(([name, value]) =>
 		isObject(value) && Object.keys(value).length
-			? Object.entries(value).map(([key, inner]) => [`${name}.${key}`, inner])
-			: [[name, value]],
+			? Object.entries(value).map(([key, inner]) => [`${name}.${key}`, inner, secretFields.includes(name)])
+			: [[name, value, secretFields.includes(name)]],
 	);
-	const Value = (name, value, index) =>
-		value === REDACTED ? Muted("Hidden from you") : SecretValue(name, value, `request ${index}`);
+	function Value(field, index) {
+		const [name, value, isSecret] = field;
+		if (value === REDACTED) return Muted("Hidden from you");
+		if (isSecret) return SecretValue(name, value, `request ${index}`);
+		return h("code", null, typeof value === "string" ? value : JSON.stringify(value));
+	}
 	return [
 		h("h3", null, "What it sends"),
-		Properties(fields.map(([name, value], index) => [h("code", null, name), Value(name, value, index)])),
+		Properties(fields.map((field, index) => [h("code", null, field[0]), Value(field, index)])),
 	];
 }
 
@@ -58,7 +65,7 @@ export async function approve(listed) {
 	}
 	const text = () => [
 		Summary(request),
-		request.request_data && Data(request.request_data),
+		request.request_data && Data(request),
 		!canRead && h("p", { class: "help" }, `To see what it sends, your token needs update on ${path}.`),
 	];
 	await confirmAction({ title: "Approve this request?", text, action: "Approve", kind: "primary", run });

@@ -1,0 +1,119 @@
+"""Every field of a built-in route is either declared safe to show to approvers, or recorded here as hidden."""
+
+from collections import defaultdict
+from dataclasses import replace
+
+import msgspec
+import pytest
+from support.harness.routes import list_declarations
+
+from strongroom_node.core.approvals.redaction import REDACTED, get_safe_names, select_kv_content, select_safe_data
+from strongroom_node.core.approvals.safe_fields import ADDRESS_FIELDS, SAFE_FIELDS
+from strongroom_node.sdk.fields import AnyValue, Ignored, KeyValue, Map, Placeholder, Text
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.path import Path
+
+HIDDEN_FIELDS = {
+    "auth/approle": "alias_metadata metadata role_id",
+    "auth/aws": "access_key alias_metadata external_id",
+    "auth/azure": "alias_metadata",
+    "auth/cert": "alias_metadata",
+    "auth/gcp": "alias_metadata custom_endpoint",
+    "auth/github": "alias_metadata",
+    "auth/jwt": "alias_metadata bound_claims claim_mappings jwks_pairs provider_config",
+    "auth/kubernetes": "alias_metadata",
+    "auth/ldap": "alias_metadata",
+    "auth/okta": "alias_metadata",
+    "auth/radius": "alias_metadata",
+    "auth/token": "id meta",
+    "auth/userpass": "alias_metadata",
+    "aws": "access_key external_id iam_tags session_tags",
+    "cubbyhole": "after limit",
+    "database": "connection_url",
+    "identity": "code_challenge custom_metadata integration_key metadata nonce push_info state",
+    "kubernetes": "extra_annotations extra_labels",
+    "kv": "custom_metadata",
+    "pki": "extensions pem_bundle revoked_certs",
+    "rabbitmq": "connection_uri",
+    "ssh": "allowed_user_key_lengths",
+    "system": "aliases args cas custom_metadata custom_tags external_id files input "
+    "locational_kms_keys metadata nonce proposed_policies requests",
+    "transit": "associated_data batch_input ciphertext context hmac input signature",
+}
+"""The fields that are hidden although they are not marked `secret` on every route."""
+
+LDAP = Mount(uuid="u", accessor="a", path="ldap/", type="ldap")
+CONFIG = Path("config", fields={"url": Text(), "certificate": Text(), "binddn": Text()})
+
+
+async def list_fields(node):
+    """Return the declarations of each field that a request can send for approval, by mount type and name."""
+    fields = defaultdict(list)
+    for route, path in await list_declarations(node):
+        mount_type = ("auth/" if route.mount.is_auth else "") + route.mount.type.replace("oidc", "jwt")
+        assert get_safe_names(route.mount) == SAFE_FIELDS.get(mount_type, frozenset())
+        for name, field in path.fields.items():
+            if path.needs_policy and name not in path.captures and not isinstance(field, Placeholder):
+                fields[mount_type, name].append(field)
+    return fields
+
+
+async def test_every_field_of_a_built_in_route_has_one_decision_and_no_secret_or_map_is_safe(node):
+    fields = await list_fields(node)
+    safe = {(mount_type, name) for mount_type, names in SAFE_FIELDS.items() for name in names if "." not in name}
+    maps = {(mount_type, name.split(".")[0]) for mount_type, names in SAFE_FIELDS.items() for name in names} - safe
+    hidden = {(mount_type, name) for mount_type, names in HIDDEN_FIELDS.items() for name in names.split()}
+    secret = {key for key, declarations in fields.items() if all(field.secret for field in declarations)}
+    undecided = sorted(fields.keys() - safe - maps - hidden - secret)
+    assert undecided == [], "add each field to core/approvals/safe_fields.py, or to HIDDEN_FIELDS in this file"
+    assert sorted((safe | maps | hidden) - fields.keys()) == [], "these fields no longer exist"
+    assert sorted((safe | maps) & hidden) == []
+    assert [key for key in safe | maps if any(field.secret for field in fields[key])] == []
+    assert [key for key in safe if any(isinstance(field, (Map, KeyValue, AnyValue)) for field in fields[key])] == []
+
+
+def test_every_safe_field_that_is_named_like_a_url_is_an_address_field():
+    names = frozenset().union(*SAFE_FIELDS.values())
+    addresses = {name for name in names if name.endswith(("url", "_uri", "_uris", "endpoint", "_addr", "_host"))}
+    assert addresses <= ADDRESS_FIELDS <= names
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "is_shown"),
+    [
+        ("url", "ldaps://dc.example.com:636", True),
+        ("url", "ldaps://admin:p/w@dc.example.com", False),
+        ("url", "admin:pw@dc.example.com", False),
+        ("url", ["https://a.example.com", "https://b.example.com/?key=k"], False),
+        ("binddn", "admin@example.com", True),
+        ("binddn", "see ldap://admin:pw@dc", False),
+        ("certificate", "-----BEGIN CERTIFICATE-----\n", True),
+        ("certificate", "-----BEGIN CERTIFICATE-----\n-----BEGIN EC PRIVATE KEY-----\n", False),
+    ],
+)
+def test_safe_field_is_redacted_if_its_value_has_a_credential(name, value, is_shown):
+    assert select_safe_data(LDAP, CONFIG, {name: value}) == {name: value if is_shown else REDACTED}
+
+
+@pytest.mark.parametrize(
+    ("mount", "declaration"),
+    [
+        (msgspec.structs.replace(LDAP, is_external=True), CONFIG),
+        (msgspec.structs.replace(LDAP, type="python-plugin"), CONFIG),
+        (LDAP, None),
+        (LDAP, replace(CONFIG, fields={}, accepts_any_fields=True)),
+        (LDAP, replace(CONFIG, fields={"binddn": Text(secret=True)})),
+        (LDAP, replace(CONFIG, fields={"binddn": Ignored()})),
+        (LDAP, replace(CONFIG, pattern="config/{binddn}")),
+    ],
+    ids=["external plugin", "Python plugin", "no route", "undeclared", "secret", "placeholder", "also in the URL"],
+)
+def test_safe_name_is_redacted_unless_a_built_in_route_uses_it_as_an_ordinary_field(mount, declaration):
+    assert select_safe_data(mount, declaration, {"binddn": "x"}) == {"binddn": REDACTED}
+
+
+def test_only_a_route_of_a_built_in_kv_mount_has_content():
+    kv, data = msgspec.structs.replace(LDAP, type="kv"), {"k": "v"}
+    assert select_kv_content(kv, CONFIG, data) == data
+    assert select_kv_content(kv, None, data) == {}
+    assert select_kv_content(msgspec.structs.replace(kv, is_external=True), CONFIG, data) == {}
