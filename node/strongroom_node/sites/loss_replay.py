@@ -1,4 +1,4 @@
-"""Act on a loss report at the new primary: repeat the lost revocations, and revoke the lost leases. Idempotent.
+"""Act on a loss report at the new primary: repeat lost revocations and denials, and revoke lost leases. Idempotent.
 
 A *loss report* lists the writes that the old primary acknowledged and that the new primary lacks. A *lost lease* is a
 lease that such a write created or changed.
@@ -25,11 +25,13 @@ _log = structlog.get_logger("replication")
 async def replay_lost_revocations(context: SiteContext, report: LossReport) -> LossReport:
     """Revoke what the report lists. Return the report without revocations, and with API paths resolved on this site."""
     tree = context.namespaces
+    changes = await _resolve_changes(APIPathResolver(tree), report)  # before the revocations delete any request
     unrevoked: list[UnrevokedLease] = []
     for namespace_id, revocations in report.revocations.items():
         lineage = tree.store.find_by_id(namespace_id)
         if lineage is not None and not lineage.is_tainted:
             with tree.keep_open(namespace_id) as runtime:
+                await _repeat_denials(runtime.components, revocations)
                 await _revoke_tokens(runtime.components, revocations)
                 unrevoked += await _revoke_leases(runtime.components, revocations)
         else:
@@ -43,7 +45,17 @@ async def replay_lost_revocations(context: SiteContext, report: LossReport) -> L
             lease_id=lease.lease_id,
             account=lease.account,
         )
-    path_resolver = APIPathResolver(tree)
+    return replace(
+        report,
+        changes=changes,
+        revocations={},
+        namespace_paths={},
+        unrevoked=unrevoked,
+    )
+
+
+async def _resolve_changes(path_resolver: APIPathResolver, report: LossReport) -> list[LostChange]:
+    """Return the changes with this site's API paths, and with the requests that only this site can still identify."""
     changes: dict[str, LostChange] = {}
     async for change in iter_yielding(report.changes):
         resolved_change = (
@@ -51,13 +63,27 @@ async def replay_lost_revocations(context: SiteContext, report: LossReport) -> L
         )
         if resolved_change is not None:
             changes[resolved_change.path] = resolved_change
-    return replace(
-        report,
-        changes=[changes[path] for path in sorted(changes)],
-        revocations={},
-        namespace_paths={},
-        unrevoked=unrevoked,
-    )
+    for namespace_id, revocations in report.revocations.items():
+        async for key in iter_yielding(_list_revoked_tokens(revocations)):
+            if (pending := path_resolver.find_request(namespace_id, key)) is not None:
+                change = path_resolver.describe_request(namespace_id, pending, is_deleted=True)
+                changes[change.path] = change
+    return [changes[path] for path in sorted(changes)]
+
+
+def _list_revoked_tokens(revocations: LostRevocations) -> list[str]:
+    """Return the tokens to revoke. A denied request keeps its token, so that the requester can read the reason."""
+    denied_tokens = {key for key, _ in revocations.denials}
+    return [key for key in revocations.tokens if key not in denied_tokens]
+
+
+async def _repeat_denials(components: Components, revocations: LostRevocations) -> None:
+    approvals = components.approvals
+    async for key, denier in iter_yielding(revocations.denials):
+        with approvals.store.view.transaction() as tx:
+            if (pending := approvals.store.get_in_transaction(tx, key)) is not None:
+                approvals.deny_in_transaction(tx, pending, denier)
+        await tx.commit()
 
 
 async def _revoke_tokens(components: Components, revocations: LostRevocations) -> None:
@@ -74,7 +100,8 @@ async def _revoke_tokens(components: Components, revocations: LostRevocations) -
     async for key in iter_yielding(revocations.tokens_revoked_without_children):
         if was_revoked(key):
             await components.tokens.revoke_orphan(key)
-    await components.tokens.revoke(*[key async for key in iter_yielding(revocations.tokens) if was_revoked(key)])
+    tokens = _list_revoked_tokens(revocations)
+    await components.tokens.revoke(*[key async for key in iter_yielding(tokens) if was_revoked(key)])
 
 
 async def _revoke_leases(components: Components, revocations: LostRevocations) -> list[UnrevokedLease]:

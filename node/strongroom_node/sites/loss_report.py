@@ -7,6 +7,7 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.shipping.local_keys import SITE_PREFIX
+from strongroom_node.core.approvals.records import Participant
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import VALUE_BYTES_MAX
@@ -43,6 +44,11 @@ class LostRevocations(msgspec.Struct, array_like=True):
     """The storage key and lease ID of each engine record that reserves an external object's name for a lost lease.
 
     An engine needs these records, because it deletes only the external objects that a lease has reserved.
+    """
+    denials: list[tuple[str, Participant]] = []
+    """The wrapping token and the denier of each request that was denied.
+
+    The token is also in `tokens`, so that an older version, which ignores this field, revokes it instead.
     """
 
 

@@ -5,13 +5,15 @@ This runs on a fenced site: a former primary that has learned that another site 
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Container, Iterable, Mapping
 from itertools import islice
 from typing import Final, TypeVar
 
 from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.shipping.local_keys import is_replicated_key, merge_replicated_operations
 from strongroom_cluster.shipping.timelines import Position
+from strongroom_node.core.approvals.records import decode_pending
+from strongroom_node.core.approvals.store import build_record_key, parse_index_key, parse_record_key
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY, parse_due_key
 from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
@@ -20,7 +22,7 @@ from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevoca
 from strongroom_node.sites.object_names import APIPathResolver, split_namespace
 from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.crypto.entropy import random_uuid
-from strongroom_storage.entry import read_record_index
+from strongroom_storage.entry import FLAGS_OFFSET, read_record_index
 
 T = TypeVar("T")
 
@@ -45,18 +47,21 @@ async def build_loss_report(context: SiteContext, last_surviving: Position | Non
     """
     if last_surviving is None:
         return LossReport(id=random_uuid(), is_exact=False)
+    request_records: dict[bytes, bytes] = {}
     try:
-        keys = await _read_changed_keys(context, last_surviving)
+        keys = await _read_changed_keys(context, last_surviving, request_records)
         is_exact = True
     except LogTruncated:
         keys = await _scan_written_keys(context, last_surviving.index)
         is_exact = False
     path_resolver = APIPathResolver(context.namespaces)
-    revocations = _RevocationCollector(context)
+    revocations = _RevocationCollector(context, path_resolver)
     changes: dict[str, LostChange] = {}
     async for key in iter_yielding(keys):
         is_deleted = context.barrier.backend.get(key) is None
         change = path_resolver.describe(key.decode(), is_deleted=is_deleted)
+        if change is not None and not change.is_api_path and parse_index_key(split_namespace(change.path)[1]):
+            change = _describe_finished_request(context, path_resolver, change, keys, request_records)
         # A KV upgrade moves a secret to a new storage key. Deleting the old key must not hide the write to that path.
         if change is not None and not (is_deleted and change.path in changes):
             changes[change.path] = change
@@ -73,15 +78,45 @@ async def build_loss_report(context: SiteContext, last_surviving: Position | Non
     )
 
 
-async def _read_changed_keys(context: SiteContext, last_surviving: Position) -> dict[bytes, None]:
-    """Return the replicated storage keys that log entries after `last_surviving` changed. Raises LogTruncated."""
+def _describe_finished_request(
+    context: SiteContext,
+    path_resolver: APIPathResolver,
+    change: LostChange,
+    keys: Container[bytes],
+    request_records: Mapping[bytes, bytes],
+) -> LostChange | None:
+    """Identify the request of an index entry from the log, because this site has deleted the request.
+
+    If the log lacks it too, return the change as it is: the new primary has the request, and identifies it.
+    """
+    namespace_id, index_key = split_namespace(change.path)
+    record_key = (change.path.removesuffix(index_key) + build_record_key(parse_index_key(index_key))).encode()
+    if record_key not in keys:
+        return None  # the entry was already obsolete
+    if record_key not in request_records or context.namespaces.store.find_by_id(namespace_id) is None:
+        return change
+    pending = decode_pending(context.barrier.open(record_key, bytes(FLAGS_OFFSET) + request_records[record_key]))
+    return path_resolver.describe_request(namespace_id, pending, is_deleted=True)
+
+
+async def _read_changed_keys(
+    context: SiteContext, last_surviving: Position, request_records: dict[bytes, bytes]
+) -> dict[bytes, None]:
+    """Return the replicated storage keys that log entries after `last_surviving` changed. Raises LogTruncated.
+
+    The encrypted records of requests that need approval are added to `request_records`, even if deleted later.
+    """
     history = context.history
     index = last_surviving.index
     if not await context.has_position(last_surviving):
         raise LogTruncated("the log has a different entry at the last surviving index")
     keys: dict[bytes, None] = {}
     while entries := await history.read_after(index, _READ_BYTES_MAX):
-        keys.update((key, None) for key, _ in merge_replicated_operations(entry.command or b"" for entry in entries))
+        for entry in entries:
+            for key, payload in merge_replicated_operations([entry.command or b""]):
+                keys[key] = None
+                if payload is not None and parse_record_key(split_namespace(key.decode())[1]):
+                    request_records[key] = payload
         index = entries[-1].log_index
         await asyncio.sleep(0)
     return keys
@@ -101,9 +136,10 @@ async def _scan_written_keys(context: SiteContext, after: int) -> dict[bytes, No
 
 
 class _RevocationCollector:
-    """Derives the lost revocations and leases from the changed keys below `token/` and `lease/`."""
+    """Derives the lost revocations, denials and leases from the changed keys."""
 
-    def __init__(self, context: SiteContext) -> None:
+    def __init__(self, context: SiteContext, path_resolver: APIPathResolver) -> None:
+        self._path_resolver = path_resolver
         self._barrier = context.barrier
         self._now = context.now()
         self._namespaces = context.namespaces
@@ -137,6 +173,14 @@ class _RevocationCollector:
                 self._revocations[namespace_id].accounts.append(self._describe_account(namespace_id, lease))
         elif key.startswith("logical/") and not is_deleted:
             self._engine_keys.append(full_key)
+        else:
+            self._add_denial(namespace_id, parse_record_key(key))
+
+    def _add_denial(self, namespace_id: str, token_key: str) -> None:
+        pending = self._path_resolver.find_request(namespace_id, token_key) if token_key else None
+        if pending is not None and pending.denial is not None:
+            self._revocations[namespace_id].denials.append((token_key, pending.denial))
+            self._revocations[namespace_id].tokens.append(token_key)
 
     def _describe_account(self, namespace_id: str, lease: Lease) -> str:
         if self._namespaces.store.find_by_id(namespace_id) is None:

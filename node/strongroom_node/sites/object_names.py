@@ -5,6 +5,8 @@ The loss report lists the writes that a former primary acknowledged and that the
 
 from typing import Final
 
+from strongroom_node.core.approvals.records import PendingRequest
+from strongroom_node.core.approvals.store import parse_index_key, parse_record_key
 from strongroom_node.engines.kv.catalog import SECRET_KEY_PREFIXES, is_kv_mount
 from strongroom_node.namespaces.store import PREFIX as NAMESPACES_PREFIX
 from strongroom_node.namespaces.tree import NamespaceTree
@@ -28,10 +30,20 @@ _PATHS: Final = {
     "oidc/": "identity/oidc/",
     "sync/config": "sys/sync/config",
     "sync/destinations/": "sys/sync/destinations/",
+    "sys/control-group/config": "sys/config/control-group",
+    "external-keys/configs/": "sys/external-keys/configs/",
+    "core/plugins/": "sys/plugins/catalog/",
+    "webhooks/config/": "sys/events/webhooks/",
+    "core/takeover/state": "sys/takeover",
 }
 """The API path prefix for each storage key prefix."""
 
 _ASSOCIATIONS: Final = "sync/associations/"
+
+_EXTERNAL_KEYS: Final = "external-keys/keys/"
+
+_EVENT_LOG_HEAD_KEY: Final = "events/head"
+"""Every event writes this key, but only the end of the recording deletes it."""
 
 _USAGE_START_TIME_KEY: Final = "core/usage-began"
 """The storage key of the time at which usage counting started."""
@@ -46,6 +58,7 @@ _OMITTED_PREFIXES: Final = (
     *("sync/queue/", "sync/secrets/", "sync/remote/"),
     *("core/trash/", "sys/quota/changes"),
     *("events/", "webhooks/state/", "webhooks/queue/"),
+    *("core/takeover/report/", "core/takeover/lockouts/"),
 )
 """Keys that the report omits: tokens, leases, counters, and records that only change with a reported object.
 
@@ -70,13 +83,31 @@ class APIPathResolver:
 
     def describe(self, key: str, *, is_deleted: bool) -> LostChange | None:
         """Return the loss report entry for a changed storage key, or None if the report omits the key."""
+        namespace_id, relative_key = split_namespace(key)
+        if key == _EVENT_LOG_HEAD_KEY and is_deleted:
+            return LostChange("sys/events/recording", is_deleted=True)
         try:
-            if split_namespace(key)[1].startswith(_ASSOCIATIONS):
+            if relative_key.startswith(_ASSOCIATIONS):
                 return self._describe_association(key, is_deleted=is_deleted)
+            token_key = parse_index_key(relative_key) or parse_record_key(relative_key)
+            if token_key and (pending := self.find_request(namespace_id, token_key)) is not None:
+                return self.describe_request(namespace_id, pending, is_deleted=is_deleted)
             path = self._find_path(key)
         except KeyError:
             return LostChange(key, is_deleted, is_api_path=False)
         return LostChange(path, is_deleted) if path else None
+
+    def find_request(self, namespace_id: str, token_key: str) -> PendingRequest | None:
+        """Return the request that this site stores for the salted ID of a wrapping token, or None."""
+        if self._tree.store.find_by_id(namespace_id) is None:
+            return None
+        return self._tree.open(namespace_id).components.approvals.store.get_stored(token_key)
+
+    def describe_request(self, namespace_id: str, pending: PendingRequest, *, is_deleted: bool) -> LostChange:
+        """Return the loss report entry for a request that needs approval. Raises KeyError."""
+        action = "request" if pending.denial is None or is_deleted else "deny"
+        path = f"sys/control-group/{action}/{pending.accessor}/{pending.path}"
+        return LostChange(self._get_namespace_path(namespace_id) + path, is_deleted)
 
     def _find_path(self, key: str) -> str:
         """Return a key's API path, or "" if the report omits the key. Raises KeyError if the key cannot be resolved."""
@@ -90,6 +121,9 @@ class APIPathResolver:
         elif key.startswith(("core/mounts/", "core/auth/")):
             mount = self._get_mount(namespace_id, key.rpartition("/")[2])
             path = ("sys/" if mount.is_auth else "sys/mounts/") + mount.path.rstrip("/")
+        elif key.startswith(_EXTERNAL_KEYS):
+            config_name, _, key_name = key.removeprefix(_EXTERNAL_KEYS).partition("/")
+            path = f"sys/external-keys/configs/{config_name}/keys/{key_name}"
         else:
             path = next(
                 (

@@ -204,10 +204,8 @@ async def deny_or_withdraw_request(engine: "SystemEngine", request: Request) -> 
             components.approvals.emit_event(tx, "withdraw", pending, reviewer.participant)
         elif not reviewer.is_approver(pending):
             raise deny_request(request)
-        elif pending.denial is None:
-            pending = replace(pending, denial=reviewer.participant)
-            store.put_in_transaction(tx, pending)
-            components.approvals.emit_event(tx, "deny", pending, reviewer.participant)
+        else:
+            components.approvals.deny_in_transaction(tx, pending, reviewer.participant)
     await tx.commit()
 
 

@@ -118,6 +118,13 @@ class ApprovalStep:
         }
         self._events.emit(tx, f"control-group/{action}", metadata)
 
+    def deny_in_transaction(self, tx: Transaction, pending: PendingRequest, denier: Participant) -> None:
+        """Deny a request permanently, unless it is already denied."""
+        if pending.denial is None:
+            denied = msgspec.structs.replace(pending, denial=denier)
+            self.store.put_in_transaction(tx, denied)
+            self.emit_event(tx, "deny", denied, denier)
+
     # --- in the policy step
 
     def mark_needs_approval(self, request: Request, decision: Decision) -> None:

@@ -38,6 +38,8 @@ PENDING_PER_CLIENT_MAX: Final = 32
 _REMOVALS_MAX: Final = 64
 """The maximum number of obsolete index entries that one new request removes."""
 
+_PREFIX: Final = "sys/control-group/"
+_CUBBYHOLE_PREFIX: Final = "cubbyhole/"
 _INDEX_PREFIX: Final = "pending/"
 _CONFIG_KEY: Final = "config"
 _RECORD_SUFFIX: Final = "/approval"
@@ -49,8 +51,8 @@ class ApprovalStore:
     """The pending requests of one namespace, by the salted ID of their wrapping token. `now` returns Unix seconds."""
 
     def __init__(self, scope: Scope, tokens: TokenStore, wrapping: ResponseWrapper, now: Callable[[], float]) -> None:
-        self.view = scope.view("sys/control-group/")
-        self._cubbyholes = scope.view("cubbyhole/")
+        self.view = scope.view(_PREFIX)
+        self._cubbyholes = scope.view(_CUBBYHOLE_PREFIX)
         self._tokens = tokens
         self._wrapping = wrapping
         self._now = now
@@ -78,6 +80,10 @@ class ApprovalStore:
     def find_by_key(self, key: str) -> PendingRequest | None:
         """Return the request for a key from `list_keys`, or None if its token has expired or was revoked."""
         return self._read_record(self._tokens.lookup_key(key))
+
+    def get_stored(self, key: str) -> PendingRequest | None:
+        """Return the request of a wrapping token's salted ID, even if the token has expired or is being revoked."""
+        return self._read_record(self._tokens.get_stored(key))
 
     def list_keys(self) -> list[str]:
         """Return the keys of all pending requests and of some obsolete ones, in the order of their expiry."""
@@ -158,6 +164,25 @@ class ApprovalStore:
             raise TooManyRequests(f"a namespace can have at most {PENDING_MAX} requests pending approval")
         for name in obsolete_index_names[:_REMOVALS_MAX]:
             tx.delete(_INDEX_PREFIX + name)
+
+
+def parse_index_key(storage_key: str) -> str:
+    """Return the salted ID of the wrapping token if a key of a namespace is an entry of the index, or else ""."""
+    return _get_token_key(storage_key) if storage_key.startswith(_PREFIX + _INDEX_PREFIX) else ""
+
+
+def build_record_key(token_key: str) -> str:
+    """Return the key, in its namespace, of the request whose wrapping token has this salted ID."""
+    return _CUBBYHOLE_PREFIX + token_key + _RECORD_SUFFIX
+
+
+def parse_record_key(storage_key: str) -> str:
+    """Return the salted ID of the token if a key of a namespace is where a request would be stored, or else "".
+
+    Any token can write this key in its own cubbyhole, so the key alone does not prove that there is a request.
+    """
+    token_key = storage_key.removeprefix(_CUBBYHOLE_PREFIX).partition("/")[0]
+    return token_key if storage_key == build_record_key(token_key) else ""
 
 
 def _build_index_key(pending: PendingRequest) -> str:
