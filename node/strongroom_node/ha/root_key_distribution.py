@@ -8,7 +8,8 @@ connection, so a stolen certificate is not enough to obtain it.
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from itertools import compress
 from typing import Final
 
 import structlog
@@ -58,23 +59,29 @@ class RootKeyDistributor:
         self._key_missing = asyncio.Event()
         self._received_at = 0.0  # when a root key was last received
 
-    async def distribute(self, root_key: bytes) -> None:
+    async def distribute(self, root_key: bytes, other_addresses: Mapping[str, str] | None = None) -> None:
         """Send the next root key to the other members. Raises Unavailable unless a majority of voters then has it.
 
         The next leader needs the key and gets it from one of those voters. If no node had the key, the store could
-        no longer be decrypted.
+        no longer be decrypted. `other_addresses` are those of members that may be running but do not count for the
+        majority.
         """
         own_id, members = self._store.settings.node_id, self._store.log.members
         encrypted_key = self._barrier.keys.export_root_key(root_key)
-        holders = {own_id}
-        for node_id in members.addresses:
-            if node_id != own_id and await self._send_key_message(node_id, NEXT_ROOT_KEY, encrypted_key):
-                holders.add(node_id)
+        addresses = {**members.addresses, **(other_addresses or {})}
+        addresses.pop(own_id, None)
+        results = await asyncio.gather(
+            *(
+                self._send_key_message(node_id, NEXT_ROOT_KEY, encrypted_key, address)
+                for node_id, address in addresses.items()
+            )
+        )
+        holders = {own_id, *compress(addresses, results)}
         has_quorum = 2 * len(holders & set(members.voters)) > len(members.voters)
         # While a member is too old for `KEY_TRANSFER_FORMAT`, the new key is also stored, so no quorum is needed.
         if not has_quorum and self._barrier.is_format_readable(KEY_TRANSFER_FORMAT):
             raise Unavailable("the root key was not replaced: a quorum of voters is unreachable")
-        if missing := set(members.addresses) - holders:
+        if missing := addresses.keys() - holders:
             _log.info(
                 "new root key not delivered; these members will request it later", node_ids=",".join(sorted(missing))
             )
@@ -142,9 +149,9 @@ class RootKeyDistributor:
             await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
         _log.info("root key received from another member")
 
-    async def _send_key_message(self, node_id: str, header: dict[str, str], payload: bytes) -> bool:
+    async def _send_key_message(self, node_id: str, header: dict[str, str], payload: bytes, address: str = "") -> bool:
         """Send a message to a member and return whether it was handled successfully."""
-        address = self._store.log.members.addresses.get(node_id, "")
+        address = address or self._store.log.members.addresses.get(node_id, "")
         try:
             response = await self._store.peer_connections.forward(
                 node_id, address, header, payload, PEER_TIMEOUT_SECONDS

@@ -160,6 +160,7 @@ class SiteStore:
         self._generation = -1
         self._demotions_in_flight = 0
         self._is_frozen = False
+        barrier.keys.on_root_key_received.append(self.refresh)
 
     def refresh(self, _index: int = 0) -> None:
         """Pick up an applied change of the state."""

@@ -2,7 +2,6 @@
 
 import hmac
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Final
 
 from strongroom_storage.backend import Backend
@@ -39,6 +38,8 @@ class BarrierKeys:
         """Takes a storage key and a value, encrypts with the active term, and returns the record without its index."""
         self.store_replacement_count = 0
         """How many times the entire store has been replaced."""
+        self.on_root_key_received: list[Callable[[], None]] = []
+        """Called when a missed root key has arrived, so that records that were applied meanwhile can be read."""
         self._candidates = RootKeyCandidates()
         self._backend = backend
         self._generation = generation
@@ -131,9 +132,14 @@ class BarrierKeys:
         """
         self.require_keyring()
         self._candidates.add(decrypt_successor_key(self.ciphers_by_term, encrypted_root_key))
-        if self.is_root_key_stale:
-            with suppress(RootKeyInvalid):
-                self.reload()
+        if not self.is_root_key_stale:
+            return
+        try:
+            self.reload()
+        except RootKeyInvalid:
+            return
+        for listener in self.on_root_key_received:
+            listener()
 
     # The keyring
 

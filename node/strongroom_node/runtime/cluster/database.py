@@ -124,6 +124,7 @@ class DatabaseBackend(ClusterComponents):
         """Enter the cluster after an unseal, and wait for a leader, which exists if the database is reachable."""
         if self._bootstrap_timer is not None:
             self._bootstrap_timer.cancel()
+        self.log.addresses = self._list_addresses()  # whom to request the root key from, if a rekey follows at once
         self._certificate.invalidate()
         try:
             self._certificate.renew()
@@ -182,7 +183,8 @@ class DatabaseBackend(ClusterComponents):
 
     async def distribute_root_key(self, root_key: bytes) -> Mapping[str, bytes | None]:
         """Send the next root key to the other nodes, and return the records to commit with it."""
-        await self.root_key_distributor.distribute(root_key)
+        # Include the nodes without a recent echo: after an election or a change of the site's role, none has one.
+        await self.root_key_distributor.distribute(root_key, self.list_standbys().addresses)
         return self.ca_store.build_rotated_record()
 
     # --- background loops
@@ -217,12 +219,16 @@ class DatabaseBackend(ClusterComponents):
 
     async def _run_member_maintenance(self) -> None:
         """Send periodic echoes to the active node, and keep this node's certificate current."""
+        echo = self._own_record
         while True:
             try:
-                self._certificate.renew()
-                self.log.addresses = self._list_addresses()
-                self.log.peer_addresses = self.list_standbys().addresses.values()
-                echo = self.ca_store.add_ca_fingerprints(self._own_record)
+                # A node that missed a rekey cannot read the CAs. It repeats its last echo, because the active node
+                # sends the root key only to nodes with a recent one.
+                if not self.store.barrier.keys.is_root_key_stale:
+                    self._certificate.renew()
+                    self.log.addresses = self._list_addresses()
+                    self.log.peer_addresses = self.list_standbys().addresses.values()
+                    echo = self.ca_store.add_ca_fingerprints(self._own_record)
                 if self.log.is_active:
                     await self.node_records.store_record(self.node_id, echo)
                     await self.ca_store.maintain(self._list_node_records())
