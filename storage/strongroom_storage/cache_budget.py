@@ -49,20 +49,22 @@ class CacheBudget:
     def put(self, cache: dict[Any, Any], key: Hashable, value: object, size_bytes: int, tenant: str = "") -> None:
         """Insert or replace an entry of a cache. `tenant` is "" for the root namespace.
 
-        An entry that exceeds its owner's limit becomes that owner's only entry. Rejecting it would make each request
-        repeat the work that is most worth caching.
+        An entry that exceeds its owner's limit is rejected: it evicts nothing, and the key's previous value is removed.
         """
         entry_id = id(cache), key
         self._release(entry_id)
+        limit = int(self.bytes_max * TENANT_SHARE) if tenant else self.bytes_max
+        if size_bytes > limit:
+            cache.pop(key, None)
+            return
+        entry = cache, size_bytes, tenant
         if tenant:
-            share = int(self.bytes_max * TENANT_SHARE)
-            entry = cache, min(size_bytes, share), tenant
             usage = self._by_tenant.get(tenant) or _CacheUsage()
-            self._charge(usage, share, entry_id, entry)
+            self._charge(usage, limit, entry_id, entry)
             self._charge(self._all_tenants, self.bytes_max, entry_id, entry)
             self._by_tenant[tenant] = usage
         else:
-            self._charge(self._root, self.bytes_max, entry_id, (cache, min(size_bytes, self.bytes_max), ""))
+            self._charge(self._root, limit, entry_id, entry)
         cache[key] = value
 
     def _charge(self, usage: _CacheUsage, limit: int, entry_id: _EntryID, entry: _Entry) -> None:

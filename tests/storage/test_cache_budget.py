@@ -1,5 +1,6 @@
 """`CacheBudget`: limits in bytes, with a share for each tenant."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -17,13 +18,14 @@ def test_tenant_that_exceeds_its_share_evicts_only_its_own_entries():
     assert list(cache) == ["root", "b", 48, 49]
 
 
-def test_entry_larger_than_the_tenant_limit_evicts_all_other_entries_of_its_tenant():
+@pytest.mark.parametrize(("tenant", "limit"), [("a", 100), ("", 400)])
+def test_entry_larger_than_the_limit_of_its_owner_is_rejected_and_its_previous_value_is_removed(tenant, limit):
     budget, cache = CacheBudget(400), {}
-    for key, size, tenant in (("b", 10, "b"), ("small", 10, "a"), ("huge", 9000, "a")):
+    for key, size in (("small", 10), ("growing", 10), ("growing", limit + 1)):
         budget.put(cache, key, None, size, tenant)
-    assert list(cache) == ["b", "huge"]
-    budget.put(cache, "next", None, 1, "a")
-    assert list(cache) == ["b", "next"]
+    assert (list(cache), budget.size_bytes) == (["small"], 10)
+    budget.put(cache, "growing", None, limit, tenant)
+    assert list(cache) == ["growing"]
 
 
 @given(st.lists(st.tuples(st.sampled_from(TENANTS), st.integers(0, 5), st.integers(1, 100)), max_size=60))

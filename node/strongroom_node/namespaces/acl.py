@@ -6,6 +6,9 @@ from typing import Any, Final, NamedTuple
 
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
+from strongroom_node.policy.acl_cache import PolicyLimitExceeded
+from strongroom_node.policy.event_types import EventTypes
+from strongroom_node.policy.limits import TENANT_BYTES_MAX, add_counts, describe_excess, describe_memory_excess
 from strongroom_node.policy.permission import Decision, Permission
 from strongroom_node.policy.rules import ControlGroup
 from strongroom_node.policy.table import RuleTable
@@ -40,7 +43,7 @@ class NestedACL(ACL):
     The conditions (control groups and MFA methods) of all layers apply. Paths are relative to the request's namespace.
     """
 
-    __slots__ = ("_cached_decisions", "_caller_info_paths", "_has_conditions", "layers")
+    __slots__ = ("_cached_decisions", "_caller_info_paths", "_has_conditions", "_qualified_paths", "layers")
 
     def __init__(self, layers: tuple[ACLLayer, ...], caller_info_paths: frozenset[str]) -> None:
         """Combine the layers. The first is that of the token's namespace.
@@ -50,6 +53,7 @@ class NestedACL(ACL):
         super().__init__(_NO_RULES)
         self.layers = layers
         self._caller_info_paths = caller_info_paths
+        self._qualified_paths: dict[str, str] = {}
         self._has_conditions = any(layer.acl.has_conditions for layer in layers)
         self._cached_decisions: dict[tuple[int, ...], tuple[Decision, list[Decision]]] = {}
 
@@ -164,7 +168,7 @@ class NestedACL(ACL):
             page_limit=min(
                 (decision.page_limit for _, decision in granting_decisions if decision.page_limit), default=0
             ),
-            event_types=tuple(pattern for _, decision in granting_decisions for pattern in decision.event_types),
+            event_types=EventTypes(pattern for _, decision in granting_decisions for pattern in decision.event_types),
             granting_namespaces=tuple(
                 namespace for namespace, decision in granting_decisions for _ in decision.granting_policies
             ),
@@ -178,9 +182,9 @@ class NestedACL(ACL):
         """
         full_path = layer.prefix + path.lstrip("/")
         if path in self._caller_info_paths and layer is self.layers[0]:
-            is_denied = layer.acl.check(Operation.READ, full_path).capability_bits & capability.DENY
-            is_unprefixed_path_allowed = layer.acl.capabilities(path) != ["deny"]
-            return path if is_unprefixed_path_allowed and not is_denied else full_path
+            if path not in self._qualified_paths:
+                self._qualified_paths[path] = path if _is_unprefixed(layer.acl, path, full_path) else full_path
+            return self._qualified_paths[path]
         return full_path
 
     def _find_permissions(self, operation: Operation, path: str) -> list[Permission]:
@@ -229,6 +233,27 @@ class NestedACL(ACL):
                     names = {*rule["capabilities"], *resultant[kind].get(path, rule)["capabilities"]}
                     resultant[kind][path] = {**rule, "capabilities": ["deny"] if "deny" in names else sorted(names)}
         return resultant
+
+
+def _is_unprefixed(acl: ACL, path: str, full_path: str) -> bool:
+    """Return whether the rules for a `describes_caller` path decide it, instead of those for its full path.
+
+    A denied grant still counts. Otherwise adding a `deny` would select the full path, which may have no conditions.
+    """
+    if acl.check(Operation.READ, full_path).capability_bits & capability.DENY:
+        return False
+    permission = acl.find_permission(Operation.READ, path)
+    if permission is not None and permission.bits & capability.DENY:
+        return acl.has_matching_grant(path)
+    return acl.is_root or (permission is not None and bool(permission.bits))
+
+
+def require_layers_within_limits(acls_by_path: Mapping[str, ACL]) -> None:
+    """Raise PolicyLimitExceeded if a guest's ACLs, given by their namespaces' paths, exceed a limit together."""
+    tenant_bytes = sum(acl.size_bytes for path, acl in acls_by_path.items() if path != ROOT_NAMESPACE.path)
+    counts = add_counts(acl.counts for acl in acls_by_path.values())
+    if reason := describe_excess(counts) or describe_memory_excess(tenant_bytes, TENANT_BYTES_MAX):
+        raise PolicyLimitExceeded(reason)
 
 
 def find_granting_depth(acl: ACL, request: Request, *, needs_sudo: bool) -> int | None:

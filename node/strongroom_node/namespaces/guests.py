@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from strongroom_node.core.acl_resolver import ACLResolver, PolicySource
 from strongroom_node.identity.store import IdentityStore, ResolvedEntity
-from strongroom_node.namespaces.acl import ACLLayer, NestedACL
+from strongroom_node.namespaces.acl import ACLLayer, NestedACL, require_layers_within_limits
 from strongroom_node.namespaces.names import parse_namespace_suffix
 from strongroom_node.policy.acl import ACL, NO_RULES
 from strongroom_node.policy.store import PolicyNotCompiled, PolicyStore
@@ -93,6 +93,7 @@ class TenantACLResolver(ACLResolver):
         key = tuple(acls_by_path.items())  # an ACL is the same object while its policies are unchanged
         nested_acl = self._nested_acls.get(key)
         if nested_acl is None:
+            require_layers_within_limits(acls_by_path)
             chain = (*self._deps.ancestors.values(), self._deps.namespace)
             layers = tuple(
                 self._build_layer(namespace, acls_by_path[namespace.path])
@@ -131,6 +132,7 @@ class TenantACLResolver(ACLResolver):
         for namespace, policies, entity in self.list_memberships(entry):
             if entity.policies:
                 acls_by_path[namespace.path] = await policies.precompile(entity.policies, entity.context)
+                require_layers_within_limits(acls_by_path)  # before the next layer takes more memory
         return self._nest_acls(acls_by_path)
 
     def list_memberships(self, entry: TokenEntry) -> list[tuple[Namespace, PolicyStore, ResolvedEntity]]:

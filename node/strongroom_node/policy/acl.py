@@ -13,11 +13,11 @@ An ACL does no I/O. It is built once and checked many times. The deciding rule i
 Only that rule applies. Rules with the same pattern in several policies are merged beforehand (deny wins).
 
 Conditions (control groups and MFA methods) are the exception. For them, the deciding rule is looked up in each policy
-separately, and the conditions of all those rules apply. Adding a policy to a token therefore never removes a condition.
-See ADR 0061.
+separately, without its deny rules, and the conditions of all those rules apply. Adding a policy or a deny rule
+therefore never removes a condition. See ADRs 0061 and 0071.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
@@ -25,10 +25,17 @@ from strongroom_node.policy import capability
 from strongroom_node.policy.builtin import DENY_ALL_TEXT
 from strongroom_node.policy.capability import list_capabilities
 from strongroom_node.policy.denials import WildcardDenial
+from strongroom_node.policy.limits import (
+    POLICY_SETS_BYTES_MAX,
+    Counts,
+    count_lists,
+    describe_excess,
+    describe_memory_excess,
+)
 from strongroom_node.policy.permission import Decision, Permission
 from strongroom_node.policy.rules import ControlGroup, Policy, ResolvedRule
 from strongroom_node.policy.segments import EXACT, RuleMatch
-from strongroom_node.policy.table import RuleTable
+from strongroom_node.policy.table import DEFAULT_POLICY, RuleTable, estimate_table_bytes, list_conditional_policies
 from strongroom_node.policy.template import IdentityContext, render_rules
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.names.canonical import PathCanonicalizer
@@ -43,7 +50,14 @@ _ACL_BYTES: Final = 500
 _DENIAL_BYTES: Final = 1200
 _DENIAL_BYTES_PER_CHARACTER: Final = 50
 _PARSED_BYTES_PER_CHARACTER: Final = 12
-"""Measured memory sizes: an ACL, a `WildcardDenial` with its regular expression, a parsed policy with its text."""
+_PARSED_RULE_BYTES: Final = 300
+"""Measured memory sizes: an ACL, a `WildcardDenial` with its regular expression, and a parsed policy with its text."""
+
+_COPIES: Final = 2
+"""One request may compile the rules twice: as they are written, and with canonical names."""
+
+_INLINE_GROUP_COMPARISONS_MAX: Final = 20_000
+"""Each template may search all of a caller's groups. This many comparisons take about 2 ms."""
 
 _ROOT_DECISION: Final = Decision(allowed=True, is_root=True, sudo=True, granting_policies=(ROOT_POLICY,))
 _HELP_DECISION: Final = Decision(allowed=True)
@@ -62,17 +76,21 @@ class ACL:
     """
 
     __slots__ = (
+        "_binding_acls",
         "_can_use_fast_path",
         "_canonical_acls",
         "_conditional_acls",
         "_denials",
         "_exact",
+        "_exemptions",
         "_own",
         "_own_exact",
         "_own_wildcards",
         "_shared",
+        "counts",
         "expires_at",
         "is_root",
+        "limit_violation",
         "on_growth",
     )
 
@@ -84,14 +102,21 @@ class ACL:
         *,
         is_root: bool = False,
         conditional: Mapping[str, "ACL"] = _NO_CONDITIONAL_ACLS,
+        exemptions: "ACL | None" = None,
     ) -> None:
-        """Combine the tables. `conditional` maps each policy with conditions to its own ACL; see `_build_acl`."""
+        """Combine the tables. `conditional` has the ACL of each policy with conditions, `exemptions` of `default`."""
         self.is_root = is_root
+        self.counts: Counts = ()
+        """The lengths of the lists in the policies. Set by `PolicySet`."""
+        self.limit_violation = ""
+        """The limit that the policies exceed. If set, this ACL denies everything."""
         expiries = (shared.expires_at, own.expires_at, *(denial.expires_at for denial in denials))
         self.expires_at: float = min((expiry for expiry in expiries if expiry), default=0.0)
         """Unix time at which the first rule expires and the ACL must be rebuilt; 0 for never."""
         self._shared, self._own, self._denials = shared, own, denials
         self._conditional_acls = conditional
+        self._exemptions = exemptions
+        self._binding_acls = {policy: acl for policy, acl in conditional.items() if acl._has_binding_denials()}  # noqa: SLF001
         self._can_use_fast_path = not (denials or conditional)
         self._own_wildcards = own if own.has_wildcards else None
         self._exact, self._own_exact = shared.exact, own.exact
@@ -99,17 +124,15 @@ class ACL:
         self.on_growth: Callable[[int], None] | None = None
         """Called with the size in bytes of each newly compiled canonical ACL. Set by the cache that holds this ACL."""
 
+    def _has_binding_denials(self) -> bool:
+        return self._shared.has_binding_denials or self._own.has_binding_denials
+
     @property
     def own_bytes(self) -> int:
         """Return the estimated memory of the rules that this ACL does not share with other callers."""
-        denial_bytes = sum(
-            _DENIAL_BYTES + _DENIAL_BYTES_PER_CHARACTER * len(denial.pattern) for denial in self._denials
-        )
-        condition_bytes = sum(
-            acl.own_bytes if policy in self._shared.conditional else acl.size_bytes
-            for policy, acl in self._conditional_acls.items()
-        )
-        return _ACL_BYTES + (0 if self._own is _EMPTY_TABLE else self._own.size_bytes) + denial_bytes + condition_bytes
+        denial_bytes = sum(_estimate_denial_bytes(denial.pattern) for denial in self._denials)
+        acl_bytes = _ACL_BYTES * (1 + len(self._conditional_acls))
+        return acl_bytes + (0 if self._own is _EMPTY_TABLE else self._own.size_bytes) + denial_bytes
 
     @property
     def has_conditions(self) -> bool:
@@ -144,11 +167,13 @@ class ACL:
 
     def compile_canonical(self, canonicalizer: PathCanonicalizer) -> "ACL":
         """Compile the ACL with canonical names without caching anything, so that a thread can do it."""
-        shared = (
-            self._shared.canonical_tables.get(canonicalizer)
-            or self._shared.compile_canonical(canonicalizer).compile_conditional_tables()
-        )
-        own = self._own if self._own is _EMPTY_TABLE else self._own.compile_canonical(canonicalizer, shared)
+        policies = (*self._shared.conditional, *self._own.conditional)
+        shared = self._shared.canonical_tables.get(canonicalizer)
+        if shared is None:
+            shared = self._shared.compile_canonical(canonicalizer).compile_conditional_tables(policies)
+        own = self._own
+        if own is not _EMPTY_TABLE:
+            own = own.compile_canonical(canonicalizer, shared).compile_conditional_tables(policies, shared)
         denials = (
             WildcardDenial(canonicalizer.canonicalize(denial.pattern), denial.expires_at) for denial in self._denials
         )
@@ -216,14 +241,28 @@ class ACL:
 
     def find_conditional_permissions(self, operation: Operation, path: str) -> list[tuple[str, Permission]]:
         """Return each policy whose own deciding rule has conditions for an operation, with that rule."""
-        if operation is Operation.HELP:
+        if operation is Operation.HELP or not self._conditional_acls:
             return []
         return [
             (policy, permission)
-            for policy, acl in self._conditional_acls.items()
-            if (permission := acl.find_permission(operation, path)) is not None
-            and (permission.mfa_methods or (permission.control_groups and permission.select_control_groups(operation)))
+            for policy, permission in self._find_policy_permissions(self._conditional_acls, operation, path)
+            if permission.mfa_methods or (permission.control_groups and permission.select_control_groups(operation))
         ]
+
+    def _find_policy_permissions(
+        self, acls: Mapping[str, "ACL"], operation: Operation, path: str
+    ) -> Iterator[tuple[str, Permission]]:
+        """Yield the deciding permission of each policy, unless a more specific rule of `default` exempts the path."""
+        path = path.lstrip("/")
+        paths = (path, path[:-1]) if operation in LISTS and path.endswith("/") else (path,)
+        exemptions = [None if self._exemptions is None else self._exemptions._match_rule(each) for each in paths]  # noqa: SLF001
+        for policy, acl in acls.items():
+            matches = [acl._match_rule(each) for each in paths]  # noqa: SLF001 -- same class
+            if any(matches):
+                entries = list(map(_choose_specific_rule, matches, exemptions))
+                entry = _choose_list_rule(*entries) if len(entries) > 1 else entries[0]
+                if entry is not None and any(entry is match for match in matches):
+                    yield policy, entry[1]
 
     def list_conditional_patterns(self) -> list[tuple[str, str]]:
         """Return the policy name and the pattern of each rule that has conditions."""
@@ -232,6 +271,10 @@ class ACL:
 
     def find_permission(self, operation: Operation, path: str) -> Permission | None:
         """Return the deciding permission, taking leading and trailing slashes and wildcard denials into account."""
+        if self._binding_acls:
+            for _, permission in self._find_policy_permissions(self._binding_acls, operation, path):
+                if permission.is_binding_denial:
+                    return permission
         path = path.lstrip("/")
         entry = self._match_rule(path)
         if operation in LISTS and path.endswith("/"):
@@ -259,6 +302,10 @@ class ACL:
             return ["root"]
         permission = self.find_permission(Operation.LIST, path)
         return list(list_capabilities(0 if permission is None else permission.bits))
+
+    def has_matching_grant(self, path: str) -> bool:
+        """Return whether any rule that grants something matches a path, even if a deny rule wins. Reads all rules."""
+        return self._shared.has_matching_grant(path) or self._own.has_matching_grant(path)
 
     def has_mount_access(self, prefix: str) -> bool:
         """Return whether anything is permitted at or below a mount path, given with its trailing slash."""
@@ -298,12 +345,32 @@ class ACL:
 
 
 def _build_acl(shared: RuleTable, own: RuleTable = _EMPTY_TABLE, denials: tuple[WildcardDenial, ...] = ()) -> ACL:
-    """Build an ACL that enforces the conditions in its tables. Call `shared.compile_conditional_tables` first."""
-    conditional = {}
-    for policy in dict.fromkeys((*shared.conditional, *own.list_conditional_policies())):
-        base = shared.conditional.get(policy) or shared.compile_policy_table(policy)
-        conditional[policy] = ACL(base, own.compile_policy_table(policy, base) if own.rules else _EMPTY_TABLE)
-    return ACL(shared, own, denials, conditional=conditional or _NO_CONDITIONAL_ACLS)
+    """Build an ACL that enforces the conditions in its tables. Call their `compile_conditional_tables` first."""
+    if not (shared.has_conditions or own.has_conditions):
+        return ACL(shared, own, denials)
+    tables = {
+        policy: (shared.conditional.get(policy, _EMPTY_TABLE), own.conditional.get(policy, _EMPTY_TABLE))
+        for policy in (*shared.conditional, *own.conditional)
+    }
+    conditional = {policy: ACL(*pair) for policy, pair in tables.items() if any(each.has_conditions for each in pair)}
+    exemptions = ACL(*tables[DEFAULT_POLICY]) if DEFAULT_POLICY in tables else None
+    return ACL(shared, own, denials, conditional=conditional, exemptions=exemptions)
+
+
+def _build_rejecting_acl(reason: str) -> ACL:
+    """Build the ACL of policies that exceed a limit. Keeping only some of their rules could drop a deny rule."""
+    acl = ACL(_EMPTY_TABLE, denials=(WildcardDenial("*"),))
+    acl.limit_violation = reason
+    return acl
+
+
+def _estimate_denial_bytes(pattern: str) -> int:
+    return _DENIAL_BYTES + _DENIAL_BYTES_PER_CHARACTER * len(pattern)
+
+
+def _choose_specific_rule(own: RuleMatch | None, exemption: RuleMatch | None) -> RuleMatch | None:
+    """Choose between a policy's own rule and one of `default`. With the same pattern, the policy's conditions apply."""
+    return own if exemption is None or (own is not None and own[0] >= exemption[0]) else exemption
 
 
 def _choose_list_rule(with_slash: RuleMatch | None, without_slash: RuleMatch | None) -> RuleMatch | None:
@@ -325,21 +392,41 @@ NO_RULES: Final = ACL(_EMPTY_TABLE)
 class PolicySet:
     """The policies for one list of policy names.
 
-    Rules common to all callers are compiled once; only templated rules are compiled per caller.
+    Rules common to all callers are compiled once; only templated rules are compiled per caller. Nothing is compiled if
+    the policies exceed a limit, or if their estimated memory exceeds `bytes_max`.
     """
 
-    __slots__ = ("_effective_policies", "_parsed_bytes", "_shared", "is_root", "policies", "templated")
+    __slots__ = (
+        "_conditional_policies",
+        "_counts",
+        "_parsed_bytes",
+        "_shared",
+        "_shared_bytes",
+        "_untemplated",
+        "bytes_max",
+        "is_root",
+        "limit_violation",
+        "policies",
+        "templated",
+    )
 
-    def __init__(self, policies: tuple[Policy, ...]) -> None:
-        """Defer compilation until first use."""
+    def __init__(self, policies: tuple[Policy, ...], bytes_max: int = POLICY_SETS_BYTES_MAX) -> None:
+        """Check the limits, and defer compilation until first use."""
         self.policies = policies
-        self._effective_policies = tuple(policy for policy in policies if policy.text == DENY_ALL_TEXT) or policies
+        self.bytes_max = bytes_max
         self.is_root = [policy.name for policy in policies] == [ROOT_POLICY]
-        self.templated = tuple(
-            resolved for resolved in _iter_rules(self._effective_policies) if resolved[2].is_templated
-        )
         self._shared: RuleTable | None = None
-        self._parsed_bytes = _PARSED_BYTES_PER_CHARACTER * sum(len(policy.text) for policy in policies)
+        self._parsed_bytes = sum(map(estimate_parsed_bytes, policies))
+        self._counts = count_lists(policies)
+        self.limit_violation = describe_excess(self._counts)
+        effective_policies = [policy for policy in policies if policy.text == DENY_ALL_TEXT] or policies
+        rules = [] if self.limit_violation else list(_iter_rules(effective_policies))
+        self._conditional_policies = list_conditional_policies(rules)
+        self.templated = tuple(resolved for resolved in rules if resolved[2].is_templated)
+        self._untemplated = [resolved for resolved in rules if not resolved[2].is_templated]
+        table_bytes = estimate_table_bytes(self._untemplated, self._conditional_policies)
+        self._shared_bytes = self._parsed_bytes + _COPIES * table_bytes
+        self.limit_violation = self.limit_violation or describe_memory_excess(self._shared_bytes, bytes_max)
 
     def estimate_bytes(self) -> int:
         """Estimate the memory of the policies and of the rules that all callers share."""
@@ -350,26 +437,56 @@ class PolicySet:
         if self._shared is not None:
             self._shared.canonical_tables.clear()
 
+    def is_slow_to_render(self, identity: IdentityContext) -> bool:
+        """Return whether a caller's groups or long values make even a short policy slow to compile."""
+        template_count = sum(path.count("{{") for _, path, _ in self.templated)
+        return (
+            template_count * len(identity.groups) > _INLINE_GROUP_COMPARISONS_MAX
+            or self._estimate_own_bytes(*render_rules(self.templated, identity)) > INLINE_COMPILE_BYTES_MAX
+        )
+
+    def _estimate_own_bytes(self, rendered: list[ResolvedRule], denials: list[ResolvedRule]) -> int:
+        denial_bytes = sum(_estimate_denial_bytes(pattern) for _, pattern, _ in denials)
+        return estimate_table_bytes(rendered, self._conditional_policies) + denial_bytes
+
     def compile_acl(self, identity: IdentityContext | None, now: float) -> ACL:
         """Return a caller's ACL at `now` (Unix seconds). Combined with other policies, `root` grants nothing."""
         if self.is_root:
             return ROOT
+        if self.limit_violation:
+            return _build_rejecting_acl(self.limit_violation)
         shared = self._shared
         if shared is None or (shared.expires_at and now >= shared.expires_at):
-            untemplated_rules = (
-                resolved for resolved in _iter_rules(self._effective_policies) if not resolved[2].is_templated
-            )
-            shared = self._shared = RuleTable(untemplated_rules, now).compile_conditional_tables()
-        if not self.templated:
-            return _build_acl(shared)
-        rendered, denials = render_rules(self.templated, identity)
-        denials = tuple(denial for denial in denials if not denial.expires_at or now < denial.expires_at)
-        return _build_acl(shared, RuleTable(rendered, now, shared), denials)
+            shared = RuleTable(self._untemplated, now).compile_conditional_tables(self._conditional_policies)
+            self._shared = shared
+        acl = self._compile_templates(shared, identity, now) if self.templated else _build_acl(shared)
+        acl.counts = self._counts
+        return acl
+
+    def _compile_templates(self, shared: RuleTable, identity: IdentityContext | None, now: float) -> ACL:
+        rendered, denied = render_rules(self.templated, identity)
+        size_bytes = self._shared_bytes + _COPIES * self._estimate_own_bytes(rendered, denied)
+        if reason := describe_memory_excess(size_bytes, self.bytes_max):
+            return _build_rejecting_acl(reason)
+        denials = (WildcardDenial(path, rule.expires_at) for _, path, rule in denied if not 0 < rule.expires_at <= now)
+        own = RuleTable(rendered, now, shared).compile_conditional_tables(self._conditional_policies, shared)
+        return _build_acl(shared, own, tuple(denials))
 
 
-def compile_policies(policies: Iterable[Policy], now: float = 0.0, identity: IdentityContext | None = None) -> ACL:
-    """Compile policies into an ACL that is valid at `now` (Unix seconds)."""
-    return PolicySet(tuple(policies)).compile_acl(identity, now)
+def estimate_parsed_bytes(policy: Policy) -> int:
+    """Estimate the memory of a parsed policy with its text."""
+    text_bytes = (_PARSED_BYTES_PER_CHARACTER if policy.rules else 1) * len(policy.text)
+    return _PARSED_RULE_BYTES + max(text_bytes, _PARSED_RULE_BYTES * len(policy.rules))
+
+
+def compile_policies(
+    policies: Iterable[Policy],
+    now: float = 0.0,
+    identity: IdentityContext | None = None,
+    bytes_max: int = POLICY_SETS_BYTES_MAX,
+) -> ACL:
+    """Compile policies into an ACL that is valid at `now` (Unix seconds). `bytes_max` is that of their store."""
+    return PolicySet(tuple(policies), bytes_max).compile_acl(identity, now)
 
 
 def _iter_rules(policies: Iterable[Policy]) -> Iterable[ResolvedRule]:

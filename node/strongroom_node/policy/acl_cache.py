@@ -9,20 +9,15 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
-from strongroom_node.policy.acl import ACL, PolicySet
+from strongroom_node.policy.acl import ACL, PolicySet, estimate_parsed_bytes
+from strongroom_node.policy.limits import POLICIES, POLICY_SETS_BYTES_MAX, TENANT_BYTES_MAX, describe_memory_excess
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_storage.cache_budget import CacheBudget
 
 T = TypeVar("T")
-
-POLICY_SETS_BYTES_MAX: Final = 256 << 20
-"""The memory budget for compiled rules.
-
-One tenant (a top-level namespace with its descendants) may use a quarter of it. A compiled rule takes about 1 KiB, so
-that quarter holds three policies with 1 MiB of text each.
-"""
 
 LOOKUPS_BYTES_MAX: Final = 64 << 20
 """The memory budget for cached results that are cheap to recompute.
@@ -52,6 +47,13 @@ class Offload(Protocol):
 
 class PolicyNotCompiled(Exception):
     """Large policies must first be compiled with `PolicyStore.precompile`."""
+
+
+class PolicyLimitExceeded(PermissionDenied):
+    """The policies of a token exceed a limit, so the token may do nothing."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"permission denied: the token's policies are too large: {reason}")
 
 
 class StoredPolicy:
@@ -114,6 +116,8 @@ class ACLCache:
         self._budgets = budgets
         self._offload = offload
         self._tenant = tenant
+        self.bytes_max = TENANT_BYTES_MAX if tenant else POLICY_SETS_BYTES_MAX
+        """The limit on the estimated memory of one token's policies."""
         self._sets: dict[tuple[str, ...], _CachedSet] = {}
         self._existing_names: dict[tuple[str, ...], tuple[int, tuple[str, ...]]] = {}
         """For each list that names an unknown policy: the generation of the lookup, and the names that exist."""
@@ -123,7 +127,7 @@ class ACLCache:
         """Return the ACL for a caller's policies and identity. Unknown policy names grant nothing.
 
         The ACL is cached until the policies change or, with templates, the identity changes. If `inline` is false,
-        raises PolicyNotCompiled instead of compiling large policies inline.
+        raises PolicyNotCompiled instead of compiling large policies inline. Raises PolicyLimitExceeded.
         """
         generation = self._get_generation()
         cached = self._sets.get(names)
@@ -136,8 +140,10 @@ class ACLCache:
             acl = entry[1]
             if not acl.expires_at or self._now() < acl.expires_at:
                 return acl
-        if not inline:
+        if not inline and not cached.policy_set.limit_violation:
             _reject_large_inline_compile(cached.policy_set.policies)
+            if identity is not None and cached.policy_set.is_slow_to_render(identity):
+                raise PolicyNotCompiled
         acl = cached.policy_set.compile_acl(identity, self._now())
         self._add_acl(cached, identity, acl)
         return acl
@@ -156,7 +162,7 @@ class ACLCache:
                 records = self._load_policies(names)
                 cached = self._find_unchanged_set(records, generation)
                 if cached is None:
-                    cached = _CachedSet(await self._offload(_parse_policy_set, records), generation)
+                    cached = _CachedSet(await self._offload(_parse_policy_set, records, self.bytes_max), generation)
                 identity = identity if cached.policy_set.templated else None
                 acl = await self._offload(cached.policy_set.compile_acl, identity, self._now())
                 self._add_acl(cached, identity, acl)
@@ -169,12 +175,14 @@ class ACLCache:
             cached = self._sets.get(existing[1])
             if cached is not None and cached.generation == generation:
                 return cached
+        if len(names) > POLICIES.maximum and (reason := POLICIES.describe_excess(len(set(names)))):
+            raise PolicyLimitExceeded(reason)  # names of nonexistent policies count, because each costs a lookup
         records = self._load_policies(names)
         cached = self._find_unchanged_set(records, generation)
         if cached is None:
             if not inline:
                 _reject_large_inline_compile(records)
-            cached = _CachedSet(_parse_policy_set(records), generation)
+            cached = _CachedSet(_parse_policy_set(records, self.bytes_max), generation)
         if cached.names != names:
             size_bytes = _NAME_BYTES * (len(names) + 2) + sum(map(len, names))
             self._budgets.lookups.put(self._existing_names, names, (generation, cached.names), size_bytes, self._tenant)
@@ -191,11 +199,18 @@ class ACLCache:
         return cached
 
     def _add_acl(self, cached: _CachedSet, identity: IdentityContext | None, acl: ACL) -> None:
+        """Cache a set with a caller's ACL. Raises PolicyLimitExceeded."""
+        if acl.limit_violation:
+            self._charge_set(cached, 0)  # the next request is rejected without parsing
+            raise PolicyLimitExceeded(acl.limit_violation)
         if acl.is_root:  # all callers share this object
             self._charge_set(cached, 0)
         else:
             acl.on_growth = partial(self._charge_growth, cached.names)
-            self._charge_set(cached, acl.own_bytes + (0 if identity is None else identity.estimate_bytes()))
+            added_bytes = acl.own_bytes + (0 if identity is None else identity.estimate_bytes())
+            if reason := describe_memory_excess(cached.policy_set.estimate_bytes() + added_bytes, self.bytes_max):
+                raise PolicyLimitExceeded(reason)
+            self._charge_set(cached, added_bytes)
         cached.acls["" if identity is None else identity.id] = identity, acl
 
     def _charge_growth(self, names: tuple[str, ...], size_bytes: int) -> None:
@@ -207,7 +222,8 @@ class ACLCache:
         """Cache a set at its new size. Evict its per-caller and canonical ACLs if they exceed their limit."""
         base_bytes = cached.policy_set.estimate_bytes()
         cached.derived_acl_bytes += added_bytes
-        if cached.derived_acl_bytes > max(DERIVED_ACLS_BUDGET_BYTES_MIN, 2 * base_bytes) + added_bytes:
+        derived_bytes_max = max(DERIVED_ACLS_BUDGET_BYTES_MIN, 2 * base_bytes) + added_bytes
+        if cached.derived_acl_bytes > min(derived_bytes_max, self.bytes_max - base_bytes):
             cached.acls.clear()
             cached.policy_set.clear_canonical_tables()
             cached.derived_acl_bytes = added_bytes
@@ -221,5 +237,17 @@ def _reject_large_inline_compile(policies: Iterable[Policy | StoredPolicy]) -> N
         raise PolicyNotCompiled
 
 
-def _parse_policy_set(records: list[StoredPolicy]) -> PolicySet:
-    return PolicySet(tuple(stored.parse() for stored in records))
+def _parse_policy_set(records: list[StoredPolicy], bytes_max: int) -> PolicySet:
+    """Parse policies until they exceed the memory limit. A rejected set keeps only their texts."""
+    parsed_bytes = 0
+    for stored in records:
+        parsed_bytes += estimate_parsed_bytes(stored.parse())
+        if reason := describe_memory_excess(parsed_bytes, bytes_max):
+            break
+    else:
+        policy_set = PolicySet(tuple(stored.parse() for stored in records), bytes_max)
+        if not (reason := policy_set.limit_violation):
+            return policy_set
+    rejected = PolicySet(tuple(Policy(stored.name, (), stored.text) for stored in records), bytes_max)
+    rejected.limit_violation = reason
+    return rejected

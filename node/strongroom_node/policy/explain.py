@@ -85,6 +85,8 @@ class Explanation:
     mfa_methods: tuple[str, ...] = ()
     condition_rules: tuple[ResolvedRule, ...] = ()
     """The rules that require `factors` (control group approvals) and `mfa_methods`. They need not be deciding rules."""
+    limit_violation: str = ""
+    """The limit that the policies exceed together, so that every request is denied."""
 
     @property
     def is_allowed(self) -> bool:
@@ -131,6 +133,8 @@ def explain(
     acl = acl or compile_policies(policies, now, identity)
     if acl.is_root:
         return Explanation(Reason.ROOT)
+    if acl.limit_violation:
+        return Explanation(Reason.EXPLICIT_DENY, capability.DENY, limit_violation=acl.limit_violation)
     canonical_acl = acl if query.canonicalizer is None else acl.with_canonical_names(query.canonicalizer)
     permission = canonical_acl.find_permission(query.operations[0], query.canonicalize(query.path))
     matching_rules, expired, unrendered = _classify_rules(policies, query, identity, now)
@@ -218,7 +222,7 @@ def _render_patterns(
             pattern = render_template(rule.path, identity, PATH_METACHARACTERS)
             if pattern is None and (rule.capabilities & capability.DENY or rule.has_conditions):
                 pattern = render_with_placeholders(rule.path, identity)
-                if pattern is not None and rule.has_conditions:
+                if pattern is not None and not rule.capabilities & capability.DENY:
                     reason = "a value in the templated path contains a special character"
                     yield policy.name, pattern, replace(rule, capabilities=capability.DENY, unenforced_reason=reason)
                     continue

@@ -11,6 +11,8 @@ from typing import Any, Final
 from strongroom_node import hcl
 from strongroom_node.policy import capability
 from strongroom_node.policy.conditions import ConditionInvalid, parse_control_group, parse_names
+from strongroom_node.policy.event_types import normalize_event_pattern
+from strongroom_node.policy.limits import CONDITION_LIMITS, EVENT_TYPES
 from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.policy.template import TemplateInvalid, check_template
 from strongroom_node.sdk.errors import format_multierror
@@ -64,11 +66,34 @@ def parse_policy(name: str, text: str) -> Policy:
         _parse_string(tree.find("name"), "name")
         warnings: list[str] = []
         rules = tuple(_parse_rule(path, body, line, warnings) for path, body, line in _iter_path_blocks(tree))
-        return Policy(name, rules, text, tuple(warnings))
+        return _enforce_limits(Policy(name, rules, text, tuple(warnings)))
     except hcl.HCLError as error:
         raise PolicyInvalid(f"{error}{error.hint}") from None
     except _ParseError as error:
         raise PolicyInvalid(str(error)) from None
+
+
+def _enforce_limits(policy: Policy) -> Policy:
+    """Return the policy, in which conditions and event types above their limits fail closed as invalid ones do.
+
+    Such a policy can no longer be written, but an earlier release or a takeover may have stored it.
+    """
+    if not any(rule.has_conditions or rule.subscribe_event_types for rule in policy.rules):
+        return policy
+    if reason := EVENT_TYPES.describe_excess(EVENT_TYPES.count((policy,))):
+        rules = tuple(replace(rule, subscribe_event_types=()) for rule in policy.rules)
+        policy = replace(policy, rules=rules, limit_violation=reason)
+    for limit in CONDITION_LIMITS:
+        if reason := limit.describe_excess(limit.count((policy,))):
+            rules = tuple(_convert_to_binding_denial(rule, reason) for rule in policy.rules)
+            return replace(policy, rules=rules, limit_violation=reason)
+    return policy
+
+
+def _convert_to_binding_denial(rule: PathRule, reason: str) -> PathRule:
+    if not rule.has_conditions:
+        return rule
+    return replace(_convert_to_deny_rule(rule, reason, []), is_binding_denial=True)
 
 
 def _quote_string(text: str) -> str:
@@ -136,7 +161,8 @@ def _parse_rule(raw_path: str, body: hcl.ObjectValue, line: int, warnings: list[
 def _add_conditions(rule: PathRule, body: hcl.ObjectValue, warnings: list[str]) -> PathRule:
     """Return the rule with its conditions. An invalid condition fails closed and adds a warning."""
     try:
-        rule = replace(rule, subscribe_event_types=parse_names(body, "subscribe_event_types"))
+        patterns = map(normalize_event_pattern, parse_names(body, "subscribe_event_types"))
+        rule = replace(rule, subscribe_event_types=tuple(patterns))
     except ConditionInvalid as error:
         warnings.append(f"path {_quote_string(rule.path)}: {error}, so this rule permits no events")
     try:

@@ -7,6 +7,7 @@ from itertools import zip_longest
 from typing import Any, Final
 
 from strongroom_node.policy import capability, parameters
+from strongroom_node.policy.event_types import NO_EVENT_TYPES, EventTypes
 from strongroom_node.policy.parameters import Violation
 from strongroom_node.policy.rules import ControlGroup, ParameterValues, PathRule
 from strongroom_node.sdk.fields import Field
@@ -39,7 +40,7 @@ class Decision:
     """For LIST and SCAN: the maximum number of keys in the response; 0 for no limit."""
     granting_namespaces: tuple[Namespace, ...] = ()
     """The namespace of each granting policy; empty if all belong to the token's own namespace."""
-    event_types: tuple[str, ...] = ()
+    event_types: EventTypes = NO_EVENT_TYPES
     """The patterns of the event types that the caller may subscribe to on the path."""
     control_groups: tuple[ControlGroup, ...] = ()
     """The approvals that the request needs. Each group has only the factors that control the operation."""
@@ -90,13 +91,13 @@ class Permission:
     page_limit: int = 0
     grants: dict[int, tuple[str, ...]] = field(default_factory=dict)
     """The names of the granting policies, by capability bit."""
-    event_types: dict[str, None] = field(default_factory=dict)
-    """An ordered set of `subscribe_event_types`."""
+    event_types: EventTypes = NO_EVENT_TYPES
     decisions: dict[Operation, Decision] = field(default_factory=dict)
     """Cached decisions for operations to which no constraint applies."""
     control_groups: tuple[ControlGroup, ...] = ()
     mfa_methods: tuple[str, ...] = ()
     """`check` ignores `control_groups` and `mfa_methods`, because the ACL collects them from each policy separately."""
+    is_binding_denial: bool = False
 
     def copy(self) -> "Permission":
         """Return a copy into which more rules can be merged."""
@@ -106,12 +107,12 @@ class Permission:
             denied_parameters={name: values.copy() for name, values in self.denied_parameters.items()},
             required_parameters=dict(self.required_parameters),
             grants=dict(self.grants),
-            event_types=dict(self.event_types),
             decisions={},
         )
 
     def merge(self, rule: PathRule, policy: str) -> None:
         """Merge a rule of the same pattern: capabilities are combined, deny overrides all, the lower limit wins."""
+        self.is_binding_denial |= rule.is_binding_denial
         if self.bits & capability.DENY:
             return
         if rule.capabilities & capability.DENY:
@@ -123,14 +124,16 @@ class Permission:
                 self.grants[bit] = (*self.grants.get(bit, ()), policy)
         _merge_parameters(self.allowed_parameters, rule.allowed_parameters)
         _merge_parameters(self.denied_parameters, rule.denied_parameters)
-        self.event_types.update(dict.fromkeys(rule.subscribe_event_types))
+        if rule.subscribe_event_types:
+            self.event_types = EventTypes(dict.fromkeys((*self.event_types, *rule.subscribe_event_types)))
         self.required_parameters.update(dict.fromkeys(rule.required_parameters))
         self.min_wrapping_ttl = _choose_lower_limit(self.min_wrapping_ttl, rule.min_wrapping_ttl)
         self.max_wrapping_ttl = _choose_lower_limit(self.max_wrapping_ttl, rule.max_wrapping_ttl)
         self.page_limit = int(_choose_lower_limit(self.page_limit, rule.page_limit))
-        if rule.control_group is not None:
+        if rule.control_group is not None and rule.control_group not in self.control_groups:
             self.control_groups += (rule.control_group,)
-        self.mfa_methods += rule.mfa_methods
+        if rule.mfa_methods:
+            self.mfa_methods = tuple(dict.fromkeys((*self.mfa_methods, *rule.mfa_methods)))
 
     def select_control_groups(self, operation: Operation) -> list[ControlGroup]:
         """Return the control groups of an operation, with only the factors that control it.
@@ -146,19 +149,15 @@ class Permission:
 
     def _deny_all(self) -> None:
         self.bits = capability.DENY
-        self.event_types = {}
+        self.event_types = NO_EVENT_TYPES
         self.allowed_parameters, self.denied_parameters, self.required_parameters, self.grants = {}, {}, {}, {}
         self.min_wrapping_ttl = self.max_wrapping_ttl = 0.0
         self.page_limit = 0
         self.control_groups = self.mfa_methods = ()
 
     def estimate_bytes(self) -> int:
-        """Estimate the permission's memory use, including up to three copies of its pattern in the ACL's indexes."""
-        constraints = (*self.allowed_parameters.values(), *self.denied_parameters.values())
-        parameter_bytes = (
-            _PARAMETER_BYTES * len(constraints) + 8 * sum(map(len, constraints)) + 40 * len(self.required_parameters)
-        )
-        return _PERMISSION_BYTES + 3 * len(self.pattern) + parameter_bytes + 50 * len(self.event_types)
+        """Estimate the permission's memory use."""
+        return estimate_pattern_bytes(self.pattern) + estimate_constraint_bytes(self) + 8 * len(self.event_types)
 
     def is_constrained(self, operation: Operation) -> bool:
         """Return whether a wrapping, parameter or pagination constraint applies to an operation."""
@@ -177,7 +176,7 @@ class Permission:
             capability_bits=self.bits,
             granting_policies=self.grants.get(capability.REQUIRED[operation], ()),
             page_limit=self.page_limit if operation in _PAGED_OPERATIONS else 0,
-            event_types=tuple(self.event_types) if self.bits & capability.SUBSCRIBE else (),
+            event_types=self.event_types if self.bits & capability.SUBSCRIBE else NO_EVENT_TYPES,
         )
 
     def check(
@@ -252,13 +251,24 @@ class Permission:
                         capability.list_capabilities(factor.controlled_capabilities & self.bits)
                     ),
                 }
-                for group in dict.fromkeys(self.control_groups)
+                for group in self.control_groups
                 for factor in group.factors
                 if factor.controlled_capabilities & self.bits
             ]
         if self.mfa_methods:
-            description["mfa_methods"] = list(dict.fromkeys(self.mfa_methods))
+            description["mfa_methods"] = list(self.mfa_methods)
         return description
+
+
+def estimate_pattern_bytes(pattern: str) -> int:
+    """Estimate the memory of a permission without constraints, including three copies of its pattern in indexes."""
+    return _PERMISSION_BYTES + 3 * len(pattern)
+
+
+def estimate_constraint_bytes(source: Permission | PathRule) -> int:
+    """Estimate the memory that parameter constraints add to a permission."""
+    constraints = (*source.allowed_parameters.values(), *source.denied_parameters.values())
+    return _PARAMETER_BYTES * len(constraints) + 8 * sum(map(len, constraints)) + 40 * len(source.required_parameters)
 
 
 def _choose_lower_limit(current: float, other: float) -> float:

@@ -2,11 +2,12 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 ParameterValues: TypeAlias = Mapping[str, Sequence[Any]]
 """Allowed or denied values by lowercase parameter name. An empty list means any value."""
 
+_NO_PARAMETERS: Final[ParameterValues] = {}
 
 ResolvedRule: TypeAlias = tuple[str, str, "PathRule"]
 """The policy name, the path with its templates rendered, and the rule."""
@@ -49,8 +50,8 @@ class PathRule:
     path: str
     """The path as written, without a leading slash. It may contain templates."""
     capabilities: int
-    allowed_parameters: ParameterValues = field(default_factory=dict)
-    denied_parameters: ParameterValues = field(default_factory=dict)
+    allowed_parameters: ParameterValues = field(default_factory=lambda: _NO_PARAMETERS)
+    denied_parameters: ParameterValues = field(default_factory=lambda: _NO_PARAMETERS)
     required_parameters: tuple[str, ...] = ()
     min_wrapping_ttl: float = 0.0
     max_wrapping_ttl: float = 0.0
@@ -66,11 +67,13 @@ class PathRule:
     """The names or IDs of the MFA methods that each request must pass."""
     subscribe_event_types: tuple[str, ...] = ()
     """The event types, possibly with `*`, to which the `subscribe` capability applies."""
+    is_binding_denial: bool = False
+    """Whether this deny rule replaces conditions above a limit. Like those, no other policy's rule overrides it."""
 
     @property
     def has_conditions(self) -> bool:
-        """Return whether requests need approval or MFA."""
-        return self.control_group is not None or bool(self.mfa_methods)
+        """Return whether the rule was written to require approval or MFA."""
+        return self.control_group is not None or bool(self.mfa_methods) or self.is_binding_denial
 
     @property
     def is_templated(self) -> bool:
@@ -87,3 +90,5 @@ class Policy:
     text: str = field(default="", repr=False)
     warnings: tuple[str, ...] = ()
     """Warnings for the policy's author about rules that behave differently than in Vault."""
+    limit_violation: str = ""
+    """The limit on conditions or event types that the text exceeds. If set, the rules with them fail closed."""

@@ -5,7 +5,7 @@ its cost does not depend on how many rules match. A trie would visit every match
 thousands.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
 from strongroom_node.policy.permission import Permission
@@ -166,6 +166,22 @@ class SegmentRules:
         """Return whether any rule permits something below a mount path, given with its trailing slash."""
         segments = prefix.rstrip("/").split("/")
         return any(block.grants_below(segments) for block in self._blocks)
+
+
+def estimate_index_bytes(patterns: Iterable[str]) -> int:
+    """Return an upper bound of `SegmentRules.size_bytes`, without building the index."""
+    ordered = sorted(patterns, key=lambda pattern: pattern.count("/") - pattern.endswith("*"))
+    size_bytes = 0
+    for start in range(0, len(ordered), RULES_PER_BLOCK_MAX):
+        block = ordered[start : start + RULES_PER_BLOCK_MAX]
+        bitset_bytes = len(block) // 7 + 1
+        levels: list[set[str]] = [set() for _ in range(max(pattern.count("/") for pattern in block) + 2)]
+        for pattern in block:
+            for level, segment in zip(levels, pattern.split("/"), strict=False):
+                level.add(segment)
+        size_bytes += (_LEVEL_BYTES + 2 * bitset_bytes) * len(levels)
+        size_bytes += (_SEGMENT_BYTES + bitset_bytes) * sum(map(len, levels))
+    return size_bytes
 
 
 def _split_rule(pattern: str, permission: Permission) -> _Rule:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from strongroom_node.policy.acl import ROOT_POLICY
+from strongroom_node.policy.acl import ROOT_POLICY, PolicySet
 from strongroom_node.policy.acl_cache import (
     INLINE_CHARACTERS_MAX,
     ACLCache,
@@ -77,6 +77,8 @@ class PolicyStore:
         cache = ACLCache(load_policies, get_generation, now, budgets or PolicyCacheBudgets(), offload, tenant)
         self.get_acl = cache.get_acl
         self.precompile = cache.precompile
+        self.bytes_max = cache.bytes_max
+        """The limit on the estimated memory of one token's policies."""
 
     # --- ACL policies ---------------------------------------------------------------------------------
 
@@ -110,7 +112,8 @@ class PolicyStore:
         text = decode_policy_text(text)
         try:
             is_small = len(text) <= INLINE_CHARACTERS_MAX
-            policy = parse_policy(name, text) if is_small else await self.offload(parse_policy, name, text)
+            parse = partial(_parse_within_limits, name, text, self.bytes_max)
+            policy = parse() if is_small else await self.offload(parse)
         except PolicyInvalid as error:
             raise BadRequest(str(error)) from None
         if not name:
@@ -203,6 +206,14 @@ class PolicyStore:
         if decoded is None:
             raise NotFound(format_multierror("policy does not exist"))
         return self._generator.generate(decoded[1])
+
+
+def _parse_within_limits(name: str, text: str, bytes_max: int) -> Policy:
+    """Parse a new policy. Raises PolicyInvalid, or BadRequest if the policy exceeds a limit."""
+    policy = parse_policy(name, text)
+    if reason := policy.limit_violation or PolicySet((policy,), bytes_max).limit_violation:
+        raise BadRequest(f"the policy is too large: {reason}")
+    return policy
 
 
 def _read_policy(view: StorageView, name: str, *, has_root: bool) -> StoredPolicy | None:

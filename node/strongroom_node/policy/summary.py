@@ -36,6 +36,8 @@ def summarize(explanation: Explanation) -> str:
     reason, violation = explanation.reason, explanation.violation
     if reason in _FIXED_SUMMARIES:
         return _FIXED_SUMMARIES[reason]
+    if explanation.limit_violation:
+        return f"Denied, because the policies are too large: {explanation.limit_violation}."
     if reason in {Reason.NEEDS_APPROVAL, Reason.NEEDS_MFA}:
         requirements = [f"approval by {_describe_factor(factor)}" for factor in explanation.factors[:3]]
         requirements += [f'MFA with "{method}"' for method in explanation.mfa_methods[:3]]

@@ -1,15 +1,20 @@
 """A table of merged rules, searched by path."""
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final
 
-from strongroom_node.policy.permission import Permission
+from strongroom_node.policy import capability
+from strongroom_node.policy.permission import Permission, estimate_constraint_bytes, estimate_pattern_bytes
 from strongroom_node.policy.rules import ResolvedRule
-from strongroom_node.policy.segments import RuleMatch, SegmentRules
+from strongroom_node.policy.segments import RuleMatch, SegmentRules, estimate_index_bytes
 from strongroom_node.sdk.names.canonical import PathCanonicalizer
 
-_DEFAULT_POLICY: Final = "default"
+DEFAULT_POLICY: Final = "default"
+"""Its rules exempt a path from every policy's conditions.
+
+Otherwise a condition on `*` would also apply to the token's own lookup, renewal and unwrapping.
+"""
 
 _TABLE_BYTES: Final = 800
 _RULE_BYTES: Final = 100
@@ -34,6 +39,8 @@ class RuleTable:
         "conditional",
         "exact",
         "expires_at",
+        "has_binding_denials",
+        "has_conditions",
         "rules",
         "size_bytes",
     )
@@ -47,12 +54,13 @@ class RuleTable:
         self.canonical_tables: dict[PathCanonicalizer, RuleTable] = {}
         """Cached results of `compile_canonical`. All ACLs that use this table share them."""
         base_patterns = {} if base is None else base._patterns  # noqa: SLF001  -- same class
-        for policy, path, rule in rules:
+        for resolved in rules:
+            policy, path, rule = resolved
             if rule.expires_at:
                 if now >= rule.expires_at:
                     continue
                 self.expires_at = min(self.expires_at, rule.expires_at) if self.expires_at else rule.expires_at
-            self.rules.append((policy, path, rule))
+            self.rules.append(resolved)
             permission = self._patterns.get(path)
             if permission is None:
                 permission = self._patterns[path] = (
@@ -60,7 +68,9 @@ class RuleTable:
                 )
             permission.merge(rule, policy)
         self.conditional: dict[str, RuleTable] = {}
-        """A table for each policy that requires a control group or MFA. See `compile_conditional_tables`."""
+        """A table for each policy that requires a control group or MFA, and then one for `default`."""
+        self.has_conditions = any(rule.has_conditions for _, _, rule in self.rules)
+        self.has_binding_denials = self.has_conditions and any(rule.is_binding_denial for _, _, rule in self.rules)
         self.exact: dict[str, Permission] = {}
         prefixes: dict[str, Permission] = {}
         segments: dict[str, Permission] = {}
@@ -81,22 +91,17 @@ class RuleTable:
         self.size_bytes += sum(permission.estimate_bytes() for permission in self._patterns.values())
         self.size_bytes += 0 if self._segments is None else self._segments.size_bytes
 
-    def compile_conditional_tables(self) -> "RuleTable":
-        """Compile a separate table for each policy that requires a control group or MFA, and return this table."""
-        self.conditional = {policy: self.compile_policy_table(policy) for policy in self.list_conditional_policies()}
+    def compile_conditional_tables(self, policies: Collection[str], base: "RuleTable | None" = None) -> "RuleTable":
+        """Compile a separate table for each of these policies that has rules here, and return this table.
+
+        `policies` come from `list_conditional_policies`.
+        """
+        self.conditional = {
+            policy: RuleTable(rules, base=None if base is None else base.conditional.get(policy))
+            for policy, rules in _group_conditional_rules(self.rules, policies).items()
+        }
         self.size_bytes += sum(table.size_bytes for table in self.conditional.values())
         return self
-
-    def list_conditional_policies(self) -> list[str]:
-        """Return the names of the policies that have a rule with a control group or MFA methods."""
-        return list(dict.fromkeys(policy for policy, _, rule in self.rules if rule.has_conditions))
-
-    def compile_policy_table(self, policy: str, base: "RuleTable | None" = None) -> "RuleTable":
-        """Compile the rules that decide whether a policy's conditions apply: its own, and those of `default`.
-
-        Without `default`, a condition on `*` would also apply to the token's own lookup, renewal and unwrapping.
-        """
-        return RuleTable((resolved for resolved in self.rules if resolved[0] in (policy, _DEFAULT_POLICY)), base=base)
 
     def compile_canonical(self, canonicalizer: PathCanonicalizer, base: "RuleTable | None" = None) -> "RuleTable":
         """Compile the rules that `canonicalizer` may apply to, with canonicalized patterns.
@@ -131,6 +136,14 @@ class RuleTable:
         while index >= 0 and not path.startswith(self._prefixes[index]):
             index = self._parent_indexes[index]
         return index
+
+    def has_matching_grant(self, path: str) -> bool:
+        """Return whether any rule that grants something matches a path, even one that another rule overrides."""
+        segments = path.split("/")
+        return any(
+            rule.capabilities & ~capability.DENY and _matches(pattern, path, segments)
+            for _, pattern, rule in self.rules
+        )
 
     def grants_below(self, prefix: str) -> bool:
         """Return whether any rule permits something below a mount path, given with its trailing slash."""
@@ -169,6 +182,50 @@ class RuleTable:
             {path: self.exact[path].describe() for path in self._exact_paths},
             {path: globs[path].describe() for path in sorted(globs)},
         )
+
+
+def list_conditional_policies(rules: Iterable[ResolvedRule]) -> tuple[str, ...]:
+    """Return the policies that have a control group or MFA methods, and `default` if there are any."""
+    policies = [policy for policy, _, rule in rules if rule.has_conditions]
+    return tuple(dict.fromkeys((*policies, DEFAULT_POLICY))) if policies else ()
+
+
+def _group_conditional_rules(rules: Iterable[ResolvedRule], policies: Collection[str]) -> dict[str, list[ResolvedRule]]:
+    """Return the rules of each of these policies that decide whether conditions apply.
+
+    A rule that grants nothing is left out. It would exempt a path, so adding a `deny` could lift a control group.
+    """
+    names = frozenset(policies)
+    rules_by_policy: dict[str, list[ResolvedRule]] = {}
+    for resolved in rules if names else ():
+        policy, _, rule = resolved
+        if policy in names and (rule.has_conditions or rule.capabilities & ~capability.DENY):
+            rules_by_policy.setdefault(policy, []).append(resolved)
+    return rules_by_policy
+
+
+def estimate_table_bytes(rules: Sequence[ResolvedRule], conditional_policies: Collection[str] = ()) -> int:
+    """Estimate `size_bytes` of a table with its conditional tables, without compiling them."""
+    patterns = {path for _, path, _ in rules}
+    size_bytes = _TABLE_BYTES + _RULE_BYTES * len(rules) + sum(map(estimate_pattern_bytes, patterns))
+    size_bytes += sum(estimate_constraint_bytes(rule) + 8 * len(rule.subscribe_event_types) for _, _, rule in rules)
+    size_bytes += estimate_index_bytes(filter(_is_segment_pattern, patterns))
+    return size_bytes + sum(map(estimate_table_bytes, _group_conditional_rules(rules, conditional_policies).values()))
+
+
+def _matches(pattern: str, path: str, segments: list[str]) -> bool:
+    """Return whether one pattern matches a path, which is also given as its segments."""
+    is_prefix = pattern.endswith("*")
+    if not _is_segment_pattern(pattern):
+        return path.startswith(pattern[:-1]) if is_prefix else path == pattern
+    *parts, last = pattern.split("/")
+    if len(segments) <= len(parts) or any(
+        part not in ("+", segment) for part, segment in zip(parts, segments, strict=False)
+    ):
+        return False
+    if is_prefix:
+        return segments[len(parts)].startswith(last[:-1])
+    return len(segments) == len(parts) + 1 and last in ("+", segments[-1])
 
 
 def _is_segment_pattern(path: str) -> bool:

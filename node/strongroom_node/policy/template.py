@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from strongroom_node.policy import capability
-from strongroom_node.policy.denials import PLACEHOLDER, WildcardDenial
+from strongroom_node.policy.denials import PLACEHOLDER
 from strongroom_node.policy.rules import ResolvedRule
 from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
 
@@ -84,23 +84,23 @@ def render_template(text: str, identity: IdentityContext | None, forbidden: str 
 
 def render_rules(
     rules: Iterable[ResolvedRule], identity: IdentityContext | None
-) -> tuple[list[ResolvedRule], tuple[WildcardDenial, ...]]:
-    """Render templated rules for a caller.
+) -> tuple[list[ResolvedRule], list[ResolvedRule]]:
+    """Render templated rules for a caller. Return the rendered rules, and those that need a `WildcardDenial`.
 
     As in Vault, a rule with a missing value is dropped. If a value contains a special path character, a granting rule
     is dropped, and a deny rule matches any segment in that position. A rule with a control group or MFA methods is
     then treated as a deny rule, because a broader rule would otherwise grant the access without those conditions.
     """
     rendered: list[ResolvedRule] = []
-    denials: list[WildcardDenial] = []
+    denials: list[ResolvedRule] = []
     for policy, text, rule in rules:
         if (path := render_template(text, identity, PATH_METACHARACTERS)) is not None:
             rendered.append((policy, path, rule))
             continue
         is_restriction = rule.capabilities & capability.DENY or rule.has_conditions
         if is_restriction and (pattern := render_with_placeholders(text, identity)) is not None:
-            denials.append(WildcardDenial(pattern, rule.expires_at))
-    return rendered, tuple(denials)
+            denials.append((policy, pattern, rule))
+    return rendered, denials
 
 
 def render_with_placeholders(path: str, identity: IdentityContext | None) -> str | None:

@@ -14,8 +14,8 @@ from strongroom_storage.cache_budget import CacheBudget
 Arguments = TypeVarTuple("Arguments")
 T = TypeVar("T")
 
-RESULTS_BYTES_MAX: Final = 32 << 20
-"""The memory budget that all memoized functions share. It holds about 20,000 results if the arguments are short."""
+RESULTS_BYTES_MAX: Final = 80 << 20
+"""The memory budget that all memoized functions share. A tenant's quarter holds the result for a 1 MiB record."""
 
 _ENTRY_BYTES: Final = 1000
 _BYTES_PER_CHARACTER: Final = 16

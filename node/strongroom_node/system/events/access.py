@@ -13,7 +13,6 @@ from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.errors import NamespaceLocked, NotFound, PermissionDenied
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
-from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
@@ -66,7 +65,7 @@ class TokenEventAccess:
                 raise PolicyNotCompiled
             acl, path = acl.with_canonical_names(canonicalizer), canonicalizer.canonicalize(path)
         decision = acl.check(Operation.LIST, path)
-        return decision.allowed and ("*" in decision.event_types or matches_any(event.type, decision.event_types))
+        return decision.allowed and decision.event_types.matches(event.type)
 
     async def compile_policies(self, event: Event | None) -> None:
         """Compile the ACLs for the subscription's path and, if there is an event, for the event's path."""

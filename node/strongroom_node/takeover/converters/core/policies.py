@@ -1,5 +1,6 @@
 """ACL policies and password policies."""
 
+from strongroom_node.policy.acl import PolicySet
 from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT, IMMUTABLE_POLICIES
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.takeover.context import SourceNamespace
@@ -18,7 +19,7 @@ def convert_policies(namespace: SourceNamespace) -> None:
         path = f"sys/policies/acl/{record.name}"
         with namespace.item(path, "policies") as item:
             policies.put_in_transaction(
-                item.tx, record.name, _read_policy_text(item, record.name, item.read_json(record))
+                item.tx, record.name, _read_policy_text(item, record.name, item.read_json(record), policies.bytes_max)
             )
         if not item.is_converted:
             with namespace.item(path, is_essential=True) as item:  # a failure stops the takeover
@@ -26,7 +27,7 @@ def convert_policies(namespace: SourceNamespace) -> None:
                 item.report_change("the policy is omitted, so tokens that have it are denied all access")
 
 
-def _read_policy_text(item: Item, name: str, fields: JSONFields) -> str:
+def _read_policy_text(item: Item, name: str, fields: JSONFields, bytes_max: int) -> str:
     fields.ignore("Version", "DataVersion", "Templated")
     item.report_write_time(fields.time("Modified"))
     if name != name.lower():
@@ -38,8 +39,13 @@ def _read_policy_text(item: Item, name: str, fields: JSONFields) -> str:
             item.report_change("a template grants nothing if its value contains /, + or *")
     text = fields.text("Raw")
     with omit_on_error("its text cannot be parsed"):
-        rules = parse_policy(name, text).rules
-    if any(rule.unenforced_reason for rule in rules):
+        policy = parse_policy(name, text)
+    rules = policy.rules
+    if policy.limit_violation:
+        item.report_change(f"{policy.limit_violation}, so the rules that list them do not permit what they did")
+    if reason := PolicySet((policy,), bytes_max).limit_violation:
+        item.report_change(f"{reason}, so tokens that have the policy are denied all access")
+    if any(rule.unenforced_reason and not rule.is_binding_denial for rule in rules):
         item.report_change("a rule has an invalid control_group or mfa_methods, so it denies all access")
     if any(rule.control_group for rule in rules):
         item.report_change("control_group is enforced even if another policy grants the path; an approval is used once")

@@ -89,6 +89,8 @@ async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
             "control_group is enforced",
         ),
         ("control_group {}", "denies all access"),
+        pytest.param(f"mfa_methods = {list(map(str, range(65)))}".replace("'", '"'), "65 distinct MFA", id="methods"),
+        pytest.param(f'}}\n path "{"a/" * 256}" {{', "tokens that have the policy are denied", id="segments"),
     ],
 )
 def test_policy_with_a_condition_is_converted_and_reported_as_changed(tmp_path, condition, change):
