@@ -140,6 +140,10 @@ class StorageView:
         """
         return self._barrier.is_format_readable(number)
 
+    def explain_format_wait(self, feature: str, number: int) -> str:
+        """Return the error message for a feature whose format is not readable. It names the nodes or sites."""
+        return self._barrier.explain_format_wait(feature, number)
+
     def load_records(
         self, folder: str, decode: Callable[[bytes], T], known: Mapping[str, DecodedRecord[T]]
     ) -> dict[str, DecodedRecord[T]]:

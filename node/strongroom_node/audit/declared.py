@@ -145,8 +145,8 @@ class DeclaredDevices:
         is_same_format = parse_entry_format(device.options) == parse_entry_format(options)
         if not is_same_format and not self._table.barrier.is_format_readable(_OPTION_CHANGE_FORMAT):
             raise BadRequest(
-                f"changing the format options requires storage format {_OPTION_CHANGE_FORMAT}, which not all nodes"
-                " of this cluster support yet: upgrade them, then reload"
+                self._table.barrier.explain_format_wait("changing the format options", _OPTION_CHANGE_FORMAT)
+                + "; then reload"
             )
         return replace(
             device,

@@ -66,7 +66,7 @@ class EventLog:
     async def start_recording(self) -> None:
         """Start recording events, unless already started. Raises BadRequest, or NotActive on a standby."""
         if not self.view.is_format_readable(_EVENTS_FORMAT):
-            raise BadRequest(f"events require storage format {_EVENTS_FORMAT}; upgrade all nodes of the cluster first")
+            raise BadRequest(self.view.explain_format_wait("recording events", _EVENTS_FORMAT))
         with self.view.transaction() as tx:
             self.may_be_recording = True
             head = tx.get(_HEAD)

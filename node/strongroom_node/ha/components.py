@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Protocol
 
 from strongroom_cluster.port import ClusterLog, ClusterStore
 from strongroom_cluster.tls.credentials import NodeCredentials
@@ -27,6 +27,9 @@ from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.ha.snapshots.stream import SnapshotSourceMetadata, SnapshotStreamer
 from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
 from strongroom_node.sdk.errors import NoActiveNode
+
+_SILENCE_SECONDS_MAX: Final = 10.0
+"""How long after its last echo a node is called unreachable: five echoes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +108,21 @@ class ClusterComponents(ABC):
         )
         self._certificate = NodeCertificate(self.ca_store, node_info.node_id, store.connect, now)
         self._own_record = build_own_record(node_info.api_address, node_info.cluster_address, node_info.version)
+        store.barrier.add_format_blockers(self._list_older_nodes)
+
+    def _list_older_nodes(self, number: int) -> list[str]:
+        """Name the nodes that may lack a format: those of another version, and those that send no echoes."""
+        if self._member_log.members.format >= number:
+            return []
+        records = self.node_records.all()
+        names = []
+        for node_id in sorted({*records, *self._member_log.members.addresses} - {self.node_id}):
+            echo_age_seconds = self.node_records.measure_echo_age(node_id)
+            if self._member_log.is_active and (echo_age_seconds is None or echo_age_seconds > _SILENCE_SECONDS_MAX):
+                names.append(f"the unreachable node {node_id}")
+            elif node_id not in records or records[node_id].version != self._own_record.version:
+                names.append(f"the node {node_id}")
+        return names
 
     def close(self) -> None:
         """Stop the snapshot and restore threads when the node shuts down."""

@@ -180,10 +180,7 @@ class Descendants:
 
     def _build_child_record(self, tx: Transaction, name: str) -> NamespaceRecord:
         if not self._tree.node.barrier.is_format_readable(REQUIRED_FORMAT):
-            raise BadRequest(
-                f"namespaces need storage format {REQUIRED_FORMAT}, which not all nodes of this cluster support yet: "
-                "upgrade or remove the older nodes"
-            )
+            raise BadRequest(self._tree.node.barrier.explain_format_wait("a namespace", REQUIRED_FORMAT))
         if len(self._ancestor_ids) >= DEPTH_MAX:
             raise BadRequest(f"namespaces can be nested at most {DEPTH_MAX} levels deep")
         if not self._namespace.is_root:

@@ -123,10 +123,7 @@ class PolicyStore:
         if not self._acl_policies.is_format_readable(_CONDITIONS_FORMAT) and any(
             rule.has_conditions for rule in policy.rules
         ):
-            raise BadRequest(
-                f"control_group and mfa_methods need storage format {_CONDITIONS_FORMAT}, which not all nodes of this "
-                "cluster support yet: upgrade them first"
-            )
+            raise BadRequest(self._acl_policies.explain_format_wait("control_group or mfa_methods", _CONDITIONS_FORMAT))
         await self._put_policy(name, text)
         return policy
 

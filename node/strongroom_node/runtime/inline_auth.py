@@ -59,8 +59,10 @@ class InlineAuthenticator:
         """Raise BadRequest for a request with inline authentication if the active node may not support it."""
         if PATH_HEADER in request.headers and not self._namespaces.node.barrier.is_format_readable(_REQUIRED_FORMAT):
             raise BadRequest(
-                f"forwarding a request with inline authentication requires storage format {_REQUIRED_FORMAT}, which not"
-                " all nodes of this cluster support yet: upgrade them first, or log in"
+                self._namespaces.node.barrier.explain_format_wait(
+                    "forwarding a request with inline authentication", _REQUIRED_FORMAT, with_names=False
+                )
+                + "; log in instead"
             )
 
     def is_replayable(self, request: Request) -> bool:

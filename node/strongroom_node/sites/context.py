@@ -88,7 +88,8 @@ class SiteContext:
         # Cached because an idle secondary sends the same position in every pull, and verifying it may read the disk.
         self._verified_position = Position()
         self._reported_encryptions = (0, 0)  # a barrier key's term, and its encryption count at the last pull
-        self.barrier.add_format_check(self._is_format_readable_by_other_sites)
+        self.barrier.add_format_check(lambda number: not self._list_older_sites(number))
+        self.barrier.add_format_blockers(self._list_older_sites)
 
     @property
     def cluster(self) -> SiteCluster:
@@ -178,8 +179,8 @@ class SiteContext:
         self._reported_encryptions = (status.term, status.encryptions)
         return status.encryptions - reported_count if term == status.term else 0
 
-    def _is_format_readable_by_other_sites(self, number: int) -> bool:
-        return all(number <= link.peer_format for link in self.store.state.links.values() if link.peer_keys)
+    def _list_older_sites(self, number: int) -> list[str]:
+        return [f'the linked site "{link.id}"' for link in self.store.state.active_links if link.peer_format < number]
 
     def _is_restoring(self) -> bool:
         snapshot_services = self.cluster.snapshot_services

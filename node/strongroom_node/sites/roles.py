@@ -51,7 +51,7 @@ def require_phase(state: SiteState, phases: Collection[Phase], message: str) -> 
 def require_replication_format(context: SiteContext) -> None:
     """Raise BadRequest while a node of this cluster runs a version without replication."""
     if context.cluster_format < REPLICATION_FORMAT:
-        raise BadRequest("some nodes of this cluster run a version without replication; upgrade all of them first")
+        raise BadRequest(context.barrier.explain_format_wait("replication", REPLICATION_FORMAT))
 
 
 async def enable_primary(context: SiteContext, keep_log_bytes: int | None) -> None:

@@ -92,7 +92,7 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     """Create, replace or patch a configuration."""
     view, name = _get_view(engine), _get_config_name(request)
     if not view.is_format_readable(_STORAGE_FORMAT_MIN):
-        raise BadRequest("external keys require storage format 4; upgrade all nodes of the cluster first")
+        raise BadRequest(view.explain_format_wait("an external key", _STORAGE_FORMAT_MIN))
     before = _require_config(view, request) if request.operation is Operation.PATCH else None
     plugin = request.get("plugin") or (before.plugin if before else "")
     if not plugin:

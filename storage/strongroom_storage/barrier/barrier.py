@@ -1,7 +1,7 @@
 """The barrier: encrypts what views write and decrypts what they read, while it is unsealed."""
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -61,6 +61,7 @@ class Barrier:
         self.root_view = StorageView(self, "")
         self.is_sealed = True
         self._format_checks: list[Callable[[int], bool]] = []
+        self._format_blocker_sources: list[Callable[[int], Iterable[str]]] = []
         self._tenant_write_hooks: list[Callable[[Transaction], None]] = []
         self.keys = BarrierKeys(backend, partial(self.generation, _KEYRING_GENERATION_NAME))
         self.fence = WriteFence()
@@ -82,6 +83,22 @@ class Barrier:
         """Return whether every node of the cluster, and every reader outside it, can read a record format."""
         return self.cluster_supports_format(number) and all(
             can_read_format(number) for can_read_format in self._format_checks
+        )
+
+    def add_format_blockers(self, list_blockers: Callable[[int], Iterable[str]]) -> None:
+        """Add a function that names the nodes or sites that may be unable to read a record format."""
+        self._format_blocker_sources.append(list_blockers)
+
+    def explain_format_wait(self, feature: str, number: int, *, with_names: bool = True) -> str:
+        """Return the error message for a feature that needs a format that is not readable yet.
+
+        Set `with_names` to false for a caller that has not authenticated.
+        """
+        sources = self._format_blocker_sources if with_names else ()
+        blockers = ", ".join(name for list_blockers in sources for name in list_blockers(number))
+        return (
+            f"{feature} requires storage format {number}, which waits until these are upgraded or removed: "
+            f"{blockers or 'the older nodes of all sites, including those that are down'}"
         )
 
     def add_tenant_write_hook(self, hook: Callable[[Transaction], None]) -> None:

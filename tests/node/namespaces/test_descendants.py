@@ -59,7 +59,7 @@ async def test_namespace_deeper_than_eight_levels_is_rejected(node):
 async def test_no_namespace_is_created_while_a_cluster_member_runs_an_older_version(node):
     node.core.store.barrier.is_format_readable = lambda number: number <= 2
     before = list_keys(node)
-    assert "upgrade or remove the older nodes" in (await node.expect_error("update", "sys/namespaces/d")).messages[0]
+    assert "upgraded or removed: the older nodes" in (await node.expect_error("update", "sys/namespaces/d")).messages[0]
     assert list_keys(node) == before
 
 

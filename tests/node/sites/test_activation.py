@@ -98,8 +98,8 @@ async def test_replication_needs_its_storage_format_on_all_nodes(pair, monkeypat
     await pair.east.dr("primary/enable")
     token = await pair.issue_token(pair.east)
     monkeypatch.setattr(pair.west.store.barrier, "cluster_supports_format", lambda number: number <= 2)
-    await assert_rejected(pair, "enable", pair.west, token, "upgrade all of them")
-    assert "upgrade all of them" in await pair.west.reject_dr("primary/enable")
+    await assert_rejected(pair, "enable", pair.west, token, "replication requires storage format 3")
+    assert "replication requires storage format 3" in await pair.west.reject_dr("primary/enable")
 
 
 async def test_a_secondary_on_an_older_format_blocks_the_format_upgrade_of_the_primary(pair, monkeypatch):
@@ -108,6 +108,11 @@ async def test_a_secondary_on_an_older_format_blocks_the_format_upgrade_of_the_p
     monkeypatch.setattr(pair.east.store.barrier, "cluster_supports_format", lambda number: number <= 4)
     view = pair.east.store.barrier.root_view
     assert (view.is_format_readable(3), view.is_format_readable(4)) == (True, False)
+    await pair.east.request("update", "sys/mounts/transit", type="transit")
+    error = await pair.east.expect_error("update", "transit/keys/k", type="mldsa-44")
+    assert str(error).endswith(
+        'storage format 4, which waits until these are upgraded or removed: the linked site "west"'
+    )
     monkeypatch.setattr(SiteContext, "cluster_format", 4)
     await pair.until(lambda: view.is_format_readable(4))
 

@@ -81,10 +81,7 @@ async def write(engine: JWTEngine, request: Request) -> Response | None:
         CALLBACK_MODE_DIRECT,
         CALLBACK_MODE_DEVICE,
     } and not engine.view.is_format_readable(_CALLBACK_MODE_FORMAT):
-        raise BadRequest(
-            f"this callback_mode requires storage format {_CALLBACK_MODE_FORMAT}, which not all nodes of this cluster"
-            " support yet: upgrade them first"
-        )
+        raise BadRequest(engine.view.explain_format_wait("this callback_mode", _CALLBACK_MODE_FORMAT))
     role = await ROLES.update_from_request(engine, request, update_role)
     return Response(warnings=[VERBOSE_LOGGING_WARNING]) if role.verbose_oidc_logging else None
 

@@ -136,8 +136,8 @@ class ApprovalStep:
             )
         if not self.store.view.is_format_readable(_REQUIRED_STORAGE_FORMAT):
             raise PermissionDenied(
-                f"permission denied: the request needs approval; this requires storage format "
-                f"{_REQUIRED_STORAGE_FORMAT}, which not all nodes of this cluster support yet"
+                "permission denied: "
+                + self.store.view.explain_format_wait("a request that needs approval", _REQUIRED_STORAGE_FORMAT)
             )
         if request.inline_entry is not None:  # the token of an inline login does not outlive the request
             raise BadRequest("a request with inline authentication cannot wait for approval; log in first")

@@ -178,10 +178,7 @@ class ExternalCatalog:
             tx.delete(key)
             return
         if not self._view.is_format_readable(_REQUIRED_FORMAT):
-            raise BadRequest(
-                "external plugins need storage format 4, which not all nodes of this cluster support yet: "
-                "upgrade them first"
-            )
+            raise BadRequest(self._view.explain_format_wait("an external plugin", _REQUIRED_FORMAT))
         if name in RESERVED_NAMES:
             raise BadRequest(f'the type "{name}" cannot be replaced by a plugin')
         if len(registration.versions) > VERSIONS_MAX:

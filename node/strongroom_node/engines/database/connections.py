@@ -239,7 +239,7 @@ async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
         return await _write_external(engine, request, before, version)
     plugin_name = request.get("plugin_name", before.plugin_name if before else "")
     if plugin_name == registry.MONGODB and not engine.view.is_format_readable(MONGODB_FORMAT):
-        raise BadRequest(f"{plugin_name} requires storage format {MONGODB_FORMAT}: upgrade all nodes first")
+        raise BadRequest(engine.view.explain_format_wait(plugin_name, MONGODB_FORMAT))
     await engine.preload_statements(plugin_name, request.get("root_rotation_statements", ()))
     config, may_percent_decode = update_connection(before, request), True
     RotationTimes(0.0, config.rotation_schedule, config.rotation_window).validate(engine.system.now())

@@ -92,7 +92,7 @@ def _is_tls_valid(config: Config) -> bool:
 
 async def _write_config(engine: NomadEngine, request: Request) -> Response | None:
     if not engine.view.is_format_readable(REQUIRED_STORAGE_FORMAT):
-        raise BadRequest(f"the nomad engine requires storage format {REQUIRED_STORAGE_FORMAT}: upgrade all nodes first")
+        raise BadRequest(engine.view.explain_format_wait("the nomad engine", REQUIRED_STORAGE_FORMAT))
     before = ACCESS_CONFIG.get(engine.view)
     config = update_config(before, request)
     warnings = await engine.system.run_blocking(_list_warnings, config, before)

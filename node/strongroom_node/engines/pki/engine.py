@@ -276,10 +276,7 @@ class PKIEngine(Engine):
     def check_all_nodes_support_key_type(self, key_type: str) -> None:
         """Raise BadRequest if an older node of the cluster would misread a key, issuer or role of this key type."""
         if key_type == "mldsa" and not self.view.is_format_readable(MLDSA_FORMAT):
-            raise BadRequest(
-                f"the key type mldsa requires storage format {MLDSA_FORMAT}, "
-                "which not all nodes of this cluster support yet: upgrade them first"
-            )
+            raise BadRequest(self.view.explain_format_wait("the key type mldsa", MLDSA_FORMAT))
 
     def require_active(self) -> None:
         """Raise NotActive on a node that may not write. Call this before slow or non-repeatable work."""

@@ -171,7 +171,4 @@ def check_issuer_limit(tx: Transaction) -> None:
 def require_multi_issuer_support(view: StorageView) -> None:
     """Raise BadRequest until all nodes support multiple issuers. An older node would sign with the default issuer."""
     if not view.is_format_readable(_MULTIPLE_ISSUERS_FORMAT):
-        raise BadRequest(
-            f"multiple or named SSH issuers require storage format {_MULTIPLE_ISSUERS_FORMAT}, "
-            "which not all nodes of this cluster support yet: upgrade them first"
-        )
+        raise BadRequest(view.explain_format_wait("a second or named SSH issuer", _MULTIPLE_ISSUERS_FORMAT))

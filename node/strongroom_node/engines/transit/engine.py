@@ -96,10 +96,7 @@ class TransitEngine(Engine):
     def check_all_nodes_support_key_type(self, key_type: KeyType) -> None:
         """Raise BadRequest if an older node of the cluster could not load a key of this type."""
         if key_type.family in {KeyFamily.MLDSA, KeyFamily.EXTERNAL} and not self.view.is_format_readable(MLDSA_FORMAT):
-            raise BadRequest(
-                f"a key of type {key_type.name} requires storage format {MLDSA_FORMAT}, "
-                "which not all nodes of this cluster support yet: upgrade them first"
-            )
+            raise BadRequest(self.view.explain_format_wait(f"a key of type {key_type.name}", MLDSA_FORMAT))
 
     def require_active(self) -> None:
         """Raise NotActive on a node that may not write. Call this before slow or non-repeatable work."""

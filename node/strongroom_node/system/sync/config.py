@@ -33,7 +33,7 @@ _ACTIVATION_FLAG_FIELDS: Final = {
 def require_upgraded_cluster(store: SyncStore) -> None:
     """Raise BadRequest while an older node could become active: its KV writes would never be synced."""
     if not store.view.is_format_readable(_STORAGE_FORMAT_MIN):
-        raise BadRequest("secret sync is unavailable until all nodes of the cluster are upgraded")
+        raise BadRequest(store.view.explain_format_wait("secret sync", _STORAGE_FORMAT_MIN))
 
 
 async def read_config(engine: "SystemEngine", _request: Request) -> Response:
