@@ -1,9 +1,11 @@
-"""Every field that Vault declares on an operation that we serve is declared here too, so none is ignored silently."""
+"""Compare our routes and fields with those in Vault's OpenAPI document."""
 
 import re
 
 import hvac
 import pytest
+from support.harness.node import running_node
+from support.harness.routes import list_declarations
 from support.servers.conda import find_program
 from support.servers.server import running_dev
 
@@ -20,6 +22,11 @@ EXCEPTIONS = {
     "/sys/rekey-recovery-key/init": ({"stored_shares"}, "Vault overrides the value too"),
 }
 """The fields that we do not declare, by path, with the reason."""
+UNLISTED_VAULT_PATHS = re.compile(
+    r"/sys/(raw|storage/raft/(configuration|remove-peer|autopilot/\w+|snapshot|snapshot-force))"
+    r"|/pki/keys/generate/\{\}|/secret/(data|metadata|\{\})"
+)
+"""Paths that Vault has, but that a dev server's document omits or spells differently."""
 
 
 def read_operations(server):
@@ -53,9 +60,30 @@ def find_operation(ours, path, verb):
     return ours.get((path, verb)) or (ours.get((parent + "/{}", verb)) if is_spelled_out else None)
 
 
-def test_every_request_field_in_vaults_openapi_is_declared_or_a_listed_exception():
-    with running_dev({"CHECKPOINT_DISABLE": "1"}, find_program("vault", "vault")) as vault, running_dev() as strongroom:
-        theirs, ours = read_operations(vault), read_operations(strongroom)
+@pytest.fixture(scope="module")
+def theirs():
+    with running_dev({"CHECKPOINT_DISABLE": "1"}, find_program("vault", "vault")) as vault:
+        return read_operations(vault)
+
+
+async def test_every_route_that_vault_lacks_declares_what_it_reaches(theirs):
+    known = {path for path, _verb in theirs}
+    async with running_node() as node:
+        declarations = await list_declarations(node)
+    undeclared = [
+        name
+        for route, path in declarations
+        if path.reaches is None and not path.unauthenticated
+        if (name := re.sub(r"\{[^}]+\}", "{}", f"/{route.mount.path}{path.pattern}").rstrip("/")) not in known
+        if not UNLISTED_VAULT_PATHS.fullmatch(name)
+    ]
+    assert undeclared == [], "set `reaches` on these paths: a wildcard in a policy for Vault covers them"
+
+
+def test_every_request_field_in_vaults_openapi_is_declared_or_a_listed_exception(theirs):
+    """No field is ignored silently."""
+    with running_dev() as strongroom:
+        ours = read_operations(strongroom)
     missing, compared = {}, 0
     for (path, verb), (fields, _) in theirs.items():
         if operation := find_operation(ours, path, verb):

@@ -31,6 +31,7 @@ class ACLResolver:
 
     def __init__(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> None:
         self._policies = policies
+        self.offload = policies.offload
         self._identity = identity
         self._tokens = tokens
         self._token_namespace_id = tokens.namespace.token_namespace_id
@@ -91,11 +92,9 @@ class ACLResolver:
         context = self._identity.get_template_context(entry.entity_id) if entry.entity_id else None
         return await self._policies.precompile((*entry.policies, *identity_policies), context)
 
-    async def load_canonical_acl(self, acl: ACL, canonicalizer: PathCanonicalizer) -> ACL:
-        """Return `acl.with_canonical_names(canonicalizer)`, and run a slow compilation in a thread."""
+    async def compile_canonical_rules(self, acl: ACL, canonicalizer: PathCanonicalizer) -> None:
+        """Compile an ACL's rules with canonical names in a thread, if that would block the event loop."""
         for layer_acl, qualified_canonicalizer in acl.list_acls_slow_to_compile(canonicalizer):
             layer_acl.cache_canonical_acl(
-                qualified_canonicalizer,
-                await self._policies.offload(layer_acl.compile_canonical, qualified_canonicalizer),
+                qualified_canonicalizer, await self.offload(layer_acl.compile_canonical, qualified_canonicalizer)
             )
-        return acl.with_canonical_names(canonicalizer)

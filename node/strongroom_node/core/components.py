@@ -1,5 +1,6 @@
 """The components of one namespace, which handle its requests. `services.py` has those that all namespaces share."""
 
+import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -8,6 +9,7 @@ from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.approvals.step import ApprovalStep
 from strongroom_node.core.approvals.store import ApprovalStore
+from strongroom_node.core.authorizer import Authorizers
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.dependencies import DescendantAccess, NamespaceDependencies
 from strongroom_node.core.hold import TakeoverHold
@@ -71,6 +73,7 @@ class Components:
     policies: PolicyStore
     identity: IdentityStore
     acl_resolver: ACLResolver
+    authorizers: Authorizers
     lockout: UserLockout
     imported_lockouts: ImportedLockouts
     """The user lockouts that `operator takeover` converted from a Vault or OpenBao backup."""
@@ -131,16 +134,18 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     index = LeaseIndex(scope, node.lease_rate_limiter)
     tokens = deps.create_token_store(index)
     acl_resolver = deps.create_acl_resolver(policies, identity, tokens)
+    # The catalog creates the router's engines, and gives them services that use the router.
+    router = Router(mounts, lambda mount: plugins.create_engine(mount), node.path_tables, node.engine_close_tasks)  # noqa: PLW0108
+    authorizers = Authorizers(acl_resolver, router)
     wrapping, approvals = _build_wrapping(node, deps, tokens, acl_resolver)
-    services = _build_engine_services(node, scope, mounts, policies, acl_resolver, index, tokens, wrapping)
+    services = _build_engine_services(node, scope, mounts, policies, acl_resolver, authorizers, index, tokens, wrapping)
     plugins = PluginCatalog(scope, services, node.installed_plugins)
-    router = Router(mounts, plugins.create_engine, node.path_tables, node.engine_close_tasks)
     router.on_all_closed.append(services.external_keys.close_backends)
     secrets = LeasedSecrets(mounts, router, node.takeover_hold)
     leases = LeaseStore(scope, index, tokens, now, secrets)
     task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=secrets.is_on_hold)
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
-    support = CoreTokenSupport(mounts, router, policies, identity, acl_resolver, expiration)
+    support = CoreTokenSupport(mounts, router, policies, identity, authorizers, expiration)
     plugins.register(build_token_engine_type(tokens, support))
     list_auth_types = partial(plugins.list_names, "auth")
     engine_type = declare_identity_engine(identity, mounts.get_by_accessor, list_auth_types, tokens.lookup_access_grant)
@@ -159,6 +164,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
         policies=policies,
         identity=identity,
         acl_resolver=acl_resolver,
+        authorizers=authorizers,
         lockout=UserLockout(now, node.lockouts, namespace.id),
         imported_lockouts=node.imported_lockouts,
         tokens=tokens,
@@ -210,6 +216,7 @@ def _build_engine_services(
     mounts: MountTable,
     policies: PolicyStore,
     acl_resolver: ACLResolver,
+    authorizers: Authorizers,
     index: LeaseIndex,
     tokens: TokenStore,
     wrapping: ResponseWrapper,
@@ -241,6 +248,8 @@ def _build_engine_services(
         external_systems=connections,
         external_keys=external_keys,
         acl_resolver=acl_resolver,
+        # A strong reference would close a cycle through the router, and keep an evicted namespace in memory.
+        is_allowed_at=partial(Authorizers.is_allowed_at, weakref.proxy(authorizers)),
         namespace=tokens.namespace,
         takeover_hold=node.takeover_hold,
         wrapping=wrapping,

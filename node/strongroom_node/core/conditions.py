@@ -25,8 +25,7 @@ class ConditionChecker:
 
         A request that needs approval is allowed here, and deferred before its engine is called.
         """
-        needs_sudo = request.declaration is not None and request.declaration.sudo
-        if not decision.is_conditional or (needs_sudo and not decision.sudo):
+        if not decision.is_conditional:
             raise PolicyDenied
         approvals = self._components.approvals
         if decision.control_groups:

@@ -12,8 +12,7 @@ from strongroom_node.core.mounts.response_headers import filter_response_headers
 from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.core.mounts.table import build_no_route_error
 from strongroom_node.core.services import NodeServices
-from strongroom_node.policy.permission import Decision
-from strongroom_node.policy.store import PolicyNotCompiled
+from strongroom_node.policy.explain import Reason
 from strongroom_node.sdk.errors import (
     BadRequest,
     ClusterOnHold,
@@ -27,10 +26,9 @@ from strongroom_node.sdk.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
-from strongroom_node.sdk.fields import Field, coerce_fields
+from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.internal.help import build_path_help
 from strongroom_node.sdk.namespace import Namespace
-from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import VERBS, Handler, Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
@@ -45,7 +43,6 @@ _HELP, _HEAD, _UPDATE, _ACTIVE, _ANY = (
     Where.ACTIVE,
     Where.ANY_NODE,
 )  # looking these up on the enum class costs five times as much
-_NO_FIELDS: dict[str, Field] = {}
 _NO_MEDIA_TYPES: frozenset[str] = frozenset()
 
 
@@ -63,6 +60,7 @@ class Pipeline:
         self, node: NodeServices, components: Components, logins: LoginProcessor, token_checker: ForeignTokenChecker
     ) -> None:
         self._components = components
+        self._authorizers = components.authorizers
         self._logins = logins
         self._token_checker = token_checker
         self._is_tenant = not components.namespace.is_root
@@ -137,9 +135,9 @@ class Pipeline:
         request.declaration = declaration
         canonicalizable_path = route.canonicalizable_paths.get(id(declaration))
         if canonicalizable_path is not None:  # canonicalize the path for audit records, leases and quotas
-            request.fields = canonicalizable_path.read(request.fields)
-            path = mount.path + canonicalizable_path.build_path(request.fields)
-            request.path = path + "/" if request.operation in LISTS and not path.endswith("/") else path
+            request.path, request.fields = route.canonicalize_captures(
+                canonicalizable_path, request.fields, request.operation
+            )
         return declaration
 
     def _check_namespace_restrictions(self, request: Request, route: Route | None) -> None:
@@ -150,18 +148,22 @@ class Pipeline:
     def _authenticate(self, request: Request) -> None:
         declaration = request.declaration
         entry = self._components.acl_resolver.lookup_token(request.token) if request.token else None
-        if declaration is not None and declaration.unauthenticated:
-            if entry is not None and is_address_allowed(request.remote_address, entry.bound_cidrs):
-                request.auth = entry
-                self._resolve_identity(request)
-            return
-        if entry is None and (entry := request.operation_token) is None:
-            raise self._build_token_error(request.token)
-        if entry.bound_cidrs and not is_address_allowed(request.remote_address, entry.bound_cidrs):
-            raise PermissionDenied
+        is_optional = declaration is not None and declaration.unauthenticated
+        if entry is None:
+            if is_optional:
+                return
+            if (entry := request.operation_token) is None:
+                raise self._build_token_error(request.token)
+        if entry.bound_cidrs or entry.entity_id:
+            policies = self._authorizers.validate_token(entry, request.remote_address)
+            if isinstance(policies, Reason):
+                if is_optional:
+                    return
+                if policies is Reason.ENTITY_DISABLED:
+                    request.auth = entry  # the audit record names the caller
+                raise PermissionDenied
+            request.identity_policies = policies
         request.auth = entry
-        if entry.entity_id:
-            self._resolve_identity(request)
 
     def _build_token_error(self, token: str) -> PermissionDenied:
         """Return the error for a token that is not valid here. An agent logs in again only after InvalidToken."""
@@ -172,18 +174,6 @@ class Pipeline:
             if self._token_checker.is_foreign_token(token, self._components.namespace)
             else InvalidToken()
         )
-
-    def _resolve_identity(self, request: Request) -> None:
-        entry = request.auth
-        if entry is None or not entry.entity_id:
-            return
-        policies = self._components.acl_resolver.get_identity_policies(entry)
-        if policies is None:
-            if request.declaration is not None and request.declaration.unauthenticated:
-                request.auth = None
-                return
-            raise PermissionDenied
-        request.identity_policies = policies
 
     async def _consume_token_use(self, request: Request) -> None:
         """Count a use of a limited-use token, even for a denied request, unless the path needs no policy."""
@@ -215,24 +205,10 @@ class Pipeline:
         entry = request.auth
         if entry is None:
             raise PermissionDenied
-        fields = _NO_FIELDS if declaration is None else declaration.fields
-        try:
-            # `inline=False` raises instead of compiling large policies synchronously.
-            acl = self._components.acl_resolver.get_acl(entry, request.identity_policies, inline=False)
-            path = request.path
-        except PolicyNotCompiled:
-            acl = await self._components.acl_resolver.load_acl(entry, request.identity_policies)
-            path = request.path
-        if route is not None and declaration is not None and id(declaration) in route.canonicalizable_paths:
-            canonicalizer = route.find_canonicalizer(declaration)
-            if canonicalizer is not None:
-                acl = await self._components.acl_resolver.load_canonical_acl(acl, canonicalizer)
-                path = canonicalizer.canonicalize(path)
-        decision: Decision = acl.check(
-            request.operation, path, request.data, request.wrap_ttl, request.wrap_ttl > 0, fields
-        )
-        needs_sudo = declaration is not None and declaration.sudo
-        request.is_allowed = decision.allowed and (decision.sudo or not needs_sudo)
+        decision = self._authorizers.decide_simple_request(request, entry, route)
+        if decision is None:
+            decision = await self._authorizers.decide_request(request, entry, route)
+        request.is_allowed = decision.allowed
         if not request.is_allowed and not await self._conditions.allow_if_conditions_met(
             request, decision, validated_mfa
         ):

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import msgspec
 
-from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.approvals.child_tokens import ChildTokenAccess
+from strongroom_node.core.authorizer import Authorizers
 from strongroom_node.core.mounts.router import Router
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.expiration.worker import ExpirationWorker
@@ -31,22 +31,19 @@ class CoreTokenSupport:
         router: Router,
         policies: PolicyStore,
         identity: IdentityStore,
-        acl_resolver: ACLResolver,
+        authorizers: Authorizers,
         expiration: ExpirationWorker,
     ) -> None:
         self._mounts = mounts
         self._router = router
         self._policies = policies
         self._identity = identity
-        self._acl_resolver = acl_resolver
+        self._authorizers = authorizers
         self._expiration = expiration
 
     def is_sudo(self, request: Request) -> bool:
         """Return whether the caller's token is root or has sudo on the request's path."""
-        if request.auth is None:
-            return False
-        acl = self._acl_resolver.get_acl(request.auth, request.identity_policies)
-        return acl.check(Operation.UPDATE, request.path).sudo
+        return request.auth is not None and self._authorizers.get(request).has_sudo(Operation.UPDATE, request.path)
 
     async def require_approval_and_mfa_inherited(self, request: Request, draft: TokenEntry) -> None:
         """Raise BadRequest if a new token would bypass an approval or MFA requirement of the request's token.
@@ -54,20 +51,20 @@ class CoreTokenSupport:
         A requirement counts as inherited only if the new token has the same entity as its creator. Otherwise the
         creator could approve the new token's requests.
         """
-        parent, resolver = request.auth, self._acl_resolver
-        if parent is None or not (acl := resolver.get_acl(parent, request.identity_policies)).has_conditions:
+        parent = request.auth
+        if parent is None or not (patterns := self._authorizers.get(request).list_conditional_patterns()):
             return
         child = msgspec.structs.replace(draft, namespace=request.resolved_namespace.token_namespace_id)
         identity_policies = self.get_identity_policies(child.entity_id)
         is_same_identity = (child.namespace, child.entity_id) == (parent.namespace, parent.entity_id)
         inherited_policies = frozenset((*child.policies, *identity_policies) if is_same_identity else ())
         access = ChildTokenAccess(
-            await resolver.load_acl(child, identity_policies),
+            await self._authorizers.load_for_token(child, identity_policies),
             has_entity=bool(child.entity_id),
             has_canonicalizer=lambda path: self._router.find_canonicalizer(path) is not None,
             is_in_child_namespace=self._mounts.is_in_child_namespace,
         )
-        for policy, pattern in acl.list_conditional_patterns():
+        for policy, pattern in patterns:
             if policy not in inherited_policies and access.may_access(pattern):
                 raise BadRequest(
                     f'policy "{policy}" requires approval or MFA on "{pattern}"; a new token that may have access '

@@ -107,10 +107,11 @@ class NestedACL(ACL):
             # The entry keeps `decisions` alive, so that other objects cannot reuse the IDs in the key.
             cached = self._cached_decisions[key] = self._combine(decisions), decisions
         if self._has_conditions and cached[0].allowed:
-            return self._add_conditions(cached[0], operation, path)
+            return self.add_conditions(cached[0], operation, path)
         return cached[0]
 
-    def _add_conditions(self, decision: Decision, operation: Operation, path: str) -> Decision:
+    def add_conditions(self, decision: Decision, operation: Operation, path: str) -> Decision:
+        """Return a granting decision with the control groups and MFA methods of all layers."""
         groups: list[tuple[ControlGroup, Namespace]] = []
         methods: list[tuple[str, Namespace]] = []
         for layer in self.layers:
@@ -186,6 +187,10 @@ class NestedACL(ACL):
                 self._qualified_paths[path] = path if _is_unprefixed(layer.acl, path, full_path) else full_path
             return self._qualified_paths[path]
         return full_path
+
+    def list_rule_paths(self, path: str) -> list[str]:
+        """Return a path as the rules of each layer spell it."""
+        return [self.qualify(layer, path) for layer in self.layers]
 
     def _find_permissions(self, operation: Operation, path: str) -> list[Permission]:
         permissions = (layer.acl.find_permission(operation, self.qualify(layer, path)) for layer in self.layers)

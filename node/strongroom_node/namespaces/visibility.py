@@ -6,12 +6,12 @@ checked with the ACL of an ancestor.
 
 from collections.abc import AsyncIterator
 
+from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.components import Components
 from strongroom_node.identity.store import ResolvedEntity, list_guest_group_ids
 from strongroom_node.namespaces.descendants import Descendants
 from strongroom_node.namespaces.guests import TenantACLResolver
 from strongroom_node.namespaces.store import NamespaceRecord
-from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.token import TokenEntry
 
@@ -22,29 +22,31 @@ async def list_accessible_paths(
     """Return the relative paths of the descendants in which the caller's policies permit anything."""
 
     async def walk(
-        parent: NamespaceRecord | None, acl: ACL, base_path: str, entity: ResolvedEntity | None
+        parent: NamespaceRecord | None, authorizer: Authorizer, base_path: str, entity: ResolvedEntity | None
     ) -> AsyncIterator[str]:
-        """Walk below `parent` with the ACL and the entity of the namespace at the path `base_path`."""
+        """Walk below `parent` with the authorizer and the entity of the namespace at the path `base_path`."""
         async for child in descendants.iter_children(parent=parent):
             if child.tainted:
                 continue
-            child_acl, child_base_path, child_entity = acl, base_path, entity
+            child_authorizer, child_base_path, child_entity = authorizer, base_path, entity
             # A guest is a caller whose token belongs to an ancestor namespace.
             if entity is not None and list_guest_group_ids(descendants.create_view(child, "identity/"), entity):
                 try:
                     with descendants.keep_open(child.id) as child_components:
-                        child_acl = await child_components.acl_resolver.load_acl(entry, identity_policies)
+                        child_authorizer = await child_components.authorizers.load_for_token(entry, identity_policies)
                         child_base_path = child.path
                         child_entity = _resolve_entity(child_components, entry)
                 except NotFound:  # deleted in the meantime
                     continue
-            if child_acl.has_mount_access(child.path[len(child_base_path) :]):
+            if child_authorizer.has_mount_access(child.path[len(child_base_path) :]):
                 yield child.path[len(components.namespace.path) :]
-            async for path in walk(child, child_acl, child_base_path, child_entity):
+            async for path in walk(child, child_authorizer, child_base_path, child_entity):
                 yield path
 
-    own_acl = await components.acl_resolver.load_acl(entry, identity_policies)
-    return [path async for path in walk(None, own_acl, components.namespace.path, _resolve_entity(components, entry))]
+    own_authorizer = await components.authorizers.load_for_token(entry, identity_policies)
+    return [
+        path async for path in walk(None, own_authorizer, components.namespace.path, _resolve_entity(components, entry))
+    ]
 
 
 def _resolve_entity(components: Components, entry: TokenEntry) -> ResolvedEntity | None:

@@ -8,8 +8,8 @@ from enum import StrEnum
 
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL, compile_policies
-from strongroom_node.policy.explain import Query, matches_pattern
 from strongroom_node.policy.impact import decide_without_parameters, find_conditions
+from strongroom_node.policy.query import Query, matches_pattern
 from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.request import Operation
@@ -31,7 +31,8 @@ class Access(StrEnum):
 
 def reduce_policy(policy: Policy, query: Query) -> Policy:
     """Return a policy with only the rules that can match a query. The decision for that query is unchanged."""
-    return Policy(policy.name, tuple(rule for rule in policy.rules if _can_match(rule, query)))
+    queries = (query, *query.equivalents)
+    return Policy(policy.name, tuple(rule for rule in policy.rules if any(_can_match(rule, one) for one in queries)))
 
 
 def _can_match(rule: PathRule, query: Query) -> bool:

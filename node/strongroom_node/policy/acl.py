@@ -149,7 +149,7 @@ class ACL:
 
         Check requests against that ACL with their full path, normalized by the same canonicalizer.
 
-        The first call for a canonicalizer compiles rules. Prefer `ACLResolver.load_canonical_acl` on the event loop.
+        The first call for a canonicalizer compiles rules. The authorizer runs a slow compilation in a thread.
         """
         acl = self._canonical_acls.get(canonicalizer)
         if acl is not None:
@@ -212,7 +212,7 @@ class ACL:
                 decision = permission.decisions.get(operation) or permission.check(
                     operation, _NO_DATA if data is None else data, wrap_ttl, is_wrapping_requested, fields
                 )
-                return self._add_conditions(decision, operation, path) if decision.allowed else decision
+                return self.add_conditions(decision, operation, path) if decision.allowed else decision
         elif permission is None and (entry := self._match_wildcard(path)) is not None:
             permission = entry[1]
         if permission is None:
@@ -224,7 +224,8 @@ class ACL:
             return _HELP_DECISION
         return permission.check(operation, _NO_DATA if data is None else data, wrap_ttl, is_wrapping_requested, fields)
 
-    def _add_conditions(self, decision: Decision, operation: Operation, path: str) -> Decision:
+    def add_conditions(self, decision: Decision, operation: Operation, path: str) -> Decision:
+        """Return a granting decision with the control groups and MFA methods that apply to an operation."""
         control_groups, mfa_methods = self.find_conditions(operation, path)
         if not (control_groups or mfa_methods):
             return decision
@@ -280,6 +281,10 @@ class ACL:
         if operation in LISTS and path.endswith("/"):
             entry = _choose_list_rule(entry, self._match_rule(path[:-1]))
         return None if entry is None else entry[1]
+
+    def list_rule_paths(self, path: str) -> list[str]:
+        """Return a path as the rules spell it, which differs between the layers of a nested ACL."""
+        return [path]
 
     def _match_rule(self, path: str) -> RuleMatch | None:
         """Return the rule that matches the path as given, with its priority."""

@@ -9,8 +9,9 @@ import msgspec
 from strongroom_node import hcl
 from strongroom_node.policy.acl import ACL, ROOT_POLICY, PolicySet
 from strongroom_node.policy.builtin import BUILTIN_POLICY_TEXTS, IMMUTABLE_POLICIES
-from strongroom_node.policy.explain import Query, decide, explain
+from strongroom_node.policy.explain import explain
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
+from strongroom_node.policy.query import Query, decide
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.summary import summarize
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext

@@ -4,25 +4,19 @@ No I/O. The decision itself always comes from `ACL`, so an explanation cannot di
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import Any, Final
 
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL, compile_policies
-from strongroom_node.policy.denials import PLACEHOLDER, WildcardDenial
 from strongroom_node.policy.parameters import Violation
-from strongroom_node.policy.permission import Decision, Permission
+from strongroom_node.policy.permission import Permission
+from strongroom_node.policy.query import Query, decide, find_blocking_equivalent, matches_pattern
 from strongroom_node.policy.rules import Factor, PathRule, Policy, ResolvedRule
 from strongroom_node.policy.suggestion import format_rule, is_literal_pattern
-from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.template import IdentityContext, render_template, render_with_placeholders
-from strongroom_node.sdk.fields import Field
-from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
 from strongroom_node.sdk.request import Operation
-
-_DUMMY_RULE: Final = PathRule("", capability.READ)
 
 
 class Reason(StrEnum):
@@ -41,27 +35,6 @@ class Reason(StrEnum):
     INVALID_TOKEN = "invalid_token"
     ENTITY_DISABLED = "entity_disabled"
     ADDRESS_NOT_ALLOWED = "address_not_allowed"
-
-
-@dataclass(frozen=True, slots=True)
-class Query:
-    """A request to explain. All its `operations` must be allowed, because a write may be a create or an update.
-
-    `path` is the full path below `/v1/`, with a trailing slash for LIST and SCAN. `fields`, `needs_sudo` and
-    `canonicalizer` come from the path's declaration.
-    """
-
-    operations: tuple[Operation, ...]
-    path: str
-    parameters: dict[str, Any] = field(default_factory=dict, repr=False)
-    wrap_ttl: float = 0.0
-    fields: Mapping[str, Field] = field(default_factory=dict, repr=False)
-    needs_sudo: bool = False
-    canonicalizer: PathCanonicalizer | None = None
-
-    def canonicalize(self, pattern: str) -> str:
-        """Return the form of a path or pattern that the ACL compares."""
-        return pattern if self.canonicalizer is None else self.canonicalizer.canonicalize(pattern)
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,24 +60,13 @@ class Explanation:
     """The rules that require `factors` (control group approvals) and `mfa_methods`. They need not be deciding rules."""
     limit_violation: str = ""
     """The limit that the policies exceed together, so that every request is denied."""
+    equivalent: Query | None = None
+    """The request with the same effect that is explained instead, because its rule blocks the query."""
 
     @property
     def is_allowed(self) -> bool:
         """Return whether the request is allowed without approval or MFA."""
         return self.reason in {Reason.ROOT, Reason.GRANTED, Reason.NO_POLICY_NEEDED}
-
-
-def is_allowed(acl: ACL, query: Query, operation: Operation) -> bool:
-    """Return whether the request pipeline allows one operation of a query without approval or MFA."""
-    return decide(acl, query, operation).allowed
-
-
-def decide(acl: ACL, query: Query, operation: Operation) -> Decision:
-    """Decide one operation of a query as the request pipeline does, including its need for `sudo`."""
-    acl = acl if query.canonicalizer is None else acl.with_canonical_names(query.canonicalizer)
-    path, wrap_ttl = query.canonicalize(query.path), query.wrap_ttl
-    decision = acl.check(operation, path, query.parameters, wrap_ttl, wrap_ttl > 0, query.fields)
-    return decision if decision.sudo or not query.needs_sudo else Decision(allowed=False)
 
 
 def update_reason_if_granted(explanation: Explanation, acl: ACL, query: Query) -> Explanation:
@@ -135,8 +97,10 @@ def explain(
         return Explanation(Reason.ROOT)
     if acl.limit_violation:
         return Explanation(Reason.EXPLICIT_DENY, capability.DENY, limit_violation=acl.limit_violation)
-    canonical_acl = acl if query.canonicalizer is None else acl.with_canonical_names(query.canonicalizer)
-    permission = canonical_acl.find_permission(query.operations[0], query.canonicalize(query.path))
+    if (blocking := find_blocking_equivalent(acl, query, query.operations[0])) is not None:
+        return replace(explain(policies, blocking, identity, now, acl), equivalent=blocking)
+    canonical_acl, path = query.canonicalize_acl(acl)
+    permission = canonical_acl.find_permission(query.operations[0], path)
     matching_rules, expired, unrendered = _classify_rules(policies, query, identity, now)
     rules = tuple(resolved for resolved in matching_rules if _is_deciding(resolved, permission))
     bits = 0 if permission is None else permission.bits
@@ -151,6 +115,8 @@ def explain(
     is_fixable = reason in {Reason.NO_RULE, Reason.MISSING_CAPABILITY} and violation is None
     is_fixable &= not any(rule.has_conditions for _, _, rule in matching_rules)  # a new rule may skip approval or MFA
     condition_rules = _select_condition_rules(canonical_acl, query, matching_rules)
+    for equivalent in query.equivalents:
+        condition_rules += explain(policies, equivalent, identity, now, acl).condition_rules
     expiries = _find_next_expiry_by_pattern(policies, query, identity, now) if is_fixable else {}
     explanation = Explanation(
         reason,
@@ -227,15 +193,6 @@ def _render_patterns(
                     yield policy.name, pattern, replace(rule, capabilities=capability.DENY, unenforced_reason=reason)
                     continue
             yield policy.name, pattern, rule
-
-
-def matches_pattern(pattern: str, operation: Operation, path: str) -> bool:
-    """Return whether a rule with this pattern would decide a request if it were the only rule."""
-    if PLACEHOLDER in pattern:
-        return ACL(RuleTable(()), denials=(WildcardDenial(pattern),)).find_permission(operation, path) is not None
-    if not path.startswith(pattern.partition("+")[0].removesuffix("*")):
-        return False  # most rules fail this check, which is much cheaper than compiling them
-    return ACL(RuleTable([("", pattern, _DUMMY_RULE)])).find_permission(operation, path) is not None
 
 
 def _suggest_rules(acl: ACL, query: Query, permission: Permission | None, expiries: Mapping[str, float]) -> str:

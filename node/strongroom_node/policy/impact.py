@@ -6,7 +6,8 @@ from typing import Any
 
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
-from strongroom_node.policy.explain import Query
+from strongroom_node.policy.permission import Decision
+from strongroom_node.policy.query import Query, add_equivalent_conditions, find_blocking_equivalent
 from strongroom_node.policy.rules import ControlGroup, PathRule, Policy
 from strongroom_node.sdk.request import Operation
 
@@ -26,8 +27,10 @@ def decide_without_parameters(acl: ACL, query: Query, operation: Operation) -> b
     """
     if acl.is_root:
         return True
-    acl = acl if query.canonicalizer is None else acl.with_canonical_names(query.canonicalizer)
-    permission = acl.find_permission(operation, query.canonicalize(query.path))
+    if find_blocking_equivalent(acl, query, operation) is not None:
+        return False
+    acl, path = query.canonicalize_acl(acl)
+    permission = acl.find_permission(operation, path)
     required = capability.REQUIRED[operation] | (capability.SUDO if query.needs_sudo else 0)
     if permission is None or permission.bits & required != required:
         return False
@@ -44,8 +47,11 @@ def decide_without_parameters(acl: ACL, query: Query, operation: Operation) -> b
 
 def find_conditions(acl: ACL, query: Query, operation: Operation) -> tuple[tuple[ControlGroup, ...], tuple[str, ...]]:
     """Return the control groups and MFA methods that the ACL requires for an operation on the query's path."""
-    acl = acl if query.canonicalizer is None else acl.with_canonical_names(query.canonicalizer)
-    return acl.find_conditions(operation, query.canonicalize(query.path))
+    canonical_acl, path = query.canonicalize_acl(acl)
+    decision = add_equivalent_conditions(
+        acl, query, canonical_acl.add_conditions(Decision(allowed=True), operation, path)
+    )
+    return decision.control_groups, decision.mfa_methods
 
 
 def _collect_approval_and_mfa_conditions(acl: ACL, query: Query) -> set[object]:

@@ -57,6 +57,11 @@ class Decision:
         return bool(self.control_groups or self.mfa_methods)
 
     @property
+    def is_granted(self) -> bool:
+        """Return whether the request is allowed, now or once it has met its conditions."""
+        return self.allowed or self.is_conditional
+
+    @property
     def conditions(self) -> frozenset[object]:
         """Return the control groups and MFA methods, each with its namespace, as values to compare."""
         return frozenset(

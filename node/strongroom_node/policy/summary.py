@@ -1,6 +1,7 @@
 """Format the explanation of an ACL decision as a one-sentence summary and as the response of `sys/explain`."""
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Any, Final
 
 from strongroom_node.policy.capability import BITS_BY_NAME
@@ -33,6 +34,11 @@ _VIOLATIONS: Final = {
 
 def summarize(explanation: Explanation) -> str:
     """Return one sentence with the decision and its reason."""
+    if (equivalent := explanation.equivalent) is not None:
+        request = f'"{equivalent.operations[0]}" on {equivalent.path}'
+        return (
+            f"{summarize(replace(explanation, equivalent=None))} That rule is for {request}, which has the same effect."
+        )
     reason, violation = explanation.reason, explanation.violation
     if reason in _FIXED_SUMMARIES:
         return _FIXED_SUMMARIES[reason]

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, TypedDict
 
+from strongroom_node.sdk._reach import Equivalent, Reach
 from strongroom_node.sdk.deprecation import AliasedEnumType, renamed_enum_members, renamed_fields
 from strongroom_node.sdk.fields import Field, Ignored, Placeholder, Text
 from strongroom_node.sdk.request import LISTS, Operation, Request
@@ -204,6 +205,10 @@ class Path:
     """Whether the web UI omits links to the path, because it duplicates another path or is meant for programs."""
     shown_once: bool = False
     """Whether the secret fields of the response cannot be read again. A response with a lease needs no declaration."""
+    reaches: tuple[Equivalent, ...] | Reach | None = None
+    """For a built-in route that Vault lacks: the ordinary requests that it equals, whose restrictions then apply."""
+    equivalents: tuple[Equivalent, ...] = field(init=False, repr=False, compare=False)
+    """The requests that `reaches` lists."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)
@@ -233,6 +238,7 @@ class Path:
                 f"{self.pattern} must declare `streams` for an upload, and a streaming path must have no placeholder"
             )
         object.__setattr__(self, "needs_policy", not (self.unauthenticated or self.any_token))
+        object.__setattr__(self, "equivalents", self.reaches if isinstance(self.reaches, tuple) else ())
         if self.setting and not (self.read and self.update):
             raise ValueError(f"{self.pattern} needs read and update handlers to be a setting")
         if self.setting:

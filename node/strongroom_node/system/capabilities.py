@@ -2,13 +2,11 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.core.components import Components
-from strongroom_node.policy.acl import ACL
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import StringList, Text, Unsupported
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_top_level_response
 from strongroom_node.sdk.token import TokenEntry
 
@@ -66,20 +64,12 @@ async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list
             identity_policies = (
                 resolver.get_identity_store(entry).get_policies(entry.entity_id) if entry.entity_id else ()
             )
-            acl = await resolver.load_acl(entry, identity_policies)
-            data[path] = await _lookup_capabilities(components, acl, relative_path)
+            authorizer = await components.authorizers.load_for_token(entry, identity_policies)
+            await authorizer.compile_rules(Operation.HELP, relative_path)
+            data[path] = authorizer.list_capabilities(relative_path)
     if len(paths) == 1:
         data["capabilities"] = data[paths[0]]
     return build_top_level_response(data)
-
-
-async def _lookup_capabilities(components: Components, acl: ACL, path: str) -> list[str]:
-    canonicalizer = components.router.find_canonicalizer(path)
-    if canonicalizer is None:
-        return acl.capabilities(path)
-    return (await components.acl_resolver.load_canonical_acl(acl, canonicalizer)).capabilities(
-        canonicalizer.canonicalize(path)
-    )
 
 
 _PATHS_LENGTH_MAX = PATHS_MAX * 4100  # a request path has at most 4,096 bytes

@@ -7,8 +7,9 @@ from msgspec.structs import replace
 from strongroom_node.core.approvals.records import ControlGroupConfig, Participant, PendingRequest
 from strongroom_node.core.approvals.redaction import select_kv_content, select_safe_data
 from strongroom_node.core.approvals.step import REASON_CHARACTERS_MAX, require_printable_reason
+from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.components import Components
-from strongroom_node.policy.acl import ACL
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Field, Text
@@ -29,13 +30,13 @@ AUTHORIZATIONS_MAX: Final = 128
 class _Reviewer:
     """The caller of a control group path, with checks of its role in a pending request: requester or approver."""
 
-    def __init__(self, components: Components, request: Request, acl: ACL, reason: str = "") -> None:
+    def __init__(self, components: Components, request: Request, authorizer: Authorizer, reason: str = "") -> None:
         if request.auth is None:
             raise PermissionDenied
         self._approvals = components.approvals
         self._token_key = request.auth.key
         self.participant = components.approvals.approvers.identify(request.auth, components.now(), reason)
-        decision = acl.check(Operation.UPDATE, "sys/control-group/authorize", {"accessor": ""})
+        decision = authorizer.decide(Operation.UPDATE, "sys/control-group/authorize", {"accessor": ""})
         self._has_capability = decision.allowed or decision.is_conditional
 
     def is_requester(self, pending: PendingRequest) -> bool:
@@ -99,16 +100,10 @@ def _describe_participant(participant: Participant) -> dict[str, str]:
     return {"entity_id": participant.entity_id, "entity_name": participant.entity_name, "time": time}
 
 
-async def _load_acl(components: Components, request: Request) -> ACL:
-    if request.auth is None:
-        raise PermissionDenied
-    return await components.acl_resolver.load_acl(request.auth, request.identity_policies)
-
-
 async def _authorize_reviewer(components: Components, request: Request, reason: str = "") -> _Reviewer:
     """Allow any token unless a policy denies the path. Control group and MFA requirements are ignored here."""
-    acl = await authorize_self_service(components, request, ignores_conditions=True)
-    return _Reviewer(components, request, acl, reason)
+    authorizer = await authorize_self_service(components, request, ignores_conditions=True)
+    return _Reviewer(components, request, authorizer, reason)
 
 
 def _find_pending(components: Components, request: Request, tx: Transaction | None = None) -> PendingRequest:
@@ -127,15 +122,15 @@ def _find_pending(components: Components, request: Request, tx: Transaction | No
 async def read_request(engine: "SystemEngine", request: Request) -> Response:
     """Return the state and the safe fields of a request to its requester, a possible approver or a root token."""
     components = engine.components
-    acl = await _load_acl(components, request)
+    authorizer = await components.authorizers.load(request)
     pending = _find_pending(components, request)
-    reviewer = _Reviewer(components, request, acl)
-    if not (acl.is_root or reviewer.is_requester(pending) or reviewer.is_approver(pending)):
+    reviewer = _Reviewer(components, request, authorizer)
+    if not (authorizer.is_root or reviewer.is_requester(pending) or reviewer.is_approver(pending)):
         raise deny_request(request)
-    return Response(data={**reviewer.describe(pending), **_describe_data(components, acl, pending)})
+    return Response(data={**reviewer.describe(pending), **_describe_data(components, authorizer, pending)})
 
 
-def _describe_data(components: Components, acl: ACL, pending: PendingRequest) -> dict[str, Any]:
+def _describe_data(components: Components, authorizer: Authorizer, pending: PendingRequest) -> dict[str, Any]:
     """Return the request's safe values, and the content of a KV secret if the caller may read that secret.
 
     The stored data is filtered again, because an older node stores every field that is not marked as secret.
@@ -147,7 +142,7 @@ def _describe_data(components: Components, acl: ACL, pending: PendingRequest) ->
     declaration = None if matched is None else matched[0]
     data = components.approvals.store.read_data(pending)
     content = select_kv_content(route.mount, declaration, data)
-    if content and not acl.check(Operation.READ, pending.path).allowed:
+    if content and not authorizer.decide(Operation.READ, pending.path).allowed:
         content = {}
     visible_data = select_safe_data(route.mount, declaration, data) | content
     return {"request_data": visible_data or None, "request_secret_fields": list(content)}
@@ -168,7 +163,7 @@ async def list_pending(engine: "SystemEngine", request: Request) -> Response:
 async def authorize_request(engine: "SystemEngine", request: Request) -> Response:
     """Record the caller's approval. As in OpenBao, it is ignored if the caller is in no approver group."""
     components, store = engine.components, engine.components.approvals.store
-    reviewer = _Reviewer(components, request, await _load_acl(components, request))
+    reviewer = _Reviewer(components, request, await components.authorizers.load(request))
     caller, approvers, warnings = reviewer.participant, components.approvals.approvers, []
     with store.view.transaction() as tx:
         pending = _find_pending(components, request, tx)
@@ -240,6 +235,7 @@ PATHS: Final = allow_in_namespaces(
         "control-group/pending",
         read=list_pending,
         any_token=True,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="List the requests that the caller has sent or may approve.",
     ),
     Path("control-group/authorize", fields=_ACCESSOR, update=authorize_request, help="Approve a request."),
@@ -249,6 +245,7 @@ PATHS: Final = allow_in_namespaces(
         update=deny_or_withdraw_request,
         any_token=True,
         frees_storage=True,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Deny a request, or withdraw the caller's own.",
     ),
     Path(

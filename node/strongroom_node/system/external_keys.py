@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from strongroom_node.core.mounts.table import normalize_mount_path
 from strongroom_node.external_keys.records import CONFIGS, KEYS, PREFIX, KeyMapping, ProviderConfig
 from strongroom_node.external_keys.registry import load_provider
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable, UpstreamFailed
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, MountPath, Text
 from strongroom_node.sdk.names.validation import validate_name
@@ -238,7 +239,13 @@ _VERIFY: Final = {"verify": Bool("Check the values with the HSM before storing t
 _PLUGIN: Final = {"plugin": Text("The provider: transit, pkcs11, awskms, azurekeyvault or gcpckms.")}
 
 PATHS: Final = allow_in_namespaces(
-    Path("external-keys/configs", fields=PAGE_FIELDS, list=list_configs, help="List the configured HSMs and KMSs."),
+    Path(
+        "external-keys/configs",
+        fields=PAGE_FIELDS,
+        list=list_configs,
+        reaches=Reach.OWN_OBJECTS,
+        help="List the configured HSMs and KMSs.",
+    ),
     Path(
         "external-keys/configs/{config}",
         fields={**_CONFIG, **_PLUGIN, **_VERIFY},
@@ -248,12 +255,14 @@ PATHS: Final = allow_in_namespaces(
         delete=delete_config,
         accepts_any_fields=True,
         response_fields=_PLUGIN,
+        reaches=Reach.OWN_OBJECTS,
         help="Configure an HSM or a KMS. The other fields depend on the plugin.",
     ),
     Path(
         "external-keys/configs/{config}/keys",
         fields={**_CONFIG, **PAGE_FIELDS},
         list=list_keys,
+        reaches=Reach.OWN_OBJECTS,
         help="List the keys of a configuration.",
     ),
     Path(
@@ -264,12 +273,14 @@ PATHS: Final = allow_in_namespaces(
         patch=write_key,
         delete=delete_key,
         accepts_any_fields=True,
+        reaches=Reach.OWN_OBJECTS,
         help="Register a key of an HSM or a KMS. The other fields depend on the plugin.",
     ),
     Path(
         "external-keys/configs/{config}/keys/{key}/grants",
         fields=_KEY,
         list=list_grants,
+        reaches=Reach.OWN_OBJECTS,
         help="List the mounts that may use a key.",
     ),
     Path(
@@ -277,6 +288,7 @@ PATHS: Final = allow_in_namespaces(
         fields=_KEY | {"mount": MountPath("Path of the mount.")},
         update=add_grant,
         delete=remove_grant,
+        reaches=Reach.OWN_OBJECTS,
         help="Grant a mount access to a key.",
     ),
 )

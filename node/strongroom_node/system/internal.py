@@ -1,10 +1,10 @@
 """`sys/internal/*`: data for user interfaces, and the OpenAPI document."""
 
 import asyncio
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.policy.acl import INLINE_COMPILE_BYTES_MAX
+from strongroom_node.core.authorizer import Authorizer
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.fields import Bool, Text
@@ -28,16 +28,12 @@ async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
     components = engine.components
     secret_mounts: dict[str, Any] = {}
     auth_mounts: dict[str, Any] = {}
-    acl = (
-        await components.acl_resolver.load_acl(request.auth, request.identity_policies)
-        if request.auth is not None
-        else None
-    )
+    authorizer = None if request.auth is None else await components.authorizers.load(request)
     mounts = components.mounts.all()
     async for path in iter_time_sliced(sorted(mounts)):
         mount = mounts[path]
         is_public = mount.config.listing_visibility == "unauth"
-        if acl is None:
+        if authorizer is None:
             if not is_public:
                 continue
             description: dict[str, Any] = {
@@ -45,7 +41,7 @@ async def list_ui_mounts(engine: "SystemEngine", request: Request) -> Response:
                 "description": mount.description,
                 "options": mount.options,
             }
-        elif is_public or acl.has_mount_access(path):
+        elif is_public or authorizer.has_mount_access(path):
             description = describe_mount(components, mount)
         else:
             continue
@@ -65,8 +61,8 @@ async def read_ui_mount(engine: "SystemEngine", request: Request) -> Response:
     namespace_id, relative = engine.components.descendants.locate(prefix)
     with engine.components.descendants.keep_open(namespace_id) as components:
         route = components.router.find(relative)
-        acl = await components.acl_resolver.load_acl(request.auth, request.identity_policies)
-    if route is None or not _is_mount_visible(acl, route.mount, relative):
+        authorizer = await components.authorizers.load(request)
+    if route is None or not _is_mount_visible(authorizer, route.mount, relative):
         raise PermissionDenied(
             f'preflight capability check returned 403, please ensure client\'s policies grant access to path "{prefix}"'
         )
@@ -74,19 +70,15 @@ async def read_ui_mount(engine: "SystemEngine", request: Request) -> Response:
     return Response(data={**description, "path": prefix.removesuffix(relative) + route.mount.path})
 
 
-def _is_mount_visible(acl: Any, mount: "Mount", path: str) -> bool:
-    """Return whether the ACL grants anything on the mount or on the requested path."""
-    return bool(acl.has_mount_access(mount.path)) or acl.capabilities(path) != ["deny"]
+def _is_mount_visible(authorizer: Authorizer, mount: "Mount", path: str) -> bool:
+    """Return whether the caller's policies grant anything on the mount or on the requested path."""
+    return authorizer.has_mount_access(mount.path) or authorizer.list_capabilities(path) != ["deny"]
 
 
 async def read_resultant_acl(engine: "SystemEngine", request: Request) -> Response:
     """Return the effective ACL of the caller's token."""
-    if request.auth is None:
-        raise PermissionDenied
-    acl = await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
-    describe = partial(acl.describe_resultant_acl, engine.components.namespace.path)
-    is_small = acl.size_bytes <= INLINE_COMPILE_BYTES_MAX
-    return Response(data=describe() if is_small else await engine.components.policies.offload(describe))
+    authorizer = await engine.components.authorizers.load(request)
+    return Response(data=await authorizer.describe_rules(engine.components.namespace.path))
 
 
 async def count_tokens(engine: "SystemEngine", _request: Request) -> Response:
@@ -133,7 +125,7 @@ PATHS = allow_in_namespaces(
         describes_caller=True,
         help="Show the effective ACL of the calling token.",
     ),
-    Path("internal/counters/tokens", read=count_tokens, help="Count the service tokens."),
+    Path("internal/counters/tokens", read=count_tokens, reaches=Reach.OWN_OBJECTS, help="Count the service tokens."),
     Path("internal/counters/entities", read=count_entities, help="Count the entities."),
     Path(
         "internal/specs/openapi",

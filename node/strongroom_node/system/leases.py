@@ -64,12 +64,7 @@ def _require_list_permission(engine: "SystemEngine", request: Request, path: str
 
     A prefix in the query string needs this check, because the ACL has so far been checked only for the URL's path.
     """
-    if request.auth is None:
-        raise PolicyDenied
-    decision = engine.components.acl_resolver.get_acl(request.auth, request.identity_policies).check(
-        Operation.LIST, path, request.data
-    )
-    if not (decision.allowed and decision.sudo):
+    if not engine.components.authorizers.get(request).decide(Operation.LIST, path, request.data).allowed:
         raise PolicyDenied
 
 

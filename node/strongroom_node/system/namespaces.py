@@ -1,6 +1,7 @@
 """`sys/namespaces`: create, list, lock and delete the descendants of the request's namespace."""
 
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
@@ -154,14 +155,9 @@ def _find_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo
     """Return the nesting depth of the outermost namespace whose policies allow the request (0 for root), or None."""
     if request.auth is None:
         return None
-    acl = engine.components.acl_resolver.get_acl(request.auth, request.identity_policies)
-    canonicalizer = engine.components.router.find_canonicalizer(request.path)
-    if canonicalizer is not None:
-        acl, request = (
-            acl.with_canonical_names(canonicalizer),
-            replace(request, path=canonicalizer.canonicalize(request.path)),
-        )
-    return find_granting_depth(acl, request, needs_sudo=needs_sudo)
+    return engine.components.authorizers.get(request).evaluate(
+        request, partial(find_granting_depth, needs_sudo=needs_sudo)
+    )
 
 
 def _require_granting_depth(engine: "SystemEngine", request: Request, *, needs_sudo: bool) -> int:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
@@ -137,6 +138,7 @@ PATHS = (
         read=read_seal_backend_status,
         where=Where.LOCAL,
         on_secondary=OnSecondary.LOCAL,
+        reaches=Reach.OWN_OBJECTS,
         help="Health of this node's seal.",
     ),
     Path(

@@ -9,11 +9,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.router import Route, Router
-from strongroom_node.policy.acl import ACL
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.concurrency.pacing import Pacer
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied, RequestError
+from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.fields import PAGE_FIELDS, Map, Text
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path, allow_in_namespaces
@@ -44,10 +43,8 @@ class SettingPosition(NamedTuple):
 
 async def export_settings(engine: "SystemEngine", request: Request) -> Response:
     """Return the settings that the token may read, by path and without secret fields."""
-    if request.auth is None:
-        raise PermissionDenied
     router = engine.components.router
-    acl = await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
+    authorizer = await engine.components.authorizers.load(request)
     after, limit = request.page
     limit = min(limit, SETTINGS_MAX) if limit > 0 else SETTINGS_MAX
     settings: dict[str, Any] = {}
@@ -57,7 +54,7 @@ async def export_settings(engine: "SystemEngine", request: Request) -> Response:
     async for route, path, name in _iter_settings(router, _locate_setting(router, after) if after else None):
         await pacer.add_work(_SETTING_COST)
         full_path = route.mount.path + _fill_pattern(path, name)
-        if not await _is_read_allowed(engine.components, acl, path, full_path):
+        if not (await authorizer.load_decision(Operation.READ, full_path)).allowed:
             continue
         if readable_count == limit:
             return Response(data={"settings": settings, "after": last_path}, warnings=warnings)
@@ -141,17 +138,6 @@ def _fill_pattern(path: Path, name: str) -> str:
     return path.pattern.rpartition("{")[0] + name if name else path.pattern
 
 
-async def _is_read_allowed(components: Components, acl: ACL, path: Path, full_path: str) -> bool:
-    canonicalizer = components.router.find_canonicalizer(full_path)
-    if canonicalizer is not None:
-        acl, full_path = (
-            await components.acl_resolver.load_canonical_acl(acl, canonicalizer),
-            canonicalizer.canonicalize(full_path),
-        )
-    decision = acl.check(Operation.READ, full_path, {})
-    return decision.allowed and (decision.sudo or not path.sudo)
-
-
 def _list_public_fields(path: Path) -> set[str]:
     return {name for name, field in path.response_fields.items() if not field.secret}
 
@@ -191,6 +177,7 @@ PATHS = allow_in_namespaces(
             "settings": Map("The settings, by path."),
             "after": Text("Cursor of the next page; absent on the last page."),
         },
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Read all settings that the token may read.",
         description=(
             "Each exported setting can be written back to its path. Secret fields are omitted from the export, and "

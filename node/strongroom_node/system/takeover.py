@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from strongroom_node.expiration.tasks import HOLD_RECHECK_SECONDS
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path
@@ -48,12 +49,18 @@ async def activate_cluster(engine: "SystemEngine", _request: Request) -> None:
 
 
 PATHS = (
-    Path("takeover", read=read_takeover, help="Show whether a takeover is on hold, and its report."),
+    Path(
+        "takeover",
+        read=read_takeover,
+        reaches=Reach.OWN_OBJECTS,
+        help="Show whether a takeover is on hold, and its report.",
+    ),
     Path(
         "takeover/activate",
         update=activate_cluster,
         sudo=True,
         on_secondary=OnSecondary.NO_REDIRECT,
+        reaches=Reach.OWN_OBJECTS,
         help="End the hold after a takeover, allowing the cluster to modify external systems. This cannot be undone.",
     ),
 )

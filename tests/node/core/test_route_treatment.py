@@ -19,6 +19,12 @@ def format_rule(rule):
     return "" if rule is None else "+".join(flag.name.lower() for flag in rule)
 
 
+def format_reach(reach):
+    if not isinstance(reach, tuple):
+        return reach and reach.value
+    return ",".join(f"{(own or operation).value}>{operation.value}:{path}" for operation, path, own in reach)
+
+
 def describe_treatment(route, path):
     held = [
         operation.value
@@ -39,6 +45,7 @@ def describe_treatment(route, path):
         "upload": path.upload,
         "streams": path.streams,
         "hold_rejects": ",".join(held),
+        "reaches": format_reach(path.reaches),
     }
 
 

@@ -145,6 +145,26 @@ async def test_deny_rule_hides_events_whose_policy_path_differs_only_in_case(nod
         assert await subscriber.receive_path() == "sys/policies/acl/visible"
 
 
+@pytest.mark.parametrize("denied", ["secret/data/board/*", "secret/metadata/board/*", "secret/metadata/board/"])
+async def test_deny_on_a_secret_hides_the_events_of_all_its_operations(node, denied):
+    token = await create_token(node, "", format_policy("*") + f'path "{denied}" {{ capabilities = ["deny"] }}')
+    async with node.subscribe(token) as subscriber:
+        await node.put("board/x")
+        for operation in ("delete", "undelete", "destroy"):
+            await node.request("update", f"secret/{operation}/board/x", versions=[1])
+        await node.request("delete", "secret/metadata/board/x")
+        await node.put("boardroom/x")
+        assert await subscriber.receive_path() == "secret/data/boardroom/x"
+
+
+async def test_deny_on_the_data_path_of_an_event_hides_it(node):
+    rules = format_policy("*") + 'path "db/static-creds/board" { capabilities = ["deny"] }'
+    async with node.subscribe(await create_token(node, "", rules)) as subscriber:
+        for name in ("board", "shop"):
+            await node.events.send("rotate", {"path": f"db/rotate-role/{name}", "data_path": f"db/static-creds/{name}"})
+        assert await subscriber.receive_path() == "db/rotate-role/shop"
+
+
 async def test_locked_descendant_namespace_sends_no_events(node):
     await create_namespaces(node, "a")
     await node.request("update", "a/sys/mounts/secret", **KV_V2)

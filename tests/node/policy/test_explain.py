@@ -5,8 +5,9 @@ import random
 import pytest
 
 from strongroom_node.policy.acl import compile_policies
-from strongroom_node.policy.explain import Query, Reason, explain, is_allowed
+from strongroom_node.policy.explain import Reason, explain
 from strongroom_node.policy.parse import parse_policy
+from strongroom_node.policy.query import Query, is_allowed
 from strongroom_node.policy.summary import describe_explanation
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.request import LISTS, Operation

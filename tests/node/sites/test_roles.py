@@ -106,6 +106,12 @@ async def test_loss_report_equals_the_lost_writes_and_the_old_primary_can_fail_b
         "sys/policies/acl/p": "written",
         "team/kv/x": "written",
     }
+    await west.request("update", "sys/policies/acl/p", policy=RULES + 'path "kv/data/new" { capabilities = ["deny"] }')
+    filtered = await west.request("read", LOST, token=await create_token(west))
+    assert [change for change in report["changes"] if change not in filtered.data["changes"]] == [
+        {"path": "kv/new", "operation": "written"}
+    ]
+    assert (filtered.data["exact"], len(filtered.warnings)) == (False, 1)
     assert east.phase == "fenced"
     assert "path disabled" in str(await east.expect_error("read", "kv/data/kept"))
     await pair.until(lambda: not west.core.replication.store.state.needs_resend)

@@ -289,3 +289,20 @@ async def test_changing_the_aws_account_needs_read_access_to_synced_secrets_at_t
     token = await create_token(node, {destination: "patch", "kv/data/*": "read"})
     with pytest.raises(PermissionDenied):
         await node.request("patch", destination, token, access_key_id="AKIAI44QH8DHBEXAMPLE")
+
+
+async def test_deny_on_a_secret_hides_its_association_and_prevents_its_removal(synced, node):
+    await synced.write("other", a="b")
+    await synced.associate("other")
+    rules = 'path "sys/sync/*" { capabilities = ["read", "update", "list"] }'
+    await node.policy("p", rules + 'path "kv/metadata/app" { capabilities = ["deny"] }')
+    token = await node.token("p")
+    assert (await node.request("list", "sys/sync/associations", token)).data["keys"] == ["kv/other"]
+    entries = (await node.request("read", f"{synced.path}/associations", token)).data["associated_secrets"]
+    assert [entry["secret_name"] for entry in entries.values()] == ["other"]
+    assert isinstance(await node.expect_error("read", "sys/sync/associations/kv/app", token), PermissionDenied)
+    removal = await node.expect_error(
+        "update", f"{synced.path}/associations/remove", token, mount="kv", secret_name="app"
+    )
+    assert isinstance(removal, PermissionDenied)
+    assert await synced.settle() == ["SYNCED", "SYNCED"]

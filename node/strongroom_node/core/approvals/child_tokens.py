@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from strongroom_node.policy.acl import ACL
+from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.policy.visibility import get_folder
 
 _WILDCARD: Final = re.compile(r"[*+]")
@@ -19,7 +19,7 @@ class ChildTokenAccess:
     can refer to the same object. `is_in_child_namespace` returns whether a path leads into a child namespace.
     """
 
-    acl: ACL
+    authorizer: Authorizer
     has_entity: bool
     has_canonicalizer: Callable[[str], bool]
     is_in_child_namespace: Callable[[str], bool]
@@ -33,14 +33,14 @@ class ChildTokenAccess:
         if directory and self.is_in_child_namespace(directory):
             # The token can gain access that this ACL does not show, through its entity's groups in the child namespace
             # or by creating a token in that namespace.
-            return self.has_entity or self.acl.may_grant_below(directory.partition("/")[0] + "/")
+            return self.has_entity or self.authorizer.may_grant_below(directory.partition("/")[0] + "/")
         if literal_prefix == pattern and not self.has_canonicalizer(pattern):
             return self._has_capabilities(pattern.removesuffix("/"), pattern.removesuffix("/") + "/")
-        return not directory or self.acl.may_grant_below(directory)
+        return not directory or self.authorizer.may_grant_below(directory)
 
     def _may_create_tokens(self) -> bool:
-        may_use_token_role = self.acl.may_grant_below("auth/token/create/")
+        may_use_token_role = self.authorizer.may_grant_below("auth/token/create/")
         return may_use_token_role or self._has_capabilities("auth/token/create", "auth/token/create-orphan")
 
     def _has_capabilities(self, *paths: str) -> bool:
-        return any(self.acl.capabilities(path) != ["deny"] for path in paths)
+        return any(self.authorizer.list_capabilities(path) != ["deny"] for path in paths)

@@ -15,7 +15,7 @@ from strongroom_node.sdk.internal.named_paths import NamedPath, index_named_path
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.path import Path, PathTable, Where
-from strongroom_node.sdk.request import Operation
+from strongroom_node.sdk.request import LISTS, Operation
 from strongroom_node.tokens.ttl import TTLLimits
 from strongroom_storage.errors import StorageError
 
@@ -61,6 +61,14 @@ class Route:
         if matched is None or canonicalizable_path is None:
             return path
         return self.mount.path + canonicalizable_path.build_path(canonicalizable_path.read(matched[1]))
+
+    def canonicalize_captures(
+        self, named_path: NamedPath, captures: dict[str, str], operation: Operation
+    ) -> tuple[str, dict[str, str]]:
+        """Return the full path and the URL captures of a request, with the name in its canonical form."""
+        captures = named_path.read(captures)
+        path = self.mount.path + named_path.build_path(captures)
+        return path + "/" if operation in LISTS and not path.endswith("/") else path, captures
 
     def find_canonicalizer(self, path: Path) -> PathCanonicalizer | None:
         """Return the canonicalizer of a declared path, or None if its names are compared exactly."""

@@ -50,6 +50,7 @@ class EngineServices:
     sync: SyncStore
     external_systems: ExternalSystems
     acl_resolver: ACLResolver
+    is_allowed_at: Callable[[Request, str], Awaitable[bool]]
     namespace: Namespace
     takeover_hold: TakeoverHold
     wrapping: ResponseWrapper
@@ -121,12 +122,7 @@ class MountSystemView:
 
     async def is_allowed_at(self, request: Request, relative: str) -> bool:
         """Return whether the caller's policies would allow the same request on another path of this mount."""
-        if request.auth is None or request.declaration is None:
-            return False
-        acl = await self._services.acl_resolver.load_acl(request.auth, request.identity_policies)
-        path, wrap_ttl = self._mount.path + relative, request.wrap_ttl
-        decision = acl.check(request.operation, path, request.data, wrap_ttl, wrap_ttl > 0, request.declaration.fields)
-        return decision.is_allowed_with(request.met_conditions) and (decision.sudo or not request.declaration.sudo)
+        return await self._services.is_allowed_at(request, self._mount.path + relative)
 
     @renamed_parameters(again_seconds="second_revocation_seconds")
     def prepare_intent(

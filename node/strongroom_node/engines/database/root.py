@@ -8,10 +8,11 @@ from strongroom_node.engines.database.events import emit_events, send_events_on_
 from strongroom_node.engines.database.external_rotation import rotate_root
 from strongroom_node.engines.database.password_rotation import PasswordRotation
 from strongroom_node.engines.database.records import CONFIGS
+from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.rotation.password_schedule import RotationScheduler
 from strongroom_node.sdk.rotation.passwords import Passwords
@@ -96,6 +97,10 @@ PATHS = (
         response_fields={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
         fields={"name": Text("Name of the connection.", values_from="config")},
         side_effects=True,
+        reaches=(
+            Equivalent(Operation.READ, "config/{name}"),
+            Equivalent(Operation.UPDATE, "rotate-root/{name}", applies_to=Operation.READ),
+        ),
         help="Read the password of a connection's root user. It is rotated an hour later.",
         title="Read the root password",
         ui_shown_if=({"hide_root": False},),

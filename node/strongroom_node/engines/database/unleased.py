@@ -8,11 +8,12 @@ from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins.port import UserChange, UserRemoval
 from strongroom_node.engines.database.records import build_user_key, delete_user_entries
 from strongroom_node.engines.database.usernames import generate_username
+from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.connections import OPERATION_REVOKE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Text
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 
 USERS_MAX: Final = 10_000
@@ -85,6 +86,7 @@ PATHS = (
         fields={**_CONNECTION, **PAGE_FIELDS},
         list=_list,
         where=Where.ACTIVE,
+        reaches=(Equivalent(Operation.READ, "config/{connection}", applies_to=Operation.LIST),),
         help="List database users that this mount created and that have no lease.",
         title="Users without a lease",
     ),
@@ -92,6 +94,7 @@ PATHS = (
         "unleased/{connection}/{name+}",
         fields={**_CONNECTION, "name": Text("Name of the database user.")},
         delete=_remove_unleased_user,
+        reaches=(Equivalent(Operation.UPDATE, "config/{connection}", applies_to=Operation.DELETE),),
         help="Revoke a user that has no lease.",
         title="Revoke a user",
     ),

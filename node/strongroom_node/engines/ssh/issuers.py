@@ -24,10 +24,11 @@ from strongroom_node.engines.ssh.issuer_store import (
     require_multi_issuer_support,
     require_same_external_key_ref,
 )
+from strongroom_node.sdk._reach import Equivalent, declare_alias
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.transaction import Transaction
 
@@ -195,13 +196,20 @@ _RESPONSE_FIELDS: Final[dict[str, Field]] = {
 }
 
 PATHS = (
-    Path("issuers", fields=PAGE_FIELDS, list=list_issuers, help="List the issuers."),
+    Path(
+        "issuers",
+        fields=PAGE_FIELDS,
+        list=list_issuers,
+        reaches=(Equivalent(Operation.READ, "config/ca", applies_to=Operation.LIST),),
+        help="List the issuers.",
+    ),
     *(
         Path(
             pattern,
             fields=_IMPORT_FIELDS,
             update=import_issuer,
             response_fields=_RESPONSE_FIELDS,
+            reaches=(Equivalent(Operation.UPDATE, "config/ca"),),
             help=summary,
             title="Add an issuer",
         )
@@ -218,6 +226,7 @@ PATHS = (
         delete=delete_issuer,
         locate_record=_find_issuer_storage_key,
         response_fields=_RESPONSE_FIELDS,
+        reaches=declare_alias("config/ca", Operation.READ, Operation.UPDATE, Operation.DELETE),
         help="Read, rename or delete an issuer.",
     ),
     Path(
@@ -235,6 +244,7 @@ PATHS = (
         update=select_default,
         locate_record=DEFAULT_ISSUER.locate,
         response_fields={"default": Text("ID of the default issuer.")},
+        reaches=declare_alias("config/ca", Operation.READ, Operation.UPDATE),
         help="Read or select the default issuer.",
         title="Default issuer",
     ),

@@ -36,12 +36,13 @@ from strongroom_node.engines.transit.wrapping import (
     parse_public_key,
     unwrap_key,
 )
+from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, load_public_key
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
 from strongroom_node.sdk.names.validation import is_name, validate_name
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 
 _BASE_KEY_NOT_FOUND: Final = "specified base key not found"
@@ -277,6 +278,12 @@ PATHS = (
             "key_derivation_algorithm": Text("Key agreement algorithm; only ecdh is supported.", default="ecdh"),
         },
         update=derive_ecdh_key,
+        reaches=(
+            Equivalent(Operation.UPDATE, "keys/{name}"),
+            Equivalent(Operation.UPDATE, "keys/{name}/rotate"),
+            Equivalent(Operation.UPDATE, "keys/{base_key_name}"),
+            Equivalent(Operation.UPDATE, "sign/{base_key_name}"),
+        ),
         help="Derive a symmetric key by ECDH key agreement.",
         title="Derive a key",
     ),

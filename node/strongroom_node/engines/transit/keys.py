@@ -20,12 +20,13 @@ from strongroom_node.engines.transit.key_types import (
 )
 from strongroom_node.engines.transit.record import HKDF, TransitKey
 from strongroom_node.engines.transit.wire_format import decode_base64_field
+from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Ignored, Int, Text
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 
 CONTEXT_ERROR_PREFIX: Final = "failed to base64-decode context: "
@@ -316,6 +317,10 @@ PATHS = (
         "keys/{name}/soft-delete",
         fields={"name": _NAME_FIELD},
         delete=soft_delete,
+        reaches=(
+            Equivalent(Operation.DELETE, "keys/{name}"),
+            Equivalent(Operation.UPDATE, "keys/{name}/config", applies_to=Operation.DELETE),
+        ),
         help="Soft-delete a key, which makes it unusable until it is restored.",
         title="Soft-delete",
         ui_shown_if=({"soft_deleted": False},),
@@ -324,6 +329,10 @@ PATHS = (
         "keys/{name}/soft-delete-restore",
         fields={"name": _NAME_FIELD},
         update=restore_soft_deleted,
+        reaches=(
+            Equivalent(Operation.UPDATE, "keys/{name}"),
+            Equivalent(Operation.UPDATE, "keys/{name}/config"),
+        ),
         help="Restore a soft-deleted key.",
         title="Restore",
         ui_shown_if=({"soft_deleted": True},),

@@ -5,16 +5,13 @@ The nodes therefore never search a denied path, and search a prefix only up to i
 """
 
 from collections.abc import Iterable
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.audit.search import Access, matches_any
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME, get_folder
-from strongroom_node.sdk.errors import NotFound, PermissionDenied
+from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.request import Request
-from strongroom_node.system.kv_tools.location import load_caller
-from strongroom_node.system.usage.path_filter import PathFilter
-from strongroom_node.system.usage.query import iter_cooperatively
+from strongroom_node.system.usage.query import find_denied_paths, iter_cooperatively
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -42,7 +39,7 @@ class AuditFilter:
 
     async def select_patterns(self) -> tuple[str, ...]:
         """Return the patterns for the nodes to search. Raises PermissionDenied if every pattern is denied."""
-        self._is_root = (await load_caller(self._engine.components, self._request)).acl.is_root
+        self._is_root = (await self._engine.components.authorizers.load(self._request)).is_root
         if self._is_root:
             return self._patterns
         # Test a prefix pattern against the ACL with a placeholder name that only a wildcard rule can match.
@@ -82,7 +79,7 @@ class AuditFilter:
     async def _find_denied(self, paths: Iterable[str]) -> set[str]:
         """Return the paths that are denied, or that embed a denied path."""
         embedded_paths = {path: self._get_embedded_path(path) async for path in iter_cooperatively(self._engine, paths)}
-        denied_paths = await self._find_denied_by_acl({*embedded_paths, *embedded_paths.values()})
+        denied_paths = await find_denied_paths(self._engine, self._request, {*embedded_paths, *embedded_paths.values()})
         return {
             path
             for path, embedded_path in embedded_paths.items()
@@ -94,21 +91,3 @@ class AuditFilter:
         relative = self._engine.components.descendants.locate(path)[1]
         prefix = next(filter(relative.startswith, _EMBEDDING_PREFIXES), "")
         return path.removesuffix(relative) + relative.removeprefix(prefix)
-
-    async def _find_denied_by_acl(self, paths: Iterable[str]) -> set[str]:
-        """Return the denied paths. Each is checked in its namespace, where a group may add policies to the caller's."""
-        engine, descendants = self._engine, self._engine.components.descendants
-        by_namespace: dict[str, dict[str, str]] = {}
-        async for path in iter_cooperatively(engine, paths):
-            namespace_id, relative = descendants.locate(path)
-            by_namespace.setdefault(namespace_id, {})[path] = relative
-        denied_paths: set[str] = set()
-        for namespace_id, relative_paths in by_namespace.items():
-            denied_paths.update(relative_paths)  # fail closed if the namespace is deleted during the request
-            with suppress(NotFound), descendants.keep_open(namespace_id) as components:
-                path_filter = PathFilter(components, (await load_caller(components, self._request)).acl)
-                async for path, relative in iter_cooperatively(engine, relative_paths.items()):
-                    if not path_filter.is_denied(relative):
-                        denied_paths.remove(path)
-            await engine.scans.yield_to_others()
-        return denied_paths

@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from strongroom_node.audit.table import PATH_CHARACTERS_MAX, AuditDevice, create_device
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
@@ -120,11 +121,14 @@ PATHS = (
         where=Where.ANY_NODE,
         help="Hash a string with an audit device's salt, to search for it in the device's log.",
     ),
-    Path("audit-chains", list=list_chains, help="List the audit chains that have an anchor."),
+    Path(
+        "audit-chains", list=list_chains, reaches=Reach.OWN_OBJECTS, help="List the audit chains that have an anchor."
+    ),
     Path(
         "audit-chains/{chain}",
         fields={"chain": Text("ID of the chain, as it appears in the audit records.")},
         read=read_chain_anchors,
+        reaches=Reach.OWN_OBJECTS,
         help="Read the anchors of a chain, to verify a log.",
     ),
 )

@@ -17,6 +17,7 @@ from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
 from strongroom_node.expiration.owners import Owner
 from strongroom_node.ha.forwarder import KIND_FIELD
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
 from strongroom_node.sdk.fields import AnyValue, Int, Text
 from strongroom_node.sdk.path import Path, Where
@@ -229,6 +230,7 @@ PATHS: Final = (
             "next": Text("The cursor for `after`; empty when the search is complete."),
         },
         on_secondary=OnSecondary.LOCAL,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Find the audited requests to a path.",
         description="Searches the current file of a file audit device on every node, backwards. Entries contain no "
         "request or response data. Paths start at the root namespace.",

@@ -3,9 +3,10 @@
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.ha.cluster_ca import find_signing_ca
+from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.cluster.raft import require_raft_cluster
@@ -51,6 +52,7 @@ PATHS = (
         sudo=True,
         where=Where.ACTIVE,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
+        reaches=(Equivalent(Operation.UPDATE, "rotate"),),
         help="Read or rotate the CA that signs the cluster port's certificates. A rekey also rotates it.",
     ),
 )

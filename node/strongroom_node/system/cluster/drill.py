@@ -16,11 +16,12 @@ from strongroom_node.ha.drill_record import (
     DrillKind,
     DrillRecord,
 )
+from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.mounts.entries import build_mount_entry
@@ -111,6 +112,7 @@ PATHS = (
         sudo=True,
         where=Where.ACTIVE,
         on_secondary=OnSecondary.NO_REDIRECT,
+        reaches=(Equivalent(Operation.UPDATE, "step-down"),),
         help="Run a failover drill.",
         description=f"A write enables a temporary KV mount at {MOUNT_PATH} for test load, and causes the fault two "
         "seconds later. A read reports readiness and the latest drill. A delete removes the mount, which otherwise "

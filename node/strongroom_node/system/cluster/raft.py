@@ -6,11 +6,12 @@ from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.network.join import JoinCandidate
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.components import ClusterComponents
+from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_top_level_response, build_warning_response
 from strongroom_node.sdk.treatment import OnSecondary
 
@@ -161,6 +162,7 @@ PATHS = (
         fields=_SERVER,
         update=promote_peer,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
+        reaches=(Equivalent(Operation.UPDATE, "storage/raft/remove-peer"),),
         help="Make a non-voter eligible to become a voter.",
     ),
     Path(
@@ -168,6 +170,7 @@ PATHS = (
         fields=_SERVER,
         update=demote_peer,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
+        reaches=(Equivalent(Operation.UPDATE, "storage/raft/remove-peer"),),
         help="Make a node a permanent non-voter.",
     ),
     Path(

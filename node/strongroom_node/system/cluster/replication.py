@@ -9,6 +9,7 @@ from msgspec.structs import asdict, replace
 
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.access import CeremonyFamily
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
@@ -28,6 +29,7 @@ from strongroom_node.system.seal.ceremonies import (
     SHARE_FIELDS,
     authorize_ceremony_request,
 )
+from strongroom_node.system.usage.query import find_denied_paths
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -135,9 +137,17 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     await store.write(replace(state, serves_reads=serves_reads, max_staleness_seconds=float(int(staleness_seconds))))
 
 
-async def read_lost_writes(engine: "SystemEngine", _request: Request) -> Response:
-    """Return the writes that were lost in the last promotion."""
-    return Response(data=_format_report(loss_report.read(engine.core.components.barrier)))
+async def read_lost_writes(engine: "SystemEngine", request: Request) -> Response:
+    """Return the writes that were lost in the last promotion, except those on paths that the caller's policies deny."""
+    data = _format_report(loss_report.read(engine.core.components.barrier))
+    if (await engine.components.authorizers.load(request)).is_root:
+        return Response(data=data)
+    denied = await find_denied_paths(engine, request, [change["path"] for change in data["changes"]])
+    if not denied:
+        return Response(data=data)
+    changes = [change for change in data["changes"] if change["path"] not in denied]
+    warning = f"{len(denied)} change(s) are omitted, because the token's policies deny their paths"
+    return Response(data=data | {"changes": changes, "exact": False}, warnings=[warning])
 
 
 async def delete_operation_token(engine: "SystemEngine", request: Request) -> None:
@@ -285,6 +295,7 @@ PATHS: Final = (
         "replication/dr/lost",
         read=read_lost_writes,
         on_secondary=_LOCAL_WITH_STALE_TOKENS | OnSecondary.OPERATION_TOKEN,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="List the writes that were lost in the last promotion.",
     ),
     _declare_action(
@@ -350,6 +361,7 @@ PATHS: Final = (
         # Writes omit STALE_TOKENS, because a lagging secondary may not know that a token was revoked. That token
         # could otherwise raise `max_staleness`, and so be accepted on other paths again.
         on_secondary_write=OnSecondary.LOCAL | OnSecondary.OPERATION_TOKEN,
+        reaches=Reach.OWN_OBJECTS,
         help="Configure reads on this secondary.",
     ),
     Path(

@@ -6,6 +6,7 @@ import msgspec
 import structlog
 
 from strongroom_node.ha.snapshots.services import SnapshotServices
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -103,6 +104,7 @@ PATHS = (
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         upload=True,
         streams=True,
+        reaches=Reach.OWN_OBJECTS,
         help="Check that a snapshot can be restored.",
         description=(
             "Any node decrypts the archive in the request body and checks its contents, without changing the "

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Final
 
 from strongroom_node.events.event import is_event_id
 from strongroom_node.events.log import RING_SLOTS, EventLog, EventsLost
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.fields import Bool, Int, StringList, Text
 from strongroom_node.sdk.path import Path, Where
@@ -109,6 +110,7 @@ PATHS = (
         where=Where.ANY_NODE,
         in_namespaces=True,
         streams=True,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Subscribe to events over a WebSocket.",
         description="Each event needs `list` and `subscribe` on its path, and a matching `subscribe_event_types`.",
     ),
@@ -123,6 +125,7 @@ PATHS = (
             "position": Text("ID of the latest event."),
             "window": Int("Number of recent events retained for subscribers that resume."),
         },
+        reaches=Reach.OWN_OBJECTS,
         help="Start or stop recording events. A subscription with a token of the root namespace also starts it.",
     ),
 )

@@ -12,16 +12,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.components import Components
 from strongroom_node.core.dependencies import DescendantAccess
 from strongroom_node.namespaces.names import parse_namespace_suffix
-from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.store import PolicyNotCompiled
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Map, Text
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
-from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import JSON, Response, Stream
@@ -89,7 +89,7 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
     targets_by_namespace = _group_by_namespace(components, previous_indexes, leases)
     for namespace_id, paths in targets_by_namespace.items():
         with suppress(NotFound), components.descendants.keep_open(namespace_id) as target_components:
-            await _load_acls(target_components, request, entry, paths.values())
+            await _compile_policies(target_components, request, paths.values())
     uncounted_paths = {target for target in previous_indexes if target not in leases}
     query = _Query(
         request.token,
@@ -132,13 +132,15 @@ def _encode_response(request_id: str, result: Result) -> bytes:
     return msgspec.json.encode(build_envelope_dict(request_id, Response(data=result)))
 
 
-async def _load_acls(components: Components, request: Request, entry: TokenEntry, paths: Iterable[str]) -> None:
-    """Precompile the token's ACLs for these paths of a namespace, so that later checks find them in the cache."""
-    acl = await components.acl_resolver.load_acl(entry, request.identity_policies)
+async def _compile_policies(components: Components, request: Request, paths: Iterable[str]) -> None:
+    """Compile the token's rules for these paths of a namespace, so that later checks find them in the cache."""
+    authorizer = await components.authorizers.load(request)
     async for path in iter_time_sliced(paths, KEY_COST):
-        with suppress(NotFound):  # the mount's plugin is not installed
-            if (canonicalizer := components.router.find_canonicalizer(path)) is not None:
-                await components.acl_resolver.load_canonical_acl(acl, canonicalizer)
+        await authorizer.compile_rules(_select_operation(path), path)
+
+
+def _select_operation(path: str) -> Operation:
+    return Operation.LIST if path.endswith("/") else Operation.READ
 
 
 async def _compute_watch_result(
@@ -179,20 +181,18 @@ def _read_indexes(
 
     Return the new `remaining_keys`, the budget of storage keys for this check. Raises PolicyNotCompiled.
     """
-    resolver = components.acl_resolver
-    entry = resolver.lookup_token(query.token)
-    is_valid = entry is not None and (not entry.bound_cidrs or is_address_allowed(query.address, entry.bound_cidrs))
-    if entry is None or not is_valid or (policies := resolver.get_identity_policies(entry)) is None:
+    try:
+        entry, authorizer = components.authorizers.open_stream(query.token, query.address)
+    except PermissionDenied:
         current |= dict.fromkeys(query.targets_by_namespace[components.namespace.id], _DENIED)
         pending.clear()
         return remaining_keys
-    acl = resolver.get_acl(entry, policies, inline=False)
     while pending:
         target, path = pending.popleft()
         if target in query.leases:
             current[target] = _get_lease_validity(components, entry, target)
         else:
-            current[target], key_count = _get_path_index(components, acl, path, has_budget=remaining_keys > 0)
+            current[target], key_count = _get_path_index(components, authorizer, path, has_budget=remaining_keys > 0)
             remaining_keys -= key_count
         if target in query.uncounted_paths:
             query.uncounted_paths.remove(target)
@@ -216,30 +216,22 @@ def _get_lease_validity(components: Components, entry: TokenEntry, lease_id: str
     return 0 if 0 < lease.expire_time <= components.now() else 1
 
 
-def _get_path_index(components: Components, acl: ACL, path: str, *, has_budget: bool) -> tuple[int | str, int]:
+def _get_path_index(
+    components: Components, authorizer: Authorizer, path: str, *, has_budget: bool
+) -> tuple[int | str, int]:
     """Return a path's index or the reason for its rejection, and the number of keys that the index depends on.
 
     A denial does not reveal whether the path exists. Raises PolicyNotCompiled.
     """
-    try:
-        route, canonicalizer = components.router.find(path), components.router.find_canonicalizer(path)
-    except NotFound:  # the mount's plugin is not installed
+    if "//" in "/" + path:
+        return _UNWATCHABLE, 0
+    operation = _select_operation(path)
+    target = authorizer.route(operation, path)
+    route, declaration = target.route, target.declaration
+    is_public = declaration is not None and declaration.unauthenticated and declaration.locate_record
+    if not (is_public or authorizer.decide_routed(target).allowed):
         return _DENIED, 0
-    operation = Operation.LIST if path.endswith("/") else Operation.READ
-    match = None if route is None else route.match(path[len(route.mount.path) :], operation)
-    declaration, captures = match or (None, {})
-    if declaration is None or not (declaration.unauthenticated and declaration.locate_record):
-        if canonicalizer is not None and acl.list_acls_slow_to_compile(canonicalizer):
-            raise PolicyNotCompiled
-        path_acl, canonical_path = (
-            (acl, path)
-            if canonicalizer is None
-            else (acl.with_canonical_names(canonicalizer), canonicalizer.canonicalize(path))
-        )
-        decision = path_acl.check(operation, canonical_path, fields={} if declaration is None else declaration.fields)
-        if not decision.allowed or (declaration is not None and declaration.sudo and not decision.sudo):
-            return _DENIED, 0
-    is_watchable = has_budget and len(path) <= PATH_LENGTH_MAX and "//" not in path
+    is_watchable = has_budget and len(path) <= PATH_LENGTH_MAX
     if route is None or declaration is None or route.mount.tainted or not is_watchable:
         return _UNWATCHABLE, 0
     compute = compute_listing_index if operation is Operation.LIST else compute_index
@@ -247,7 +239,7 @@ def _get_path_index(components: Components, acl: ACL, path: str, *, has_budget: 
         index, key_count = components.watchers.indexes.get(
             components.namespace.path + path,
             components.scope.backend.epoch,
-            partial(compute, route.engine, declaration, captures),
+            partial(compute, route.engine, declaration, target.captures),
         )
     except (NotFound, InputRefused):  # no record can have this name
         return _UNWATCHABLE, 0
@@ -278,6 +270,7 @@ PATHS = (
             "ended": Text("Why the node ended the watch early, and how to retry."),
         },
         streams=True,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Wait for a change of secrets, listings or leases.",
         description="Responses contain no secret values. Each path needs `read`, and each listing `list`, for as "
         "long as the watch lasts. A `deny` on this path forbids watching.",

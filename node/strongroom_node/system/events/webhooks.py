@@ -10,12 +10,13 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from strongroom_node.sdk._reach import Equivalent, Reach
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Int, StringList, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import apply_request_fields
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.web import WebClient, create_tls_context
 from strongroom_node.webhooks.message import FORMATS, KEY_BYTES, encode_secret, parse_secret
@@ -209,7 +210,14 @@ _STATUS: Final[dict[str, Field]] = {
 }
 
 PATHS: Final = (
-    Path("events/webhooks", fields=PAGE_FIELDS, list=list_webhooks, sudo=True, help="List the webhooks."),
+    Path(
+        "events/webhooks",
+        fields=PAGE_FIELDS,
+        list=list_webhooks,
+        sudo=True,
+        reaches=Reach.OWN_OBJECTS,
+        help="List the webhooks.",
+    ),
     Path(
         "events/webhooks/{name}",
         fields={
@@ -223,6 +231,7 @@ PATHS: Final = (
         delete=delete_webhook,
         sudo=True,
         response_fields=_SETTINGS | _SECRET,
+        reaches=(Equivalent(Operation.READ, "events/subscribe/*", applies_to=Operation.UPDATE),),
         help="Create, read and delete a webhook.",
     ),
     Path(
@@ -237,6 +246,7 @@ PATHS: Final = (
         update=rotate_secret,
         sudo=True,
         response_fields=_SECRET,
+        reaches=Reach.OWN_OBJECTS,
         help="Replace a webhook's signing secret.",
     ),
     Path(
@@ -245,6 +255,7 @@ PATHS: Final = (
         read=read_status,
         sudo=True,
         response_fields=_STATUS,
+        reaches=Reach.OWN_OBJECTS,
         help="Read the status of a webhook's deliveries.",
     ),
     Path(
@@ -259,6 +270,7 @@ PATHS: Final = (
             "status_code": Int("The receiver's HTTP status; 0 without a response."),
             "error": Text("Reason of a failure."),
         },
+        reaches=Reach.OWN_OBJECTS,
         help="Send a test event to a webhook.",
     ),
 )

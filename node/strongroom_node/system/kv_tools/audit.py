@@ -55,7 +55,7 @@ async def audit_accesses(audit: AuditBroker, caller: KVCaller, accesses: Iterabl
 
 def _build_request(caller: KVCaller, access: SecretAccess, number: int) -> Request:
     parent = caller.request
-    decision = caller.acl.check(access.operation, access.path)
+    decision = caller.authorizer.decide(access.operation, access.path)
     return Request(
         access.operation,
         access.path,

@@ -9,13 +9,15 @@ from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
+from strongroom_node.core.authorizer import Parameters
 from strongroom_node.core.components import Components
 from strongroom_node.engines.identity import imported
 from strongroom_node.engines.kv.catalog import is_versioned_mount
 from strongroom_node.engines.kv.history import parse_history, replace_history
 from strongroom_node.engines.registry import LEGACY_TYPES
 from strongroom_node.policy.builtin import DEFAULT_TEXT
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk._reach import Reach
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Ignored, KeyValue, Map, MountPath, StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
@@ -36,24 +38,13 @@ _FINGERPRINT_KEY_PURPOSE: Final = b"import state fingerprints "
 _ACCESSOR: Final = re.compile(r"auth_[A-Za-z0-9_-]{1,100}")
 
 
-async def _authorize(
-    components: Components, request: Request, operation: Operation, path: str, *, sudo: bool = False
-) -> None:
+async def _authorize(components: Components, request: Request, operation: Operation, path: str) -> None:
     """Raise PolicyDenied unless the caller could send this operation to the path itself, with any parameters.
 
     An import's body differs from that of an ordinary write, so parameter constraints cannot be applied to it.
     """
-    if request.auth is None:
-        raise PermissionDenied
-    acl = await components.acl_resolver.load_acl(request.auth, request.identity_policies)
-    if (canonicalizer := components.router.find_canonicalizer(path)) is not None:
-        acl, path = (
-            await components.acl_resolver.load_canonical_acl(acl, canonicalizer),
-            canonicalizer.canonicalize(path),
-        )
-    decision, permission = acl.check(operation, path), acl.find_permission(operation, path)
-    is_constrained = permission is not None and permission.is_constrained(operation)
-    if not decision.allowed or is_constrained or (sudo and not decision.sudo):
+    authorizer = await components.authorizers.load(request)
+    if not (await authorizer.load_decision(operation, path, Parameters.UNKNOWN)).allowed:
         raise deny_request(request)
 
 
@@ -129,7 +120,7 @@ async def import_transit_key(engine: "SystemEngine", request: Request) -> None:
 async def import_auth_method(engine: "SystemEngine", request: Request) -> None:
     """Enable an auth method under a given accessor, which policy templates and aliases refer to."""
     components, accessor = engine.components, request.get("accessor", "")
-    await _authorize(components, request, Operation.UPDATE, f"sys/auth/{request.get('path')}", sudo=True)
+    await _authorize(components, request, Operation.UPDATE, f"sys/auth/{request.get('path')}")
     mount = build_mount_entry(components, request.get("path"), request.fields, is_auth=True)
     if mount.type == "token":
         raise BadRequest("token credential backend cannot be instantiated")
@@ -177,6 +168,7 @@ PATHS: Final = (
             "enforced_policy_keys": StringList("The policy rule conditions that all nodes support."),
             "fingerprint_key": Text("HMAC key for the fingerprints in an import's state file.", secret=True),
         },
+        reaches=Reach.OWN_OBJECTS,
         help="Read the features that this server supports for an import.",
     ),
     Path(
@@ -187,6 +179,7 @@ PATHS: Final = (
         sudo=True,
         in_namespaces=True,
         response_fields={"fields": Map("The type of each field, by name.")},
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="List the fields that an import can write to a path.",
     ),
     Path(
@@ -200,6 +193,7 @@ PATHS: Final = (
         update=import_secret,
         sudo=True,
         in_namespaces=True,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Import a KV version 2 secret with its history.",
     ),
     Path(
@@ -213,6 +207,7 @@ PATHS: Final = (
         update=import_transit_key,
         sudo=True,
         in_namespaces=True,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Import a transit key from its exported versions.",
     ),
     Path(
@@ -225,6 +220,7 @@ PATHS: Final = (
         update=import_auth_method,
         sudo=True,
         in_namespaces=True,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Enable an auth method, preserving its accessor from the source server.",
     ),
     Path(
@@ -233,6 +229,7 @@ PATHS: Final = (
         update=import_entity,
         sudo=True,
         in_namespaces=True,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Import an entity and its aliases with their IDs.",
     ),
     Path(
@@ -241,6 +238,7 @@ PATHS: Final = (
         update=import_group,
         sudo=True,
         in_namespaces=True,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Import a group and its alias with their IDs.",
     ),
 )

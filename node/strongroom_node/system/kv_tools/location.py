@@ -4,12 +4,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from strongroom_node.core.authorizer import Authorizer, Parameters
 from strongroom_node.core.components import Components
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_kv_mount, is_versioned_mount, list_secret_names
 from strongroom_node.engines.kv.engine import METADATA, KVEngine
 from strongroom_node.engines.kv.upgrade import finish_upgrade
 from strongroom_node.policy import capability
-from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.visibility import SecretFilter
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
@@ -46,10 +46,10 @@ class KVLocation:
         """Return whether a name is this secret, or is below this folder."""
         return name.startswith(self.name) if self.is_folder else name == self.name
 
-    def create_filter(self, acl: ACL) -> SecretFilter:
-        """Create a filter for the secrets that a caller with this ACL could find by listing this location."""
-        return SecretFilter(
-            acl, self.engine.mount.path, is_versioned=True, start=self.name, require_listable_ancestors=True
+    def create_filter(self, authorizer: Authorizer) -> SecretFilter:
+        """Create a filter for the secrets that a caller could find by listing this location."""
+        return authorizer.create_secret_filter(
+            self.engine.mount.path, is_versioned=True, start=self.name, require_listable_ancestors=True
         )
 
     def iter_names(self, after: str = "") -> Iterator[str]:
@@ -80,30 +80,24 @@ class KVLocation:
 class KVCaller:
     """The caller of a KV tool (`sys/move` or `sys/undo`). The caller's policies apply to each path that it accesses."""
 
-    def __init__(self, request: Request, acl: ACL) -> None:
+    def __init__(self, request: Request, authorizer: Authorizer) -> None:
         self.request = request
-        self.acl = acl
+        self.authorizer = authorizer
 
     def is_allowed(self, operation: Operation, path: str) -> bool:
         """Return whether the policies allow a request without parameters."""
-        return self.acl.check(operation, path).allowed
+        return self.authorizer.decide(operation, path).allowed
 
     def find_denial(self, operation: Operation, path: str) -> str | None:
-        """Return why the policies forbid an operation, or None if they allow it with any parameters.
-
-        A rule with parameter constraints counts as a denial, because a tool sends no request parameters to check.
-        Checking the constraints against the stored values would let a caller without read access guess those values.
-        """
-        decision = self.acl.check(operation, path)
-        if not (self.acl.is_root or decision.capability_bits & capability.REQUIRED[operation]):
+        """Return why the policies forbid an operation, or None if they allow it with any parameters."""
+        decision = self.authorizer.decide(operation, path, Parameters.UNKNOWN)
+        if decision.allowed:
+            return None
+        if not decision.capability_bits & capability.REQUIRED[operation]:
             return f'the token lacks "{operation}" on {path}'
         if decision.is_conditional:
             return f'the token\'s "{operation}" on {path} requires approval or MFA, which this tool cannot obtain'
-        permission = self.acl.find_permission(operation, path)
-        is_constrained = permission is not None and permission.is_constrained(operation)
-        if (is_constrained and operation is not Operation.LIST) or not decision.allowed:
-            return f'the token\'s "{operation}" on {path} has constraints, which this tool cannot apply'
-        return None
+        return f'the token\'s "{operation}" on {path} has constraints, which this tool cannot apply'
 
     def require(self, operation: Operation, path: str) -> None:
         """Raise PermissionDenied, naming the path, unless the policies allow an operation."""
@@ -118,9 +112,7 @@ class KVCaller:
 
 async def load_caller(components: Components, request: Request) -> KVCaller:
     """Return the caller of a request that has passed the policy check."""
-    if request.auth is None:
-        raise PermissionDenied
-    return KVCaller(request, await components.acl_resolver.load_acl(request.auth, request.identity_policies))
+    return KVCaller(request, await components.authorizers.load(request))
 
 
 async def resolve_location(components: Components, caller: KVCaller, field: str) -> KVLocation:
@@ -134,7 +126,7 @@ async def resolve_location(components: Components, caller: KVCaller, field: str)
     if not path.isprintable() or {"", ".", ".."}.intersection(path.removesuffix("/").split("/")):
         raise BadRequest(f'{field} must not contain control characters, or segments that are empty, "." or ".."')
     route = components.router.find(path)
-    if not caller.acl.has_mount_access(path.removesuffix("/") + "/" if route is None else route.mount.path):
+    if not caller.authorizer.has_mount_access(path.removesuffix("/") + "/" if route is None else route.mount.path):
         raise caller.deny(f"the token has no access to {path}")
     if route is None or route.mount.tainted or not is_kv_mount(route.mount):
         raise BadRequest(f"{path} is not in a KV mount")

@@ -15,6 +15,7 @@ from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.move import MountTransaction, SecretMover, is_copy_of
 from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.engines.kv.store import load_config
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
 from strongroom_node.sdk.path import Path
@@ -273,6 +274,7 @@ PATHS: Final = (
             ),
             "next": Text("The cursor for `after`; empty when everything is transferred."),
         },
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Move or copy KV v2 secrets with all their versions.",
         description="Policies apply to each secret. If one is denied or its target exists, nothing changes.",
     ),

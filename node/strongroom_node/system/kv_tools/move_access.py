@@ -22,7 +22,7 @@ class MoveAuthorizer:
 
     def __init__(self, caller: KVCaller, source: KVLocation, target: KVLocation, *, is_copy: bool) -> None:
         self._caller, self._source, self._target, self._is_copy = caller, source, target, is_copy
-        self._filter = source.create_filter(caller.acl)
+        self._filter = source.create_filter(caller.authorizer)
         self._allowed: set[tuple[str, SecretTraits]] = set()
         """A cache of authorized (folder, traits) pairs, for folders whose secrets all match the same rules."""
 
@@ -57,7 +57,7 @@ class MoveAuthorizer:
         """
         caller, source, target = self._caller, self._source, self._target
         folder = get_folder(name)
-        if caller.acl.is_root or (folder, traits) in self._allowed:
+        if caller.authorizer.is_root or (folder, traits) in self._allowed:
             return
         source_metadata = source.build_api_path("metadata", name)
         target_metadata = target.build_api_path("metadata", target_name)
@@ -73,8 +73,8 @@ class MoveAuthorizer:
         if traits.has_explicit_metadata and caller.find_denial(Operation.UPDATE, target_metadata):
             caller.require(Operation.CREATE, target_metadata)
         if all(
-            caller.acl.has_same_rules_for_children(source.build_api_path(prefix, folder))
-            and caller.acl.has_same_rules_for_children(target.build_api_path(prefix, get_folder(target_name)))
+            caller.authorizer.has_same_rules_for_children(source.build_api_path(prefix, folder))
+            and caller.authorizer.has_same_rules_for_children(target.build_api_path(prefix, get_folder(target_name)))
             for prefix in _CHECKED_PREFIXES
         ):
             self._allowed.add((folder, traits))

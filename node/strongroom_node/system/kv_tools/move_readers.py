@@ -4,8 +4,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL, compile_policies
+from strongroom_node.policy.impact import decide_without_parameters
+from strongroom_node.policy.query import Query
 from strongroom_node.policy.visibility import Visibility, get_folder
 from strongroom_node.sdk.request import Operation
 from strongroom_node.system.kv_tools.location import KVCaller, KVLocation
@@ -44,7 +45,7 @@ class _PolicyAccessChange:
         self.losses += self.access_delta < 0
 
     def _may_read(self, path: str) -> bool:
-        return bool(self.acl.check(Operation.READ, path).capability_bits & capability.REQUIRED[Operation.READ])
+        return bool(decide_without_parameters(self.acl, Query((Operation.READ,), path), Operation.READ))
 
 
 async def list_read_access_changes(
@@ -55,14 +56,13 @@ async def list_read_access_changes(
     Return None if more than COMPARISONS_MAX comparisons are needed. Also return None if the caller may not use
     `sys/who`, because the result reveals the same information as that endpoint: which policies grant access to a path.
     """
-    decision = caller.acl.check(Operation.UPDATE, "sys/who")
-    if not (decision.allowed and decision.sudo):
+    if not caller.is_allowed(Operation.UPDATE, "sys/who"):
         return None
     source_prefix, target_prefix = source.build_api_path("data", ""), target.build_api_path("data", target.name)
     policy_changes = await _load_relevant_policies(
         engine, (get_folder(source_prefix + source.name), get_folder(target_prefix))
     )
-    secret_filter, comparison_count = source.create_filter(caller.acl), 0
+    secret_filter, comparison_count = source.create_filter(caller.authorizer), 0
 
     def compare() -> Iterator[None]:
         nonlocal comparison_count

@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount, list_secret_names, read_secret_metadata
-from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.visibility import SecretFilter, Visibility
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Int, KeyValue, Text
 from strongroom_node.sdk.mount import Mount
@@ -58,10 +59,12 @@ DescribeSecret = Callable[[Mount, StorageView, str, Visibility], dict[str, Any] 
 class _Search:
     """One search request, which scans the KV mounts and collects a page of results."""
 
-    def __init__(self, engine: "SystemEngine", acl: ACL, query: _Query, limit: int, describe: DescribeSecret) -> None:
+    def __init__(
+        self, engine: "SystemEngine", authorizer: Authorizer, query: _Query, limit: int, describe: DescribeSecret
+    ) -> None:
         self._describe = describe
         self.results: list[dict[str, Any]] = []
-        self._engine, self._acl, self._query, self._limit = engine, acl, query, limit
+        self._engine, self._authorizer, self._query, self._limit = engine, authorizer, query, limit
         self._deadline = engine.components.now() + DEADLINE_SECONDS
         self._last_visible: ScanPosition | None = None
         self._has_scanned_page = self._is_limit_reached = False
@@ -78,7 +81,9 @@ class _Search:
 
     async def _scan_mount(self, mount: Mount, after: str) -> ScanPosition | None:
         components, folder = self._engine.components, self._query.path[len(mount.path) :]
-        secret_filter = SecretFilter(self._acl, mount.path, is_versioned=is_versioned_mount(mount), start=folder)
+        secret_filter = self._authorizer.create_secret_filter(
+            mount.path, is_versioned=is_versioned_mount(mount), start=folder
+        )
         if secret_filter.find_hidden_folder(folder) is not None:
             return None
         try:
@@ -161,9 +166,9 @@ def _describe_match(
 
 async def search_secrets(engine: "SystemEngine", request: Request) -> Response:
     """Return one page of the matching secrets that the caller may see."""
-    acl = await authorize_self_service(engine.components, request)
+    authorizer = await authorize_self_service(engine.components, request)
     describe = partial(_describe_match, request.get("where", {}), engine.components.now)
-    results, cursor = await scan_secrets(engine, request, acl, describe)
+    results, cursor = await scan_secrets(engine, request, authorizer, describe)
     return Response(data={"results": results, "next": cursor})
 
 
@@ -176,7 +181,7 @@ def parse_limit(request: Request) -> int:
 
 
 async def scan_secrets(
-    engine: "SystemEngine", request: Request, acl: ACL, describe: DescribeSecret
+    engine: "SystemEngine", request: Request, authorizer: Authorizer, describe: DescribeSecret
 ) -> tuple[list[dict[str, Any]], str]:
     """Describe one page of the secrets that an ACL may see, and return the next cursor.
 
@@ -190,7 +195,7 @@ async def scan_secrets(
     key = engine.components.tokens.derive_key(KEY_PURPOSE)
     associated_data = msgspec.json.encode([request.token, query], order="sorted")
     start = decrypt_cursor(key, associated_data, cursor) if (cursor := request.get("after", "")) else ScanPosition()
-    search = _Search(engine, acl, query, limit, describe)
+    search = _Search(engine, authorizer, query, limit, describe)
     position = await search.run(start)
     return search.results, "" if position is None else encrypt_cursor(key, associated_data, position)
 
@@ -219,6 +224,7 @@ PATHS: Final = (
             "results": AnyValue("Secrets, with path, mount, name, kv_version, version, updated_time, deleted."),
             "next": Text("The cursor for `after`; empty when the search is complete."),
         },
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Find KV secrets by name or custom metadata.",
         description="Returns the secrets whose folder the token may list, and never their values. "
         "A `deny` on this path forbids searching.",

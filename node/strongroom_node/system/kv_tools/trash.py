@@ -8,13 +8,14 @@ import structlog
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, normalize_mount_path
 from strongroom_node.core.mounts.trash import TrashedMount
 from strongroom_node.core.task_backup import delete_scheduled_task_backup, restore_scheduled_tasks
+from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, MountPath, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.kv_tools.location import load_caller
+from strongroom_node.system.kv_tools.location import KVCaller, load_caller
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -76,12 +77,10 @@ async def restore_mount(engine: "SystemEngine", request: Request) -> Response:
     caller = await load_caller(components, request)
     mount_path = f"sys/mounts/{target.removesuffix('/')}"
     entry = _select_entry(engine, request)
-    if not caller.acl.check(Operation.UPDATE, mount_path, {"type": entry.mount.type}).allowed:
+    if not (await caller.authorizer.load_decision(Operation.UPDATE, mount_path, {"type": entry.mount.type})).allowed:
         raise caller.deny(f'the token lacks "update" on {mount_path}')
-    if target != entry.mount.path:  # the new path decides which policies apply to the data
-        decision = caller.acl.check(Operation.UPDATE, "sys/remount", {"from": entry.mount.path, "to": target})
-        if not (decision.allowed and decision.sudo):
-            raise caller.deny('restoring to a different path requires "update" and "sudo" on sys/remount')
+    if target != entry.mount.path:
+        _require_remount(caller, entry.mount.path, target)
     components.mounts.check_path_available(target)
     if not request.get("dry_run"):
         await restore_scheduled_tasks(components, entry.mount)
@@ -90,6 +89,12 @@ async def restore_mount(engine: "SystemEngine", request: Request) -> Response:
         await components.sync.enqueue_mount(entry.mount.accessor)
         _log.info("mount restored", path=target, type=entry.mount.type)
     return Response(data={**_describe_entry(entry), "to": target})
+
+
+def _require_remount(caller: KVCaller, source: str, target: str) -> None:
+    """Check a restore to another path, which changes the policies that apply to the data."""
+    if not caller.authorizer.decide(Operation.UPDATE, "sys/remount", {"from": source, "to": target}).allowed:
+        raise caller.deny('restoring to a different path requires "update" and "sudo" on sys/remount')
 
 
 async def erase_mount(engine: "SystemEngine", request: Request) -> None:
@@ -111,6 +116,7 @@ PATHS: Final = (
             "mounts": AnyValue("Mounts, with path, type, accessor, description, disabled_time, expire_time."),
             "undo_window": Int("The server's undo_window in seconds."),
         },
+        reaches=(Equivalent(Operation.READ, "mounts"),),
         help="List the disabled secrets engines that can be restored.",
     ),
     Path(
@@ -125,6 +131,7 @@ PATHS: Final = (
         delete=erase_mount,
         sudo=True,
         in_namespaces=True,
+        reaches=(Equivalent(Operation.DELETE, "mounts/{path}"),),
         help="Restore a disabled secrets engine, or delete it permanently.",
         description="A restore also needs `update` on the target's path below sys/mounts, and permission to "
         "remount if the path differs. Leases stay revoked.",

@@ -20,6 +20,7 @@ from strongroom_node.engines.kv.trash import iter_trash
 from strongroom_node.engines.kv.undo import PlannedUndo, SecretUndoer, SnapshotRecords
 from strongroom_node.engines.kv.undo_plan import NO_CHANGE, UndoProblem, VersionAction, existed_at
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME, Visibility
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Int, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
@@ -95,7 +96,7 @@ class FolderUndo:
         """The secrets' records in a snapshot; empty unless the undo restores from one."""
         self._components, self._scans = components, scans
         self._caller, self._location, self._time = caller, location, time
-        self._visibility_filter = location.create_filter(caller.acl)
+        self._visibility_filter = location.create_filter(caller.authorizer)
         self._trash_keys: dict[str, str] = {}
         """For each path, the key of the trash entry of the removed secret that existed there at `time`."""
         author = identify_author(caller.request, "undo")
@@ -396,6 +397,7 @@ PATHS: Final = (
         body_bytes_max=64 << 10,
         response_fields=RESPONSE_FIELDS,
         unaudited_fields=UNAUDITED_FIELDS,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Restore KV v2 secrets to their state at an earlier time.",
         description="Policies apply to each secret. Without `partial`, one problem prevents all changes.",
     ),

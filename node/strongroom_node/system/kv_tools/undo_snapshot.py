@@ -9,6 +9,7 @@ from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.undo import SnapshotRecords
 from strongroom_node.ha.snapshots.verdict import GOOD
 from strongroom_node.ha.snapshots.verifier import ExportMessage, ExportQuery, ExportRequest
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
@@ -91,6 +92,7 @@ PATHS: Final = (
         unaudited_fields=UNAUDITED_FIELDS,
         upload=True,
         streams=True,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Restore KV v2 secrets to their state in a snapshot.",
         description="The request body is the snapshot, and the fields of `sys/undo` are query parameters. With `to`, "
         "the snapshot supplies only what the history lacks. It needs sudo, because it can bring back destroyed values.",

@@ -39,18 +39,14 @@ _ERRORS = {
 
 async def list_visible_mounts(components: Components, request: Request) -> tuple[str, ...]:
     """Return the paths of the mounts that the token may see. `sys/` and `auth/token/` are always visible."""
-    acl = (
-        await components.acl_resolver.load_acl(request.auth, request.identity_policies)
-        if request.auth is not None
-        else None
-    )
+    authorizer = None if request.auth is None else await components.authorizers.load(request)
     return tuple(
         [
             path
             async for path, mount in iter_time_sliced(sorted(components.mounts.all().items()))
             if mount.config.listing_visibility == "unauth"
             or path in {"sys/", "auth/token/"}
-            or (acl is not None and acl.has_mount_access(path))
+            or (authorizer is not None and authorizer.has_mount_access(path))
         ]
     )
 

@@ -9,26 +9,28 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.components import Components
-from strongroom_node.core.mounts.router import Route, trim_trailing_slash
+from strongroom_node.core.mounts.query_routing import RoutedQuery, find_route, has_existence_check, route_query
+from strongroom_node.core.mounts.router import Route
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
 from strongroom_node.namespaces.acl import ACLLayer, NestedACL
 from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.builtin import IMMUTABLE_POLICIES
-from strongroom_node.policy.explain import Explanation, Query, Reason, explain, is_allowed, update_reason_if_granted
+from strongroom_node.policy.explain import Explanation, Reason, explain, update_reason_if_granted
 from strongroom_node.policy.parse import PolicyInvalid, decode_policy_text
+from strongroom_node.policy.query import Query, find_blocking_equivalent, is_allowed
 from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
 from strongroom_node.policy.summary import describe_explanation
 from strongroom_node.policy.template import IdentityContext
-from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk._reach import Reach
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Bool, Duration, Map, StringList, Text
 from strongroom_node.sdk.namespace import Namespace
-from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.system.kv_tools.location import load_caller
 from strongroom_node.system.self_service import authorize_self_service, deny_request
 
 if TYPE_CHECKING:
@@ -91,31 +93,22 @@ class _Subject:
     rejection: Reason | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class RoutedQuery:
-    """The request to explain. `route` is None if no mount serves the path, or the mount is hidden from the caller."""
-
-    query: Query
-    route: Route | None = None
-    declaration: Path | None = None
-
-
 async def explain_request(engine: "SystemEngine", request: Request) -> Response:
     """Explain a request of the caller or, with sudo, of another token, entity or list of policies."""
     components = engine.components
-    caller_acl = await authorize_self_service(components, request)
-    decision = caller_acl.check(Operation.UPDATE, request.path, request.data)
+    caller = await authorize_self_service(components, request)
+    decision = caller.decide(Operation.UPDATE, request.path, request.data)
     has_sudo = decision.allowed and decision.sudo
     if not has_sudo and any(request.has(name) for name in _SUDO_FIELDS):
         raise deny_request(request)
     query = parse_query(request)
     token_entry = _lookup_token(components, request)
-    proposed = parse_proposed_policies(components, request, caller_acl)
+    proposed = await parse_proposed_policies(request, caller)
     namespace_id, path = components.descendants.locate(query.path)
     with components.descendants.keep_open(namespace_id) as target_components:
         target_components.descendants.require_unlocked()
-        viewer_acl = None if has_sudo else (await load_caller(target_components, request)).acl
-        target = route_query(target_components, replace(query, path=path), viewer_acl)
+        viewer = None if has_sudo else await target_components.authorizers.load(request)
+        target = route_query(_find_visible_route(target_components, path, viewer), replace(query, path=path))
         subject = _resolve_subject(target_components, token_entry, _parse_address(request))
         caller_info_paths = target_components.router.list_caller_info_paths()
     if proposed:
@@ -156,42 +149,10 @@ def parse_query(request: Request) -> Query:
     return Query(operations, path, request.get("parameters") or {}, request.get("wrap_ttl", 0.0))
 
 
-def route_query(components: Components, query: Query, caller_acl: ACL | None = None) -> RoutedQuery:
-    """Route a query as the pipeline would. A mount that `caller_acl` may not see is treated as absent."""
-    operations, path = query.operations, query.path
-    route = _find_route(components, path, caller_acl)
-    if route is None:
-        return RoutedQuery(query)
-    if route.mount.config.trim_request_trailing_slashes:
-        query = replace(query, path=trim_trailing_slash(path, operations[0]))
-    match = route.match(query.path[len(route.mount.path) :], operations[-1])
-    if match is None:
-        return RoutedQuery(query, route)
-    declaration = match[0]
-    if declaration.exists is None and operations[0] in _WRITE_OPERATIONS:
-        operations = (Operation.UPDATE,)  # without an existence check, every write is an update
-    canonicalizer = route.find_canonicalizer(declaration)
-    query = replace(
-        query,
-        operations=operations,
-        fields=declaration.fields,
-        needs_sudo=declaration.sudo,
-        canonicalizer=canonicalizer,
-    )
-    return RoutedQuery(query, route, declaration)
-
-
-def _find_route(components: Components, path: str, caller_acl: ACL | None) -> Route | None:
-    try:
-        route = components.router.find(path)
-    except NotFound:  # the mount's plugin is not installed
-        return None
-    if (
-        route is None
-        or caller_acl is None
-        or route.type.built_in_mount_only
-        or caller_acl.has_mount_access(route.mount.path)
-    ):
+def _find_visible_route(components: Components, path: str, viewer: Authorizer | None) -> Route | None:
+    """Return the route of a path. A mount that the viewer may not see is treated as absent."""
+    route = find_route(components.router, path)
+    if route is None or viewer is None or route.type.built_in_mount_only or viewer.has_mount_access(route.mount.path):
         return route
     match = route.match(path[len(route.mount.path) :], Operation.HELP)
     return route if match is not None and match[0].unauthenticated else None
@@ -220,10 +181,9 @@ def _resolve_subject(components: Components, entry: TokenEntry | None, address: 
     build_rejected_subject = partial(_Subject, components.namespace, [_NamespacePolicies(components.namespace)])
     if entry is None:
         return build_rejected_subject(Reason.INVALID_TOKEN)
-    if address and entry.bound_cidrs and not is_address_allowed(address, entry.bound_cidrs):
-        return build_rejected_subject(Reason.ADDRESS_NOT_ALLOWED)
-    if (identity_policies := components.acl_resolver.get_identity_policies(entry)) is None:
-        return build_rejected_subject(Reason.ENTITY_DISABLED)
+    identity_policies = components.authorizers.validate_token(entry, address or None)
+    if isinstance(identity_policies, Reason):
+        return build_rejected_subject(identity_policies)
     layers = []
     for namespace, store, names, identity in components.acl_resolver.list_policy_sources(entry, identity_policies):
         policies = {stored.name: stored for stored in store.load_policies(names)}
@@ -248,18 +208,14 @@ def _parse_address(request: Request) -> str:
         raise BadRequest("remote_address must be an IP address") from None
 
 
-def parse_proposed_policies(components: Components, request: Request, caller_acl: ACL) -> dict[str, StoredPolicy]:
+async def parse_proposed_policies(request: Request, caller: Authorizer) -> dict[str, StoredPolicy]:
     """Return the policies to preview. The caller must be allowed to write each of them."""
     proposed = {}
     for requested_name, text in request.get("proposed_policies", {}).items():
         name = requested_name.lower()
         if not isinstance(text, str) or not name or name in IMMUTABLE_POLICIES:
             raise BadRequest("proposed_policies must map the names of writable policies to policy documents")
-        path = f"sys/policies/acl/{name}"
-        query = Query(
-            _WRITE_OPERATIONS, path, {"policy": text}, canonicalizer=components.router.find_canonicalizer(path)
-        )
-        if not is_allowed(caller_acl, query, Operation.UPDATE):
+        if not (await caller.load_decision(Operation.UPDATE, f"sys/policies/acl/{name}", {"policy": text})).allowed:
             raise deny_request(request)
         proposed[name] = StoredPolicy(name, decode_policy_text(text))
     return proposed
@@ -288,18 +244,31 @@ def _explain_layers(
             explain(parsed[0], query, subject.layers[0].identity, now, token_layer.acl),
             token_layer.namespace,
         )
+    blocking = find_blocking_equivalent(nested, query, query.operations[0])
+    query = blocking or query
     results = []
     for layer, policies, compiled in zip(subject.layers, parsed, nested.layers, strict=True):
-        canonicalizer = None if query.canonicalizer is None else compiled.qualify_canonicalizer(query.canonicalizer)
-        qualified = replace(query, path=nested.qualify(compiled, query.path), canonicalizer=canonicalizer)
+        qualified = _qualify_query(nested, compiled, query)
         results.append((explain(policies, qualified, layer.identity, now, compiled.acl), layer.namespace))
     explanation, namespace = min(results, key=lambda result: _PRECEDENCE.index(result[0].reason))
     # One namespace may grant "create", another "update", and a third may require approval.
     condition_rules = tuple(rule for result, _ in results for rule in result.condition_rules)
     return (
         nested,
-        update_reason_if_granted(replace(explanation, condition_rules=condition_rules), nested, query),
+        update_reason_if_granted(
+            replace(explanation, condition_rules=condition_rules, equivalent=blocking), nested, query
+        ),
         namespace,
+    )
+
+
+def _qualify_query(nested: NestedACL, layer: ACLLayer, query: Query) -> Query:
+    """Return a query as the policies of one layer spell it."""
+    return replace(
+        query,
+        path=nested.qualify(layer, query.path),
+        canonicalizer=None if query.canonicalizer is None else layer.qualify_canonicalizer(query.canonicalizer),
+        equivalents=tuple(_qualify_query(nested, layer, equivalent) for equivalent in query.equivalents),
     )
 
 
@@ -313,7 +282,7 @@ def _compile_and_explain(
     query, declaration = target.query, target.declaration
     acl, explanation, namespace = _explain_layers(subject, query, caller_info_paths, now)
     operations = query.operations
-    if operations[0] in _WRITE_OPERATIONS and (declaration is None or declaration.exists is not None):
+    if operations[0] in _WRITE_OPERATIONS and (declaration is None or has_existence_check(declaration)):
         operations = _WRITE_OPERATIONS
     if subject.rejection is not None:
         explanation = Explanation(subject.rejection)
@@ -424,6 +393,7 @@ PATHS: Final = (
             "condition_rules": AnyValue("The rules that require approval or MFA for the request."),
             "hints": StringList("Likely mistakes in the path or the policies."),
         },
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Explain why a request is allowed or denied.",
         description="Any token may explain its own requests unless a policy denies this path. The response does not "
         "depend on whether a secret exists.",

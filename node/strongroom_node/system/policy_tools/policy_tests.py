@@ -4,6 +4,7 @@ import time
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.policy.assertions import PolicyTestsInvalid, run_policy_tests
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Int, Map
 from strongroom_node.sdk.path import Path, Where
@@ -65,6 +66,7 @@ PATHS: Final = (
             "failures": AnyValue("Failures, with file, line, test, expected, request and summary."),
             "warnings": AnyValue("Likely mistakes in the tests, if there are any."),
         },
+        reaches=Reach.OWN_OBJECTS,
         help="Check policies against assertions about requests.",
     ),
 )

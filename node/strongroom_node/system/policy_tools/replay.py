@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 import msgspec
 
+from strongroom_node.core.mounts.query_routing import RoutedQuery, find_route, route_query
 from strongroom_node.policy.acl import ACL, PolicySet
-from strongroom_node.policy.explain import Explanation, Query, Reason, explain
+from strongroom_node.policy.explain import Explanation, Reason, explain
 from strongroom_node.policy.impact import (
     Effect,
     assess_change,
@@ -22,10 +23,12 @@ from strongroom_node.policy.impact import (
     list_changed_patterns,
     may_match_prefix_partially,
 )
+from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.store import StoredPolicy
 from strongroom_node.policy.summary import summarize
 from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Int, Map
 from strongroom_node.sdk.path import Path, Where
@@ -38,10 +41,8 @@ from strongroom_node.system.policy_tools.explain import (
     PATH_CHARACTERS_MAX,
     POLICY_EXEMPT_PATHS_HONORING_DENY,
     PROPOSED_POLICIES_MAX,
-    RoutedQuery,
     lacks_kv_prefix,
     parse_proposed_policies,
-    route_query,
 )
 from strongroom_node.system.policy_tools.holders import is_policy_attached
 from strongroom_node.system.usage.query import (
@@ -49,7 +50,6 @@ from strongroom_node.system.usage.query import (
     UsageQuery,
     declare_since_field,
     iter_cooperatively,
-    load_caller_acl,
 )
 from strongroom_node.usage.rollup import DAY, RETENTION_SECONDS
 from strongroom_node.usage.totals import (
@@ -146,7 +146,7 @@ def _is_entity_rejected(engine: "SystemEngine", caller: Caller) -> bool:
 
 def _route_counter(engine: "SystemEngine", key: CounterKey) -> RoutedQuery:
     path = key.path if key.kind is PathKind.EXACT else key.path + _PLACEHOLDER_SUFFIX
-    return route_query(engine.components, Query((_OPERATIONS[key.operation],), path))
+    return route_query(find_route(engine.components.router, path), Query((_OPERATIONS[key.operation],), path))
 
 
 # --- sys/policies/try
@@ -228,8 +228,8 @@ class _PolicyEvaluation:
 
 async def try_policies(engine: "SystemEngine", request: Request) -> Response:
     """Report the recorded requests whose decision would change under the proposed policies."""
-    query, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
-    proposed = parse_proposed_policies(engine.components, request, query.acl)
+    query, limit = UsageQuery(engine, await engine.components.authorizers.load(request)), parse_limit(request)
+    proposed = await parse_proposed_policies(request, query.authorizer)
     if not proposed:
         raise BadRequest("proposed_policies must contain at least one policy")
     after = await parse_policies(engine, list(proposed.values()))
@@ -321,7 +321,7 @@ async def _describe_denial(engine: "SystemEngine", compiler: _PolicyCompiler, ke
 
 async def explain_denials(engine: "SystemEngine", request: Request) -> Response:
     """Explain the most frequent denials of a period, under the current policies."""
-    query, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
+    query, limit = UsageQuery(engine, await engine.components.authorizers.load(request)), parse_limit(request)
     await query.start(request.get("since"))
     counters = await query.load(lambda key: not key.is_allowed and key.operation in _OPERATIONS)
     totals = {"requests": 0, "hidden": 0}
@@ -372,6 +372,7 @@ PATHS: Final = (
             "changes": AnyValue("Changes, with effect, caller, operation, path, requests, last_time and summary."),
             "unknown_policies": AnyValue("The proposed policies that do not exist yet, with name and is_held."),
         },
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Show which recent requests a policy change would deny or allow.",
         description="Changes nothing. The token also needs `update` on each policy. Requests to paths that it may not "
         "see are counted as hidden, and not evaluated.",
@@ -391,6 +392,7 @@ PATHS: Final = (
             "totals": Map("The numbers of denied requests, and of those to paths that the token may not see."),
             "denials": AnyValue("Denials, with caller, operation, path, requests, summary and suggested_rule."),
         },
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Explain the most frequent recent denials.",
     ),
 )

@@ -5,15 +5,17 @@ A holder is a role, user, group or entity to which a policy is attached.
 
 import heapq
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from strongroom_node.core.mounts.query_routing import find_route, route_query
 from strongroom_node.expiration.owners import Owner
 from strongroom_node.policy.access import Access, decide_access, reduce_policy
 from strongroom_node.policy.acl import compile_policies
-from strongroom_node.policy.explain import Query, explain
+from strongroom_node.policy.explain import explain
+from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Map, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
@@ -26,7 +28,6 @@ from strongroom_node.system.policy_tools.explain import (
     has_api_prefix,
     lacks_kv_prefix,
     parse_query,
-    route_query,
 )
 from strongroom_node.system.policy_tools.holders import iter_holders
 from strongroom_node.system.usage.path_filter import PathFilter
@@ -36,7 +37,6 @@ from strongroom_node.system.usage.query import (
     declare_since_field,
     format_time,
     iter_cooperatively,
-    load_caller_acl,
 )
 from strongroom_node.usage.rollup import RETENTION_SECONDS
 from strongroom_node.usage.totals import WATCH, Caller, PathKind, Total
@@ -47,11 +47,10 @@ if TYPE_CHECKING:
 
 async def report_access(engine: "SystemEngine", request: Request) -> Response:
     """Report the policies that allow a request, their holders, and the callers that sent it."""
-    usage, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
-    target = route_query(engine.components, parse_query(request))
+    usage, limit = UsageQuery(engine, await engine.components.authorizers.load(request)), parse_limit(request)
+    query = parse_query(request)
+    target = route_query(find_route(engine.components.router, query.path), query)
     query = target.query
-    if target.route is not None:
-        query = replace(query, path=target.route.canonicalize_path(query.path))
     if has_api_prefix(target):
         usage.warnings.append(API_PREFIX_HINT)
     if lacks_kv_prefix(target):
@@ -96,7 +95,7 @@ async def report_access(engine: "SystemEngine", request: Request) -> Response:
 
 async def list_policy_holders(engine: "SystemEngine", request: Request) -> Response:
     """List the roles, users, groups and entities to which a policy is attached. The policy need not exist."""
-    path_filter, limit = PathFilter(engine.components, await load_caller_acl(engine, request)), parse_limit(request)
+    path_filter, limit = PathFilter(await engine.components.authorizers.load(request)), parse_limit(request)
     holders: list[dict[str, str]] = []
     totals = {"holders": 0, "hidden_holders": 0}
     async for holder in iter_holders(engine, request, (request.get("name").lower(),)):
@@ -218,6 +217,7 @@ PATHS: Final = (
             "has_usage": Bool("Whether requests are shown."),
             "totals": Map("The numbers of holders, hidden holders and callers, including those beyond the limit."),
         },
+        reaches=(Equivalent(Operation.LIST, "policies/acl/", applies_to=Operation.UPDATE),),
         help="Show who is allowed to send a request, and who has sent it.",
         description="Root tokens may send any request, and appear only as callers.",
     ),
@@ -235,6 +235,7 @@ PATHS: Final = (
             "holders": AnyValue("The roles, users, groups and entities, with kind and path."),
             "totals": Map("The numbers of holders and hidden holders, including those beyond the limit."),
         },
+        reaches=(Equivalent(Operation.READ, "policies/acl/{name}"),),
         help="List the holders of a policy.",
     ),
 )

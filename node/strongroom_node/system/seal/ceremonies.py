@@ -13,12 +13,14 @@ from typing import TYPE_CHECKING, Final
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.access import CeremonyFamily
 from strongroom_node.core.ceremonies.bodies import RekeyBody, parse_body
+from strongroom_node.sdk._reach import declare_alias
 from strongroom_node.sdk.errors import InvalidToken, PermissionDenied, PolicyDenied
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.path import Handler, Path, Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_top_level_response
 from strongroom_node.sdk.treatment import OnSecondary
+from strongroom_node.system.self_service import deny_request
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -43,6 +45,14 @@ SHARE_FIELDS: Final[dict[str, Field]] = {
     "key": Text("One key share.", required=True, secret=True),
     "nonce": Text("Nonce of the attempt."),
 }
+_OPERATIONS: Final = (
+    Operation.READ,
+    Operation.UPDATE,
+    Operation.PATCH,
+    Operation.DELETE,
+    Operation.LIST,
+    Operation.SCAN,
+)
 _AUTHENTICATED_PATHS: Final = {
     "sys/generate-root/attempt": "generate-root-token/attempt",
     "sys/generate-root/update": "generate-root-token/update",
@@ -61,10 +71,8 @@ async def authorize_ceremony_request(engine: "SystemEngine", request: Request, f
         return True
     resolver, is_authorized = engine.components.acl_resolver, False
     if request.auth is not None:
-        acl = await resolver.load_acl(request.auth, request.identity_policies)
-        is_authorized = acl.check(
-            request.operation, request.path, request.data, wrap_ttl=0.0, is_wrapping_requested=False
-        ).allowed
+        authorizer = await engine.components.authorizers.load(request)
+        is_authorized = authorizer.decide(request.operation, request.path, request.data).allowed
     elif engine.core.replication.gate.find_operation_token_entry(request) is not None:
         is_authorized = True
     if not engine.core.seal_manager.access.needs_token(family):
@@ -84,12 +92,8 @@ async def _require_sudo(engine: "SystemEngine", request: Request) -> None:
 
     Creating the first recovery keys requires `sudo`, because their holder can generate a root token.
     """
-    if request.auth is not None:
-        acl = await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
-        if acl.check(request.operation, request.path, request.data).sudo:
-            return
-    request.is_allowed = False
-    raise PolicyDenied
+    if not (await engine.components.authorizers.load(request)).has_sudo(request.operation, request.path):
+        raise deny_request(request)
 
 
 def _create_handler(endpoint: str, method: str) -> Handler:
@@ -134,6 +138,7 @@ def _declare_path(
         unaudited_fields=SECRET_FIELDS,
         where=Where.ACTIVE,
         on_secondary=on_secondary,
+        reaches=None if is_unauthenticated else declare_alias(endpoint.removeprefix("sys/"), *_OPERATIONS),
         help=help_text,
     )
 

@@ -8,10 +8,11 @@ No request field describes the new seal. Otherwise a caller could have the root 
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.core.ceremonies.errors import translate_errors
+from strongroom_node.sdk._reach import Equivalent, declare_alias
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.seal.ceremonies import SECRET_FIELDS
@@ -56,6 +57,7 @@ PATHS: Final = (
         sudo=True,
         where=Where.ACTIVE,
         on_secondary=OnSecondary.LOCAL,
+        reaches=declare_alias("rekey/init", Operation.READ, Operation.UPDATE, Operation.DELETE),
         help="Start, inspect or cancel a change to the seal in the reloaded configuration.",
     ),
     Path(
@@ -69,6 +71,7 @@ PATHS: Final = (
         unaudited_fields=SECRET_FIELDS,
         where=Where.ACTIVE,
         on_secondary=OnSecondary.LOCAL,
+        reaches=(Equivalent(Operation.UPDATE, "rekey/update"),),
         help="Submit a key share to a seal change.",
     ),
 )

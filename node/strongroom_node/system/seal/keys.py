@@ -4,10 +4,11 @@ import base64
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.core.ceremonies import rotate as rotation
+from strongroom_node.sdk._reach import Equivalent, declare_alias
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_top_level_response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.seal.ceremonies import SECRET_FIELDS
@@ -99,6 +100,11 @@ _ROTATION_FIELDS = {
 
 _LOCAL_NO_REDIRECT = OnSecondary.LOCAL | OnSecondary.NO_REDIRECT
 
+
+def _declare_backup_alias(pattern: str, vault_pattern: str) -> tuple[Equivalent, ...] | None:
+    return None if pattern == vault_pattern else declare_alias(vault_pattern, Operation.READ, Operation.DELETE)
+
+
 PATHS = (
     Path(
         "key-status",
@@ -126,6 +132,7 @@ PATHS = (
     Path(
         "rotate/keyring",
         update=rotate_key,
+        reaches=declare_alias("rotate", Operation.UPDATE),
         sudo=True,
         on_secondary=OnSecondary.NO_REDIRECT,
         help="Rotate the barrier's encryption key.",
@@ -135,6 +142,7 @@ PATHS = (
         fields=_ROTATION_FIELDS,
         read=read_rotation_config,
         update=write_rotation_config,
+        reaches=declare_alias("rotate/config", Operation.READ, Operation.UPDATE),
         on_secondary=OnSecondary.NO_REDIRECT,
         help="Configure automatic rotation of the encryption key.",
     ),
@@ -143,6 +151,7 @@ PATHS = (
             pattern,
             read=read_unseal_key_backup,
             delete=delete_unseal_key_backup,
+            reaches=_declare_backup_alias(pattern, "rekey/backup"),
             on_secondary=on_secondary,
             help="Backup of the unseal keys from the last rekey.",
         )
@@ -153,6 +162,7 @@ PATHS = (
             pattern,
             read=read_recovery_backup,
             delete=delete_recovery_backup,
+            reaches=_declare_backup_alias(pattern, "rekey/recovery-key-backup"),
             on_secondary=on_secondary,
             help="Backup of the recovery keys from the last rekey.",
         )

@@ -7,11 +7,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.components import Components
 from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount
 from strongroom_node.engines.kv.engine import METADATA, KVEngine
 from strongroom_node.engines.kv.store import enable_sync_for_path
 from strongroom_node.engines.kv.upgrade import finish_upgrade
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, NotFound, TooManyRequests
 from strongroom_node.sdk.fields import AnyValue, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
@@ -23,10 +25,12 @@ from strongroom_node.sync.destination_types import DESTINATION_TYPES, Destinatio
 from strongroom_node.sync.records import Association, SyncStatus
 from strongroom_node.sync.store import SyncStore, build_secret_id
 from strongroom_node.system.kv_tools.location import PATH_CHARACTERS_MAX, KVLocation, load_caller
+from strongroom_node.system.self_service import deny_request
 from strongroom_node.system.sync.config import require_upgraded_cluster
 from strongroom_node.system.sync.delivery import read_current_version
 from strongroom_node.system.sync.destinations import NAME_FIELD, require_destination, require_not_being_deleted
 from strongroom_node.system.sync.task import wait_for_sync_task
+from strongroom_node.system.usage.path_filter import is_object_denied
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -80,12 +84,16 @@ def _describe_status(association: Association) -> dict[str, str]:
     return status | {"error": association.error, "failed_action": "remove" if association.is_removed else "set"}
 
 
+def _get_mount_path(components: Components, association: Association) -> str:
+    mount = components.mounts.get_by_accessor(association.accessor)
+    return mount.path if mount else association.mount_path
+
+
 def _describe_association(components: Components, association: Association) -> dict[str, dict[str, str]]:
     """Describe an association as Vault does: one entry for the secret, or one for each of its keys."""
-    mount = components.mounts.get_by_accessor(association.accessor)
     shared_fields = {
         "accessor": association.accessor,
-        "mount": (mount.path if mount else association.mount_path).removesuffix("/"),
+        "mount": _get_mount_path(components, association).removesuffix("/"),
         "secret_name": association.path,
         **_describe_status(association),
     }
@@ -103,14 +111,30 @@ def _build_response(destination_key: str, entries: dict[str, dict[str, str]], wa
 
 
 async def read_associations(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
-    """Return all associations of a destination."""
+    """Return the associations of a destination, except those of secrets that the caller's policies deny."""
+    authorizer = await engine.components.authorizers.load(request)
     store, destination_key = engine.components.sync, f"{kind.name}/{request.get('name')}"
     require_destination(store, destination_key)
     entries: dict[str, dict[str, str]] = {}
     async for secret_id in _iter_keys(store, f"associations/{destination_key}"):
-        if (association := store.get_association(destination_key, secret_id)) is not None:
+        association = store.get_association(destination_key, secret_id)
+        if association is None:
+            continue
+        if not _is_denied(authorizer, _get_mount_path(engine.components, association), association.path):
             entries |= _describe_association(engine.components, association)
     return _build_response(destination_key, entries)
+
+
+def _is_denied(authorizer: Authorizer, mount_path: str, path: str) -> bool:
+    return is_object_denied(authorizer, f"{mount_path}data/{path}")
+
+
+async def _parse_undenied_secret_path(components: Components, request: Request) -> tuple[str, str]:
+    """Return the mount path and the name of the request's secret. Raises PolicyDenied if a `deny` covers it."""
+    mount_path, path = _parse_secret_path(request)
+    if _is_denied(await components.authorizers.load(request), mount_path, path):
+        raise deny_request(request)
+    return mount_path, path
 
 
 async def _resolve_readable_secret(components: Components, request: Request) -> KVLocation:
@@ -193,7 +217,7 @@ async def set_association(kind: DestinationType, engine: "SystemEngine", request
 async def remove_association(kind: DestinationType, engine: "SystemEngine", request: Request) -> Response:
     """Delete an association and its remote secrets. It is not an error if there is none."""
     components, store, destination_key = engine.components, engine.components.sync, f"{kind.name}/{request.get('name')}"
-    mount_path, path = _parse_secret_path(request)
+    mount_path, path = await _parse_undenied_secret_path(components, request)
     require_destination(store, destination_key)
     trashed_mounts = (entry.mount for entry in components.mounts.trash.list_entries())
     for mount in (components.mounts.get(mount_path), *(mount for mount in trashed_mounts if mount.path == mount_path)):
@@ -229,14 +253,15 @@ async def _wait_for_sync_result(
     return _build_response(destination_key, _describe_association(components, association), warnings)
 
 
-async def list_secrets(engine: "SystemEngine", _request: Request) -> Response | None:
-    """List the secrets that have an association."""
+async def list_secrets(engine: "SystemEngine", request: Request) -> Response | None:
+    """List the secrets that have an association, except those that the caller's policies deny."""
+    authorizer = await engine.components.authorizers.load(request)
     store, total = engine.components.sync, 0
     mount_paths = {mount.accessor: mount.path for mount in engine.components.mounts.all().values()}
     key_info: dict[str, Any] = {}
     async for secret_id in _iter_keys(store, "secrets"):
         secret, mount_path = store.get_secret(secret_id), mount_paths.get(secret_id.partition("/")[0])
-        if secret is not None and mount_path is not None:
+        if secret is not None and mount_path is not None and not _is_denied(authorizer, mount_path, secret.path):
             key_info[mount_path + secret.path] = [{"mount": mount_path, "secret_path": secret.path}]
             total += len(secret.destinations)
     totals = {"total_associations": total, "total_secrets": len(key_info)}
@@ -245,7 +270,7 @@ async def list_secrets(engine: "SystemEngine", _request: Request) -> Response | 
 
 async def read_secret_destinations(engine: "SystemEngine", request: Request) -> Response:
     """Return the status of one secret at each of its destinations."""
-    store, (mount_path, path) = engine.components.sync, _parse_secret_path(request)
+    store, (mount_path, path) = engine.components.sync, await _parse_undenied_secret_path(engine.components, request)
     if (mount := engine.components.mounts.get(mount_path)) is None:
         raise NotFound
     secret_id, entries = build_secret_id(mount.accessor, path), {}
@@ -265,6 +290,7 @@ def _declare_paths(kind: DestinationType) -> tuple[Path, ...]:
             fields={"name": NAME_FIELD},
             read=partial(read_associations, kind),
             response_fields=_RESPONSE,
+            reaches=Reach.CHECKED_BY_HANDLER,
             help="Read the status of a destination's secrets.",
             title="Synced secrets",
         ),
@@ -274,6 +300,7 @@ def _declare_paths(kind: DestinationType) -> tuple[Path, ...]:
             update=partial(set_association, kind),
             response_fields=_RESPONSE,
             where=Where.ACTIVE,
+            reaches=Reach.CHECKED_BY_HANDLER,
             help="Sync a secret to a destination.",
             description="The caller also needs `read` on the secret's data.",
             title="Sync a secret",
@@ -284,6 +311,7 @@ def _declare_paths(kind: DestinationType) -> tuple[Path, ...]:
             update=partial(remove_association, kind),
             response_fields=_RESPONSE,
             where=Where.ACTIVE,
+            reaches=Reach.CHECKED_BY_HANDLER,
             help="Stop syncing a secret, and delete it from the destination.",
             title="Stop syncing a secret",
             button="Stop syncing",
@@ -293,12 +321,18 @@ def _declare_paths(kind: DestinationType) -> tuple[Path, ...]:
 
 PATHS: Final = allow_in_namespaces(
     *(path for kind in DESTINATION_TYPES.values() for path in _declare_paths(kind)),
-    Path("sync/associations", list=list_secrets, help="List the secrets that are synced."),
+    Path(
+        "sync/associations",
+        list=list_secrets,
+        reaches=Reach.CHECKED_BY_HANDLER,
+        help="List the secrets that are synced.",
+    ),
     Path(
         "sync/associations/destinations",
         fields={name: Text(field.description, query=True) for name, field in _SECRET_FIELDS.items()},
         read=read_secret_destinations,
         response_fields=_DESTINATIONS_RESPONSE,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Read the destinations of a secret whose mount path may contain slashes.",
     ),
     Path(
@@ -307,6 +341,7 @@ PATHS: Final = allow_in_namespaces(
         fields=_SECRET_FIELDS,
         read=read_secret_destinations,
         response_fields=_DESTINATIONS_RESPONSE,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Read the destinations of a secret.",
     ),
 )

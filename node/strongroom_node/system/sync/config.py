@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import asdict, replace
 
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Int, StringList
 from strongroom_node.sdk.path import Path
@@ -81,6 +82,7 @@ PATHS: Final = (
         patch=write_config,
         delete=reset_config,
         setting=True,
+        reaches=Reach.OWN_OBJECTS,
         help="Pause or resume secret sync.",
         title="Sync settings",
     ),
@@ -89,6 +91,7 @@ PATHS: Final = (
         read=read_activation_flags,
         response_fields=_ACTIVATION_FLAG_FIELDS,
         in_namespaces=True,
+        reaches=Reach.OWN_OBJECTS,
         help="List the activated features.",
     ),
     Path(
@@ -96,6 +99,7 @@ PATHS: Final = (
         update=read_activation_flags,
         response_fields=_ACTIVATION_FLAG_FIELDS,
         in_namespaces=True,
+        reaches=Reach.OWN_OBJECTS,
         help="Activate secret sync. This has no effect, because sync is always activated.",
     ),
 )

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.concurrency.pacing import SLICE_RECORDS, iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, KeyValue, Placeholder, StringList, Text
@@ -279,6 +280,7 @@ def _declare_paths(destination_type: DestinationType) -> tuple[Path, Path]:
         Path(
             f"sync/destinations/{destination_type.name}",
             list=partial(list_destinations_of_type, destination_type),
+            reaches=Reach.OWN_OBJECTS,
             help=f"List the {destination_type.title} destinations.",
         ),
         Path(
@@ -291,12 +293,18 @@ def _declare_paths(destination_type: DestinationType) -> tuple[Path, Path]:
             delete=partial(delete_destination, destination_type),
             exists=partial(destination_exists, destination_type),
             response_fields=_RESPONSE,
+            reaches=Reach.CHECKED_BY_HANDLER,
             help=f"Manage a destination that syncs secrets to {destination_type.title}.",
         ),
     )
 
 
 PATHS: Final = allow_in_namespaces(
-    Path("sync/destinations", list=list_destinations_by_type, help="List the sync destinations by type."),
+    Path(
+        "sync/destinations",
+        list=list_destinations_by_type,
+        reaches=Reach.OWN_OBJECTS,
+        help="List the sync destinations by type.",
+    ),
     *(path for destination_type in DESTINATION_TYPES.values() for path in _declare_paths(destination_type)),
 )

@@ -13,19 +13,19 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.components import Components
 from strongroom_node.expiration.key_scan import count_keys
 from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals
-from strongroom_node.policy.acl import ACL
-from strongroom_node.policy.visibility import get_folder, is_explicitly_denied
+from strongroom_node.policy.visibility import get_folder
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.kv_tools.location import load_caller
 from strongroom_node.system.kv_tools.search_cursor import (
     CURSOR_CHARACTERS_MAX,
     KEY_PURPOSE,
@@ -67,10 +67,12 @@ _REVOKE_PREFIXES: Final = ("sys/leases/revoke/", "sys/leases/revoke-prefix/", "s
 class _LeaseScan:
     """The scan of one request. It skips and counts the leases that the caller's policies explicitly deny."""
 
-    def __init__(self, engine: "SystemEngine", request: Request, acl: ACL, *, is_revocation: bool = False) -> None:
+    def __init__(
+        self, engine: "SystemEngine", request: Request, authorizer: Authorizer, *, is_revocation: bool = False
+    ) -> None:
         """Start after the request's cursor. Raises BadRequest."""
         self._hidden_count = self._scanned_count = 0
-        self._engine, self._acl, self._paths = engine, acl, PathFilter(engine.components, acl)
+        self._engine, self._authorizer, self._paths = engine, authorizer, PathFilter(authorizer)
         self._prefixes = (_LOOKUP_PREFIX, *_REVOKE_PREFIXES) if is_revocation else (_LOOKUP_PREFIX,)
         self._owner_id: str = request.fields.get("owner", "")
         self._key = engine.components.tokens.derive_key(KEY_PURPOSE)
@@ -121,7 +123,7 @@ class _LeaseScan:
 
         A lookup or revocation that requires MFA or a control group ("conditional") also counts as denied.
         """
-        if self._acl.is_root:
+        if self._authorizer.is_root:
             return False
         suffixes = (lease.id, get_folder(lease.id))
         return self._paths.is_denied(lease.path) or any(
@@ -130,12 +132,11 @@ class _LeaseScan:
 
     def _is_denied_or_conditional(self, path: str) -> bool:
         operation = Operation.LIST if path.endswith("/") else Operation.UPDATE
-        return is_explicitly_denied(self._acl, path) or bool(self._acl.find_conditional_permissions(operation, path))
+        return self._authorizer.is_denied(operation, path) or self._authorizer.has_conditions(operation, path)
 
 
 async def _start_scan(engine: "SystemEngine", request: Request, *, is_revocation: bool = False) -> _LeaseScan:
-    caller = await load_caller(engine.components, request)
-    return _LeaseScan(engine, request, caller.acl, is_revocation=is_revocation)
+    return _LeaseScan(engine, request, await engine.components.authorizers.load(request), is_revocation=is_revocation)
 
 
 async def list_owners(engine: "SystemEngine", request: Request) -> Response:
@@ -255,6 +256,7 @@ PATHS: Final = allow_in_namespaces(
         fields={"after": _AFTER},
         list=list_owners,
         sudo=True,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Count the leases by application.",
         description="An owner is an entity with an auth mount and role. If `next` is set, repeat the request with it "
         "and add up the counts.",
@@ -274,6 +276,7 @@ PATHS: Final = allow_in_namespaces(
             "next": _NEXT,
             **_PROGRESS,
         },
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="List the leases of an application.",
     ),
     Path(
@@ -294,6 +297,7 @@ PATHS: Final = allow_in_namespaces(
             "next": _NEXT,
             **_PROGRESS,
         },
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Revoke the tokens and secrets of an application.",
     ),
 )

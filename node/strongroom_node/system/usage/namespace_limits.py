@@ -6,6 +6,7 @@ from msgspec.structs import asdict, replace
 
 from strongroom_node.namespaces.limits import Usage
 from strongroom_node.namespaces.store import NamespaceLimits, NamespaceRecord
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Int, Text
 from strongroom_node.sdk.path import Path, allow_in_namespaces
@@ -98,12 +99,14 @@ PATHS: Final = allow_in_namespaces(
             "namespaces": Int("Descendant namespaces."),
             **_LIMITS,
         },
+        reaches=Reach.OWN_OBJECTS,
         help="Show the usage of this namespace with its descendants, or list the usage of each child.",
     ),
     Path(
         "quotas/namespace",
         fields=PAGE_FIELDS,
         list=list_children_with_limits,
+        reaches=Reach.OWN_OBJECTS,
         help="List the child namespaces that have limits.",
     ),
     Path(
@@ -113,6 +116,7 @@ PATHS: Final = allow_in_namespaces(
         update=write_limits,
         delete=delete_limits,
         setting=True,
+        reaches=Reach.OWN_OBJECTS,
         help="Read, write or delete the limits of a child namespace with its descendants.",
         title="Namespace limit",
     ),

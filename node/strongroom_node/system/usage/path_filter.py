@@ -2,12 +2,10 @@
 
 from typing import Final, NamedTuple
 
-from strongroom_node.core.components import Components
-from strongroom_node.core.mounts.router import Route
+from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_kv_mount, is_versioned_mount
-from strongroom_node.policy.acl import ACL
-from strongroom_node.policy.visibility import SecretFilter, Visibility, get_folder, is_explicitly_denied
-from strongroom_node.sdk.errors import NotFound
+from strongroom_node.policy.visibility import SecretFilter, Visibility, get_folder
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.request import Operation
 
 CACHED_PATHS_MAX: Final = 50_000
@@ -33,9 +31,9 @@ class PathFilter:
     access to its mount.
     """
 
-    def __init__(self, components: Components, acl: ACL) -> None:
+    def __init__(self, authorizer: Authorizer) -> None:
         """Set up the filter for one request."""
-        self._components, self._acl = components, acl
+        self._authorizer = authorizer
         self._cache: dict[str, _PathAccess] = {}
 
     def is_visible(self, path: str) -> bool:
@@ -52,7 +50,7 @@ class PathFilter:
         return self._get_access(path).is_denied
 
     def _get_access(self, path: str) -> _PathAccess:
-        if self._acl.is_root:
+        if self._authorizer.is_root:
             return _ALLOWED
         access = self._cache.get(path)
         if access is None:
@@ -63,56 +61,64 @@ class PathFilter:
 
     def is_mount_visible(self, prefix: str) -> bool:
         """Return whether the caller may see a path prefix that reveals only the name of its mount."""
-        route = self._find_route(prefix)
+        route = self._authorizer.find_route(prefix)
         if route is None:
-            return not prefix or self._acl.has_mount_access(prefix)
+            return not prefix or self._authorizer.has_mount_access(prefix)
         is_singleton_mount = route.type.built_in_mount_only  # such as `sys/` or `cubbyhole/`
-        return is_singleton_mount or self._acl.has_mount_access(route.mount.path)
-
-    def _find_route(self, path: str) -> Route | None:
-        try:
-            return self._components.router.find(path)
-        except NotFound:  # the mount's plugin is not installed
-            return None
+        return is_singleton_mount or self._authorizer.has_mount_access(route.mount.path)
 
     def _check_path(self, path: str) -> _PathAccess:
-        route, acl = self._find_route(path), self._acl
-        if is_explicitly_denied(acl, path) or (route is None and self._is_denied_as_unmounted_kv_secret(path)):
+        authorizer = self._authorizer
+        if is_object_denied(authorizer, path):
             return _DENIED
-        if route is not None:
-            mount, relative = route.mount, path[len(route.mount.path) :]
-            if is_kv_mount(mount):
-                is_versioned, (prefix, _, remainder) = is_versioned_mount(mount), relative.partition("/")
-                name = remainder if is_versioned and prefix in VERSIONED_PREFIXES else relative
-                return _check_secret(SecretFilter(acl, mount.path, is_versioned=is_versioned), name)
-            match = route.match(relative.removesuffix("/"), Operation.HELP)
-            if match is not None and not match[0].captures:
-                return _PathAccess(is_discoverable=self.is_mount_visible(mount.path))
-            if match is not None and (canonicalizer := route.find_canonicalizer(match[0])) is not None:
-                acl, path = acl.with_canonical_names(canonicalizer), canonicalizer.canonicalize(path)
-        folder = get_folder(path)
-        if is_explicitly_denied(acl, path) or is_explicitly_denied(acl, folder):
-            return _DENIED
-        is_readable, permission = acl.check(Operation.READ, path).allowed, acl.find_permission(Operation.READ, path)
-        is_readable_by_exact_rule = is_readable and permission is not None and permission.pattern.endswith(path)
+        target = authorizer.route(Operation.HELP, path.removesuffix("/"))
+        if (route := target.route) is not None and is_kv_mount(route.mount):
+            secret_filter, name = _locate_secret(authorizer, route.mount, path)
+            return _PathAccess(
+                is_discoverable=secret_filter.check(name) is not Visibility.HIDDEN,
+                is_readable=secret_filter.check_requested_secret(name) is Visibility.METADATA,
+            )
+        if route is not None and target.declaration is not None and not target.declaration.captures:
+            return _PathAccess(is_discoverable=self.is_mount_visible(route.mount.path))
+        is_readable = authorizer.decide(Operation.READ, path).allowed
+        is_known = is_readable and authorizer.is_named_by_rule(Operation.READ, path)
         return _PathAccess(
-            is_discoverable=is_readable_by_exact_rule or acl.check(Operation.LIST, folder).allowed,
+            is_discoverable=is_known or authorizer.decide(Operation.LIST, get_folder(path)).allowed,
             is_readable=is_readable,
         )
 
-    def _is_denied_as_unmounted_kv_secret(self, path: str) -> bool:
-        """Return whether a path outside of all mounts would be denied if it belonged to a disabled KV v2 mount."""
-        for prefix in VERSIONED_PREFIXES:
-            mount, separator, name = path.partition(f"/{prefix}/")
-            if separator and SecretFilter(self._acl, mount + "/", is_versioned=True).is_denied(name):
-                return True
+
+def is_object_denied(authorizer: Authorizer, path: str) -> bool:
+    """Return whether a `deny` applies to a path, the listing of its folder, or the KV secret that it names."""
+    if authorizer.is_root:
         return False
+    operation = Operation.LIST if path.endswith("/") else Operation.READ
+    if authorizer.is_denied(operation, path):
+        return True
+    target = authorizer.route(Operation.HELP, path.removesuffix("/"))
+    if target.route is None:
+        if _is_denied_as_unmounted_kv_secret(authorizer, path):
+            return True
+    elif is_kv_mount(target.route.mount):
+        secret_filter, name = _locate_secret(authorizer, target.route.mount, path)
+        return secret_filter.is_denied(name)
+    elif target.declaration is not None and not target.declaration.captures:
+        return False  # the path has no name that a listing could reveal
+    return authorizer.is_denied(Operation.LIST, get_folder(path))
 
 
-def _check_secret(secret_filter: SecretFilter, name: str) -> _PathAccess:
-    if secret_filter.is_denied(name):
-        return _DENIED
-    return _PathAccess(
-        is_discoverable=secret_filter.check(name) is not Visibility.HIDDEN,
-        is_readable=secret_filter.check_requested_secret(name) is Visibility.METADATA,
-    )
+def _is_denied_as_unmounted_kv_secret(authorizer: Authorizer, path: str) -> bool:
+    """Return whether a path outside of all mounts would be denied if it belonged to a disabled KV v2 mount."""
+    for prefix in VERSIONED_PREFIXES:
+        mount, separator, name = path.partition(f"/{prefix}/")
+        if separator and authorizer.create_secret_filter(mount + "/", is_versioned=True).is_denied(name):
+            return True
+    return False
+
+
+def _locate_secret(authorizer: Authorizer, mount: Mount, path: str) -> tuple[SecretFilter, str]:
+    """Return the filter of a KV mount, and the name of the secret in one of its API paths."""
+    relative, is_versioned = path[len(mount.path) :], is_versioned_mount(mount)
+    prefix, _, remainder = relative.partition("/")
+    name = remainder if is_versioned and prefix in VERSIONED_PREFIXES else relative
+    return authorizer.create_secret_filter(mount.path, is_versioned=is_versioned), name

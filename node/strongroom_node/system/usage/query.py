@@ -5,17 +5,18 @@ It selects the period, warns if some of its requests were not counted, and decid
 
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from strongroom_node.policy.acl import ACL
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.core.authorizer import Authorizer
+from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import Duration, Field, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.scans import SLICE_SECONDS
 from strongroom_node.system.usage.lease_owners import describe_owner
-from strongroom_node.system.usage.path_filter import PathFilter
+from strongroom_node.system.usage.path_filter import PathFilter, is_object_denied
 from strongroom_node.usage.rollup import RETENTION_SECONDS
 from strongroom_node.usage.totals import ANONYMOUS, Caller, Counter, CounterKey, PathKind, Total
 
@@ -41,13 +42,6 @@ def format_time(seconds: float) -> str | None:
     return format_micros(seconds_to_micros(seconds)) if seconds else None
 
 
-async def load_caller_acl(engine: "SystemEngine", request: Request) -> ACL:
-    """Return the ACL of the request's token."""
-    if request.auth is None:
-        raise PermissionDenied
-    return await engine.components.acl_resolver.load_acl(request.auth, request.identity_policies)
-
-
 async def iter_cooperatively(engine: "SystemEngine", items: Iterable[T]) -> AsyncIterator[T]:
     """Iterate over the items, and yield to other requests and scans after each time slice of SLICE_SECONDS."""
     deadline = time.perf_counter() + SLICE_SECONDS
@@ -58,13 +52,35 @@ async def iter_cooperatively(engine: "SystemEngine", items: Iterable[T]) -> Asyn
             deadline = time.perf_counter() + SLICE_SECONDS
 
 
+async def find_denied_paths(engine: "SystemEngine", request: Request, paths: Iterable[str]) -> set[str]:
+    """Return the paths that a `deny` of the caller covers. They may lead into descendant namespaces.
+
+    Each is checked in its namespace, where a group may add policies to the caller's.
+    """
+    descendants = engine.components.descendants
+    by_namespace: dict[str, dict[str, str]] = {}
+    async for path in iter_cooperatively(engine, paths):
+        namespace_id, relative = descendants.locate(path)
+        by_namespace.setdefault(namespace_id, {})[path] = relative
+    denied_paths: set[str] = set()
+    for namespace_id, relative_paths in by_namespace.items():
+        denied_paths.update(relative_paths)  # fail closed if the namespace is deleted during the request
+        with suppress(NotFound), descendants.keep_open(namespace_id) as components:
+            authorizer = await components.authorizers.load(request)
+            async for path, relative in iter_cooperatively(engine, relative_paths.items()):
+                if not is_object_denied(authorizer, relative):
+                    denied_paths.remove(path)
+        await engine.scans.yield_to_others()
+    return denied_paths
+
+
 class UsageQuery:
     """One request's view of the counters. Call `start` before reading any."""
 
-    def __init__(self, engine: "SystemEngine", acl: ACL) -> None:
-        """Set up a query for a caller with this ACL."""
-        self.engine, self.acl = engine, acl
-        self.paths = PathFilter(engine.components, acl)
+    def __init__(self, engine: "SystemEngine", authorizer: Authorizer) -> None:
+        """Set up a query for a caller."""
+        self.engine, self.authorizer = engine, authorizer
+        self.paths = PathFilter(authorizer)
         self.warnings: list[str] = []
         self.since = 0.0
         self.counting_since = 0

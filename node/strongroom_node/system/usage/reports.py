@@ -12,6 +12,7 @@ from strongroom_node.engines.kv.catalog import read_secret_metadata
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR
 from strongroom_node.expiration.owners import OwnedLease, Owner
 from strongroom_node.policy.visibility import Visibility
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
 from strongroom_node.sdk.mount import Mount
@@ -27,7 +28,6 @@ from strongroom_node.system.usage.query import (
     declare_since_field,
     format_time,
     iter_cooperatively,
-    load_caller_acl,
 )
 from strongroom_node.usage.census import GROUPS_MAX, KINDS, CensusGroup, classify_lease
 from strongroom_node.usage.last_reads import OVERFLOW_PLACEHOLDER, KVSecretRef
@@ -92,7 +92,7 @@ def _add_activities(activities: defaultdict[Owner, _Activity], chunk: list[Count
 
 async def report_callers(engine: "SystemEngine", request: Request) -> Response:
     """List the callers with the most requests, logins and live leases."""
-    query, limit = UsageQuery(engine, await load_caller_acl(engine, request)), parse_limit(request)
+    query, limit = UsageQuery(engine, await engine.components.authorizers.load(request)), parse_limit(request)
     await query.start(request.get("since"))
     activities: defaultdict[Owner, _Activity] = await engine.components.usage.counters.reduce(
         query.since, lambda: defaultdict(_Activity), _add_activities
@@ -129,7 +129,7 @@ def _compute_activity_score(activity: _Activity) -> int:
 
 async def report_growth(engine: "SystemEngine", request: Request) -> Response:
     """Compare the numbers of tokens, leases, secrets and entities with an earlier census (a periodic count)."""
-    query, usage = UsageQuery(engine, await load_caller_acl(engine, request)), engine.components.usage
+    query, usage = UsageQuery(engine, await engine.components.authorizers.load(request)), engine.components.usage
     limit = parse_limit(request)
     await query.start(request.get("since"))
     start_census, warnings, end = usage.censuses.find(query.since), [], engine.components.now()
@@ -200,7 +200,7 @@ def _describe_top_owner(engine: "SystemEngine", issued: collections.Counter[Owne
 
 async def report_stale(engine: "SystemEngine", request: Request) -> Response:
     """Return one page of the visible KV secrets that were neither read nor written for a number of days."""
-    query, usage = UsageQuery(engine, await load_caller_acl(engine, request)), engine.components.usage
+    query, usage = UsageQuery(engine, await engine.components.authorizers.load(request)), engine.components.usage
     await query.start(request.get("days") * DAY, STALE_DAYS_MAX * DAY)
     cutoff = query.since // DAY * DAY  # only the day of a read is stored
 
@@ -230,7 +230,7 @@ async def report_stale(engine: "SystemEngine", request: Request) -> Response:
             f"The counters last reached a limit at {format_time(last_overflow_time)}, and some reads were counted "
             "without their paths. A listed secret may have been read."
         )
-    results, cursor = await scan_secrets(engine, request, query.acl, describe)
+    results, cursor = await scan_secrets(engine, request, query.authorizer, describe)
     return query.build_response(counting_began=format_time(query.counting_since), results=results, next=cursor)
 
 
@@ -257,6 +257,7 @@ PATHS: Final = (
             "callers": AnyValue("Callers, with requests, denied, logins, tokens_created, live_tokens, live_secrets."),
             "total_callers": Int("The number of callers, including those beyond the limit."),
         },
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="List the callers with the most requests, logins and leases.",
     ),
     Path(
@@ -276,6 +277,7 @@ PATHS: Final = (
             "groups": AnyValue("Groups, with kind, path, size, change, owner and owner_share."),
             "series": AnyValue("With `daily`: days, oldest first, with time, tokens, leases, secrets and entities."),
         },
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Show how the numbers of tokens, leases, secrets and entities have changed.",
     ),
     Path(
@@ -296,6 +298,7 @@ PATHS: Final = (
             "results": AnyValue("Secrets, with path, updated_time and last_read."),
             "next": Text("The cursor for `after`; empty when the scan is complete."),
         },
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="List the KV secrets that were not read or written for a given number of days.",
         description="Lists only the secrets whose folder the token may list.",
     ),
@@ -305,6 +308,7 @@ PATHS: Final = (
         sudo=True,
         where=Where.ACTIVE,
         in_namespaces=True,
+        reaches=Reach.OWN_OBJECTS,
         help="Delete the usage counters, last reads and censuses.",
     ),
 )

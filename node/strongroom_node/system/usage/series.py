@@ -5,12 +5,13 @@ import math
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
+from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Duration, Text
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.usage.query import PERIOD_RESPONSE_FIELDS, UsageQuery, format_time, load_caller_acl
+from strongroom_node.system.usage.query import PERIOD_RESPONSE_FIELDS, UsageQuery, format_time
 from strongroom_node.usage.rollup import DAY, HOUR, MINUTE, RETENTION_SECONDS
 from strongroom_node.usage.totals import CHUNK_COUNTERS_MAX, LOGIN, WATCH, Caller, Counter
 
@@ -30,7 +31,7 @@ async def report_requests(engine: "SystemEngine", request: Request) -> Response:
     period_seconds = request.get("since") or period_seconds_max
     if period_seconds > period_seconds_max:
         raise BadRequest(f"a series by {interval} covers at most {period_seconds_max // HOUR}h; shorten the period")
-    query = UsageQuery(engine, await load_caller_acl(engine, request))
+    query = UsageQuery(engine, await engine.components.authorizers.load(request))
     await query.start(period_seconds)
     latest_start = int(engine.components.now()) // interval_seconds * interval_seconds
     interval_starts = range(
@@ -86,6 +87,7 @@ PATHS: Final = (
             "interval": Text("Interval between the points of the series."),
             "series": AnyValue("Points, oldest first, with time, requests, denied and logins."),
         },
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Show the numbers of requests, denials and logins over time.",
     ),
 )

@@ -11,7 +11,7 @@ USERS = "auth/userpass/users/"
 async def build_filter(node, rules):
     components = node.core.components
     entry = components.tokens.lookup(await create_token(node, rules))
-    return PathFilter(components, await components.acl_resolver.load_acl(entry, ()))
+    return PathFilter(await components.authorizers.load_for_token(entry, ()))
 
 
 @pytest.mark.parametrize(

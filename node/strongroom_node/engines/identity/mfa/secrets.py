@@ -7,13 +7,14 @@ from strongroom_node.identity.mfa.records import MFAMethod, TOTPSettings
 from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.identity.mfa.validator import check_passcode
 from strongroom_node.identity.records import Entity
+from strongroom_node.sdk._reach import Equivalent, Reach
 from strongroom_node.sdk.crypto.qr import QRCapacityExceeded, render_png
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Field, Text
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.crypto.entropy import random_bytes
 
@@ -164,6 +165,7 @@ PATHS = (
         "mfa/method/totp/verify",
         fields={**_METHOD, **_PASSCODE},
         update=verify_for_caller,
+        reaches=Reach.OWN_OBJECTS,
         help="Verify and consume one of the caller's own passcodes.",
         title="Test your TOTP device",
         ui_shown_if=({"token.entity_id": True},),
@@ -172,12 +174,14 @@ PATHS = (
         "mfa/method/totp/admin-verify",
         fields={**_METHOD_AND_ENTITY, **_PASSCODE},
         update=verify_for_entity,
+        reaches=Reach.OWN_OBJECTS,
         help="Verify and consume an entity's passcode.",
         title="Test an entity's TOTP device",
     ),
     Path(
         "mfa/method/totp/status",
         read=read_status,
+        reaches=Reach.OWN_OBJECTS,
         response_fields={
             "methods": AnyValue("The `id` and `name` of each method, and whether the caller is `enrolled`.")
         },
@@ -189,6 +193,7 @@ PATHS = (
         "mfa/method/totp/{method_id}/entities",
         fields={**_METHOD, **PAGE_FIELDS},
         list=list_enrolled,
+        reaches=(Equivalent(Operation.LIST, "entity/id/"),),
         help="List the entities that are enrolled in a TOTP method.",
         title="Enrolled entities",
     ),

@@ -18,11 +18,12 @@ from strongroom_node.engines.pki.x509.serials import (
     parse_serial,
 )
 from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
+from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 
 LISTED_SERIALS_MAX: Final = 50_000
@@ -208,6 +209,7 @@ PATHS = (
         "certs/detailed",
         fields=_PAGE_FIELDS,
         list=list_details,
+        reaches=(Equivalent(Operation.LIST, "certs/"),),
         help="List the stored certificates with their details.",
         title="Certificate details",
     ),
@@ -235,6 +237,7 @@ PATHS = (
         },
         read=search,
         response_fields=responses.INVENTORY,
+        reaches=(Equivalent(Operation.LIST, "certs/", applies_to=Operation.READ),),
         help="Search the unexpired certificates.",
         title="Unexpired certificates",
     ),

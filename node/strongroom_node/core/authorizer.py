@@ -1,0 +1,294 @@
+"""The authorizer: the one place that decides whether a caller could send a request. See ADR 0070.
+
+It validates the token, loads the ACL, routes the path, canonicalizes names, and applies `sudo`, constraints, conditions
+and the restrictions of equivalent requests. No other module obtains a caller's ACL.
+"""
+
+from collections.abc import Callable
+from enum import Enum
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from strongroom_node.core.acl_resolver import ACLResolver
+from strongroom_node.core.mounts.query_routing import RoutedQuery, apply_declaration, find_route, route_query
+from strongroom_node.core.mounts.router import Route, Router
+from strongroom_node.policy import capability
+from strongroom_node.policy.acl import ACL, INLINE_COMPILE_BYTES_MAX
+from strongroom_node.policy.explain import Reason
+from strongroom_node.policy.permission import Decision
+from strongroom_node.policy.query import Query, decide, find_blocking_equivalent, find_permission, is_denied
+from strongroom_node.policy.store import PolicyNotCompiled
+from strongroom_node.policy.visibility import SecretFilter
+from strongroom_node.sdk.errors import PermissionDenied
+from strongroom_node.sdk.parsing.cidr import is_address_allowed
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.token import TokenEntry
+
+T = TypeVar("T")
+
+_DENIED: Final = Decision(allowed=False)
+
+
+class Parameters(Enum):
+    """Stands for the parameters of a request that a tool does not send."""
+
+    UNKNOWN = "unknown"
+    """Any constraint denies the request. Checking it against stored values would let the caller guess them."""
+
+
+class Authorizer:
+    """Decides what the policies of one caller allow in one namespace. Paths are spelled as a client sends them.
+
+    Names in some paths are case-insensitive, and the first decision on such a path compiles rules. `load_decision`
+    runs a slow compilation in a thread. The synchronous methods compile on the event loop, or raise PolicyNotCompiled
+    if the authorizer comes from `Authorizers.open_stream`; `compile_rules` prevents both.
+    """
+
+    __slots__ = ("_acl", "_may_block", "_resolver", "_router", "is_root")
+
+    def __init__(self, acl: ACL, router: Router, resolver: ACLResolver, *, may_block: bool = True) -> None:
+        self._acl = acl
+        self._router = router
+        self._resolver = resolver
+        self._may_block = may_block
+        self.is_root: Final = acl.is_root
+
+    # --- decisions on requests -----------------------------------------------------------------------
+
+    def decide(
+        self,
+        operation: Operation,
+        path: str,
+        parameters: dict[str, Any] | Parameters | None = None,
+        wrap_ttl: float = 0.0,
+    ) -> Decision:
+        """Return the pipeline's decision on a request to a path that needs a policy. `wrap_ttl` is in seconds."""
+        return self.decide_routed(self.route(operation, path, parameters, wrap_ttl))
+
+    async def load_decision(
+        self,
+        operation: Operation,
+        path: str,
+        parameters: dict[str, Any] | Parameters | None = None,
+        wrap_ttl: float = 0.0,
+    ) -> Decision:
+        """Return the result of `decide`, and yield to other requests while rules are compiled."""
+        target = self.route(operation, path, parameters, wrap_ttl)
+        await _compile_rules(self._resolver, self._acl, target.query)
+        return self.decide_routed(target)
+
+    def decide_routed(self, target: RoutedQuery) -> Decision:
+        """Decide a request that `route` has returned."""
+        query = target.query
+        if "//" in "/" + query.path:  # the pipeline rejects it, because some handlers would trim the slashes
+            return _DENIED
+        return decide(self._acl, query, query.operations[0])
+
+    def route(
+        self,
+        operation: Operation,
+        path: str,
+        parameters: dict[str, Any] | Parameters | None = None,
+        wrap_ttl: float = 0.0,
+    ) -> RoutedQuery:
+        """Find the mount, the declaration and the canonical path of a request."""
+        data = parameters if isinstance(parameters, dict) else {}
+        query = Query((operation,), path, data, wrap_ttl, has_unknown_parameters=parameters is Parameters.UNKNOWN)
+        target = route_query(self.find_route(path), query)
+        if not self._may_block and _is_slow_to_compile(self._acl, target.query):
+            raise PolicyNotCompiled
+        return target
+
+    def find_route(self, path: str) -> Route | None:
+        """Return the route of a path, or None if it has no mount or the mount's plugin is not installed."""
+        return find_route(self._router, path)
+
+    async def compile_rules(self, operation: Operation, path: str) -> None:
+        """Compile the rules that a decision on a path needs, in a thread if that is slow."""
+        query = route_query(self.find_route(path), Query((operation,), path)).query
+        await _compile_rules(self._resolver, self._acl, query)
+
+    def is_denied(self, operation: Operation, path: str) -> bool:
+        """Return whether a `deny` rule applies to a request, as opposed to no rule granting it."""
+        return is_denied(self._acl, self.route(operation, path).query)
+
+    def has_conditions(self, operation: Operation, path: str) -> bool:
+        """Return whether a policy demands approval or MFA for a request, whether or not a rule grants it."""
+        if not self._acl.has_conditions:
+            return False
+        query = self.route(operation, path).query
+        for candidate in (query, *query.equivalents):
+            acl, canonical_path = candidate.canonicalize_acl(self._acl)
+            if acl.find_conditional_permissions(candidate.operations[0], canonical_path):
+                return True
+        return False
+
+    def has_sudo(self, operation: Operation, path: str) -> bool:
+        """Return whether the rule for a request has `sudo`, whatever else it allows."""
+        acl, canonical_path = self.route(operation, path).query.canonicalize_acl(self._acl)
+        return acl.check(operation, canonical_path).sudo
+
+    def is_named_by_rule(self, operation: Operation, path: str) -> bool:
+        """Return whether the rule for a request spells out its path, so that the caller already knows the path."""
+        query = self.route(operation, path).query
+        permission = find_permission(self._acl, query)
+        return permission is not None and permission.pattern.endswith(query.canonicalize(query.path))
+
+    def may_subscribe(self, path: str, event_type: str) -> bool:
+        """Return whether the caller has `list`, and `subscribe` for an event's type, on its path, as in Vault."""
+        acl, canonical_path = self.route(Operation.HELP, path).query.canonicalize_acl(self._acl)
+        decision = acl.check(Operation.LIST, canonical_path)
+        return decision.allowed and decision.event_types.matches(event_type)
+
+    def list_capabilities(self, path: str) -> list[str]:
+        """Return the capabilities on a path as `sys/capabilities` does, without those that an equivalent blocks."""
+        target = self.route(Operation.HELP, path)
+        acl, canonical_path = target.query.canonicalize_acl(self._acl)
+        names = acl.capabilities(canonical_path)
+        if self.is_root or target.declaration is None or not target.declaration.equivalents:
+            return names
+        blocked_bits = 0
+        for operation in target.declaration.handlers:
+            if find_blocking_equivalent(self._acl, self.route(operation, path).query, operation) is not None:
+                blocked_bits |= capability.REQUIRED[operation]
+        return [name for name in names if not capability.BITS_BY_NAME[name] & blocked_bits] or ["deny"]
+
+    # --- the shape of the rules, for scans and overviews ---------------------------------------------
+
+    def has_mount_access(self, prefix: str) -> bool:
+        """Return whether anything is permitted at or below a mount path, given with its trailing slash."""
+        return self._acl.has_mount_access(prefix)
+
+    def may_grant_below(self, prefix: str) -> bool:
+        """Return False only if nothing is permitted at or below a folder."""
+        return self._acl.may_grant_below(prefix)
+
+    def has_same_rules_for_children(self, folder: str) -> bool:
+        """Return True only if the same rule applies to all direct children of a KV folder."""
+        return self._acl.has_same_rules_for_children(folder)
+
+    def create_secret_filter(
+        self, mount_path: str, *, is_versioned: bool, start: str = "", require_listable_ancestors: bool = False
+    ) -> SecretFilter:
+        """Create the filter for the secrets of a KV mount, whose paths have only one spelling. See `SecretFilter`."""
+        return SecretFilter(
+            self._acl,
+            mount_path,
+            is_versioned=is_versioned,
+            start=start,
+            require_listable_ancestors=require_listable_ancestors,
+        )
+
+    def list_conditional_patterns(self) -> list[tuple[str, str]]:
+        """Return the policy name and the pattern of each rule that has conditions."""
+        return self._acl.list_conditional_patterns() if self._acl.has_conditions else []
+
+    async def describe_rules(self, namespace_path: str) -> dict[str, Any]:
+        """Return the data of `sys/internal/ui/resultant-acl`."""
+        if self._acl.size_bytes <= INLINE_COMPILE_BYTES_MAX:
+            return self._acl.describe_resultant_acl(namespace_path)
+        return await self._resolver.offload(self._acl.describe_resultant_acl, namespace_path)
+
+    def evaluate(self, request: Request, function: Callable[[ACL, Request], T]) -> T:
+        """Apply a function of `namespaces/acl.py`, which knows an ACL's layers, to a request with canonical names."""
+        acl, path = self.route(request.operation, request.path).query.canonicalize_acl(self._acl)
+        return function(acl, msgspec.structs.replace(request, path=path))
+
+
+class Authorizers:
+    """Creates the authorizers of one namespace's callers, and decides the requests in its pipeline."""
+
+    def __init__(self, resolver: ACLResolver, router: Router) -> None:
+        self._resolver = resolver
+        self._router = router
+
+    def validate_token(self, entry: TokenEntry, address: str | None) -> tuple[str, ...] | Reason:
+        """Return the identity policies of a token that may be used from an address, or why it may not.
+
+        With None for the address, the token's bound CIDRs are not checked.
+        """
+        if address is not None and entry.bound_cidrs and not is_address_allowed(address, entry.bound_cidrs):
+            return Reason.ADDRESS_NOT_ALLOWED
+        policies = self._resolver.get_identity_policies(entry)
+        return Reason.ENTITY_DISABLED if policies is None else policies
+
+    def authenticate(self, token: str, address: str) -> tuple[TokenEntry, tuple[str, ...]]:
+        """Return a token's entry and identity policies as they are now. Raises PermissionDenied."""
+        entry = self._resolver.lookup_token(token)
+        if entry is None or isinstance(policies := self.validate_token(entry, address), Reason):
+            raise PermissionDenied
+        return entry, policies
+
+    async def load(self, request: Request) -> Authorizer:
+        """Return the authorizer of a request's caller. Raises PermissionDenied if the request has no token."""
+        if request.auth is None:
+            raise PermissionDenied
+        return await self.load_for_token(request.auth, request.identity_policies)
+
+    async def load_for_token(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> Authorizer:
+        """Return the authorizer of any token, and yield to other requests while its policies are compiled."""
+        return Authorizer(await self._resolver.load_acl(entry, identity_policies), self._router, self._resolver)
+
+    def get(self, request: Request) -> Authorizer:
+        """Return the authorizer of a request that has just passed the policy check, which compiled its policies."""
+        if request.auth is None:
+            raise PermissionDenied
+        acl = self._resolver.get_acl(request.auth, request.identity_policies)
+        return Authorizer(acl, self._router, self._resolver)
+
+    def open_stream(self, token: str, address: str) -> tuple[TokenEntry, Authorizer]:
+        """Authenticate the caller of a watch or subscription again. The result is valid until the next `await`.
+
+        Raises PermissionDenied, or PolicyNotCompiled instead of blocking the event loop.
+        """
+        entry, policies = self.authenticate(token, address)
+        acl = self._resolver.get_acl(entry, policies, inline=False)
+        return entry, Authorizer(acl, self._router, self._resolver, may_block=False)
+
+    def decide_simple_request(self, request: Request, entry: TokenEntry, route: Route | None) -> Decision | None:
+        """Decide a request in the pipeline without awaiting, or return None if it needs `decide_request`.
+
+        This shortcut serves most requests: their path has one spelling, no equivalent and no need for `sudo`.
+        """
+        declaration = request.declaration
+        if declaration is None or route is None:
+            return None
+        if declaration.sudo or declaration.equivalents or id(declaration) in route.canonicalizable_paths:
+            return None
+        try:
+            acl = self._resolver.get_acl(entry, request.identity_policies, inline=False)
+        except PolicyNotCompiled:
+            return None
+        wrap_ttl = request.wrap_ttl
+        return acl.check(request.operation, request.path, request.data, wrap_ttl, wrap_ttl > 0, declaration.fields)
+
+    async def decide_request(self, request: Request, entry: TokenEntry, route: Route | None) -> Decision:
+        """Decide any request in the pipeline, which has matched its declaration and canonicalized its path."""
+        acl = await self._resolver.load_acl(entry, request.identity_policies)
+        query = Query((request.operation,), request.path, request.data, request.wrap_ttl)
+        if route is not None and request.declaration is not None and not acl.is_root:
+            query = apply_declaration(route, request.declaration, request.fields, query)
+            await _compile_rules(self._resolver, acl, query)
+        return decide(acl, query, request.operation)
+
+    async def is_allowed_at(self, request: Request, path: str) -> bool:
+        """Return whether the caller could send the same request to another path, with the conditions that it met."""
+        if request.auth is None:
+            return False
+        authorizer = await self.load(request)
+        decision = await authorizer.load_decision(request.operation, path, request.data, request.wrap_ttl)
+        needs_sudo = request.declaration is None or request.declaration.sudo
+        return decision.is_allowed_with(request.met_conditions) and (decision.sudo or not needs_sudo)
+
+
+def _is_slow_to_compile(acl: ACL, query: Query) -> bool:
+    if query.canonicalizer is not None and acl.list_acls_slow_to_compile(query.canonicalizer):
+        return True
+    return any(_is_slow_to_compile(acl, equivalent) for equivalent in query.equivalents)
+
+
+async def _compile_rules(resolver: ACLResolver, acl: ACL, query: Query) -> None:
+    for candidate in (query, *query.equivalents):
+        if candidate.canonicalizer is not None:
+            await resolver.compile_canonical_rules(acl, candidate.canonicalizer)

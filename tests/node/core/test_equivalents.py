@@ -1,0 +1,160 @@
+"""A route that Vault lacks cannot bypass the rules that were written for the objects that it reaches.
+
+`interop/test_openapi.py` checks that each such route has a declaration.
+"""
+
+import re
+
+import pytest
+from support.harness.namespaces import EVERYTHING, create_namespaces, create_token
+from support.harness.node import running_node
+from support.harness.routes import list_declarations
+
+from strongroom_node.sdk.errors import BadRequest, PolicyDenied
+
+CONTROL_GROUP = 'control_group { factor "f" { identity { group_names = ["g"]\n approvals = 1 } } }'
+SSH = 'path "ssh/*" { capabilities = ["create", "read", "update", "delete", "list"] }\n'
+
+
+def deny(pattern):
+    return f'\npath "{pattern}" {{ capabilities = ["deny"] }}'
+
+
+async def test_deny_on_an_equivalent_request_denies_every_route_that_declares_it(node):
+    declarations = [(route, path) for route, path in await list_declarations(node) if path.equivalents]
+    token = await node.token("p")
+    assert len(declarations) > 25
+    for route, declaration in declarations:
+        path = route.mount.path + re.sub(r"\{[^}]+\}", "x", declaration.pattern)
+        for operation, template, applies_to in declaration.equivalents:
+            relative = re.sub(r"\{[^}]+\}", "x", template)
+            assert operation in route.match(relative, operation)[0].handlers, f"{template} has no {operation}"
+            assert (applies_to or operation) in declaration.handlers
+            await node.policy("p", EVERYTHING + deny(route.mount.path + relative))
+            body = {name: "x" for name in re.findall(r"\{(\w+)\}", template) if name not in declaration.captures}
+            error = await node.expect_error((applies_to or operation).value, path, token, body)
+            assert isinstance(error, PolicyDenied), (path, template)
+
+
+@pytest.fixture(params=[("", ""), ("team/", "team/"), ("", "team/")], ids=["root", "namespace", "guest"])
+async def ssh(node, request):
+    """Return a function that creates a token from rules for `ssh/`, and the prefix of the mount's namespace."""
+    home, prefix = request.param
+    await create_namespaces(node, "team")
+    await node.request("update", f"{prefix}sys/mounts/ssh", type="ssh")
+    await node.request("update", f"{prefix}ssh/config/ca", key_type="ed25519")
+
+    async def create(rules):
+        rules += '\npath "sys/capabilities-self" { capabilities = ["update"] }'
+        return await create_token(node, home, rules.replace('path "', f'path "{prefix.removeprefix(home)}'))
+
+    return create, prefix
+
+
+@pytest.mark.parametrize(
+    ("rules", "reason"),
+    [
+        (SSH + deny("ssh/config/*"), "explicit_deny"),
+        (SSH + 'path "ssh/config/*" { capabilities = ["read"] }', "missing_capability"),
+        (SSH + 'path "ssh/config/ca" { capabilities = ["update"]\n denied_parameters = { "*" = [] } }', "constraint"),
+        ('path "ssh/issuers/*" { capabilities = ["update"] }' + deny("ssh/config/*"), "explicit_deny"),
+    ],
+)
+async def test_restriction_on_the_ssh_ca_also_applies_to_importing_an_issuer(node, ssh, rules, reason):
+    create, prefix = ssh
+    token, before = await create(rules), await node.request("read", f"{prefix}ssh/config/ca")
+    body = {"set_default": True, "key_type": "ed25519"}
+    for path in ("ssh/issuers/import", "ssh/issuers/import/mine"):
+        assert isinstance(await node.expect_error("update", prefix + path, token, body), PolicyDenied)
+    assert (await node.request("read", f"{prefix}ssh/config/ca")).data == before.data
+    query = {"path": "ssh/issuers/import", "operation": "write", "parameters": body}
+    explanation = (await node.request("update", f"{prefix}sys/explain", token, query)).data
+    assert (explanation["allowed"], explanation["reason"]) == (False, reason)
+    assert explanation["summary"].endswith('That rule is for "update" on ssh/config/ca, which has the same effect.')
+    if reason != "constraint":
+        response = await node.request("update", f"{prefix}sys/capabilities-self", token, path="ssh/issuers/import")
+        assert "update" not in response.data["capabilities"]
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        SSH,
+        SSH + deny("ssh/config/zeroaddress"),
+        'path "ssh/issuers/*" { capabilities = ["update"] }',
+        'path "ssh/issuers/*" { capabilities = ["update"] }\npath "ssh/config/*" { capabilities = ["read"] }',
+    ],
+)
+async def test_route_needs_no_grant_on_its_equivalent(node, ssh, rules):
+    create, prefix = ssh
+    response = await node.request("update", f"{prefix}ssh/issuers/import", await create(rules), key_type="ed25519")
+    assert response.data["public_key"]
+
+
+async def test_control_group_on_the_ssh_ca_also_defers_importing_an_issuer(node, ssh):
+    create, prefix = ssh
+    token = await create(SSH + f'path "ssh/config/ca" {{ capabilities = ["update"]\n {CONTROL_GROUP} }}')
+    response = await node.request("update", f"{prefix}ssh/issuers/import", token, key_type="ed25519")
+    assert response.wrap_info is not None
+    assert len((await node.request("list", f"{prefix}ssh/issuers")).data["keys"]) == 1
+    query = {"path": "ssh/issuers/import", "operation": "write"}
+    explanation = (await node.request("update", f"{prefix}sys/explain", token, query)).data
+    assert explanation["reason"] == "needs_approval"
+    assert [rule["path"].removeprefix(prefix) for rule in explanation["condition_rules"]] == ["ssh/config/ca"]
+
+
+async def test_sys_who_applies_the_rules_of_an_equivalent_request(node):
+    await node.request("update", "sys/mounts/ssh", type="ssh")
+    await node.policy("admin", SSH)
+    await node.policy("team", SSH + deny("ssh/config/*"))
+    await node.policy("controlled", SSH + f'path "ssh/config/ca" {{ capabilities = ["update"]\n {CONTROL_GROUP} }}')
+    policies = (await node.request("update", "sys/who", path="ssh/issuers/import", operation="write")).data["policies"]
+    assert {policy["name"]: policy["access"] for policy in policies} == {
+        "admin": "allowed",
+        "controlled": "needs_approval",
+    }
+
+
+async def test_equivalent_applies_to_the_key_that_a_request_field_names(node):
+    await node.request("update", "sys/mounts/transit", type="transit")
+    token = await create_token(node, "", EVERYTHING + deny("transit/+/7"))
+    for name in ("7", 7):
+        error = await node.expect_error("update", "transit/derive-key/new", token, base_key_name=name)
+        assert isinstance(error, PolicyDenied)
+    for body in ({"base_key_name": "8"}, {"base_key_name": ["7"]}, {}):
+        assert isinstance(await node.expect_error("update", "transit/derive-key/new", token, body), BadRequest)
+
+
+@pytest.mark.parametrize("pattern", ["sys/mounts/secret", "sys/mounts/secret/", "sys/mounts/secret/*"])
+@pytest.mark.parametrize("operation", ["update", "delete"])
+async def test_deny_on_any_spelling_of_a_mount_path_keeps_the_mount_in_the_trash(pattern, operation):
+    async with running_node(undo_window=3600) as node:
+        token = await create_token(node, "", EVERYTHING + deny(pattern))
+        await node.request("delete", "sys/mounts/secret")
+        assert isinstance(await node.expect_error("update", "sys/mounts/secret", token, type="kv"), PolicyDenied)
+        assert "permission denied" in str(await node.expect_error(operation, "sys/trash/mounts/secret", token))
+        assert len((await node.request("read", "sys/trash/mounts")).data["mounts"]) == 1
+
+
+async def test_deny_on_another_spelling_hides_a_setting_and_rejects_an_import(node):
+    await node.request("update", "sys/auth/approle", type="approle")
+    for name in ("boss", "worker"):
+        await node.request("update", f"auth/approle/role/{name}")
+    rules = EVERYTHING + deny("auth/approle/role/Boss") + deny("identity/entity/name/Boss") + deny("sys/auth/new/")
+    token = await create_token(node, "", rules)
+    settings = (await node.request("read", "sys/settings", token)).data["settings"]
+    assert [path for path in settings if path.startswith("auth/approle/role/")] == ["auth/approle/role/worker"]
+    entity = "sys/import/entity/11111111-1111-4111-8111-111111111111"
+    assert isinstance(await node.expect_error("update", entity, token, name="BOSS"), PolicyDenied)
+    assert isinstance(await node.expect_error("update", "sys/import/auth/new", token, type="ldap"), PolicyDenied)
+    assert isinstance(await node.expect_error("read", "sys/import/fields/auth/approle/role/BOSS", token), PolicyDenied)
+
+
+async def test_deny_on_a_connection_hides_its_state(node):
+    await node.request("update", "sys/mounts/db", type="database")
+    for name in ("shop", "board"):
+        config = {"plugin_name": "postgresql-database-plugin", "connection_url": "postgresql://127.0.0.1:1/x"}
+        await node.request("update", f"db/config/{name}", verify_connection=False, **config)
+    token = await create_token(node, "", EVERYTHING + deny("db/config/board"))
+    connections = (await node.request("read", "sys/connections", token)).data["connections"]
+    assert [connection["connection"] for connection in connections] == ["shop"]
