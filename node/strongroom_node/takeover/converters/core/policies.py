@@ -4,6 +4,7 @@ from strongroom_node.policy.acl import PolicySet
 from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT, IMMUTABLE_POLICIES
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.converters.core.added_routes import AddedRoute, list_added_routes, list_gained_paths
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -12,22 +13,22 @@ from strongroom_node.takeover.items import Item
 def convert_policies(namespace: SourceNamespace) -> None:
     """Convert the policies. One that cannot be converted becomes deny-all, because it may have had a `deny` rule."""
     policies = namespace.components.policies
+    added_routes = list_added_routes(namespace.components.mounts.all().values(), is_root=namespace.namespace.is_root)
     namespace.discard(*(f"sys/policy/{name}" for name in IMMUTABLE_POLICIES))
     with namespace.item("sys/policies/acl/default") as item:
         policies.put_in_transaction(item.tx, "default", DEFAULT_TEXT)
     for record in namespace.scan("sys/policy/"):
         path = f"sys/policies/acl/{record.name}"
         with namespace.item(path, "policies") as item:
-            policies.put_in_transaction(
-                item.tx, record.name, _read_policy_text(item, record.name, item.read_json(record), policies.bytes_max)
-            )
+            text = _read_policy_text(item, record.name, item.read_json(record), policies.bytes_max, added_routes)
+            policies.put_in_transaction(item.tx, record.name, text)
         if not item.is_converted:
             with namespace.item(path, is_essential=True) as item:  # a failure stops the takeover
                 policies.put_in_transaction(item.tx, record.name, DENY_ALL_TEXT)
                 item.report_change("the policy is omitted, so tokens that have it are denied all access")
 
 
-def _read_policy_text(item: Item, name: str, fields: JSONFields, bytes_max: int) -> str:
+def _read_policy_text(item: Item, name: str, fields: JSONFields, bytes_max: int, added_routes: list[AddedRoute]) -> str:
     fields.ignore("Version", "DataVersion", "Templated")
     item.report_write_time(fields.time("Modified"))
     if name != name.lower():
@@ -53,6 +54,8 @@ def _read_policy_text(item: Item, name: str, fields: JSONFields, bytes_max: int)
         item.report_change(
             "mfa_methods is enforced: requests need X-Vault-MFA for the login MFA methods of those names"
         )
+    if gained_paths := list_gained_paths(policy, added_routes):
+        item.report_change(f"its wildcards also allow paths that Vault lacks: {', '.join(gained_paths)}")
     return text
 
 

@@ -101,6 +101,27 @@ def test_policy_with_a_condition_is_converted_and_reported_as_changed(tmp_path, 
     assert change in list_reasons(report, "changed")["sys/policies/acl/p"]
 
 
+def test_policy_whose_wildcard_gains_a_route_is_reported_as_changed(tmp_path):
+    storage = SourceStorage()
+    rules = {
+        "admin": 'path "sys/*" { capabilities = ["update", "sudo"] } path "sys/step-down" { capabilities = ["deny"] }',
+        "writer": 'path "sys/*" { capabilities = ["update"] } path "sys/undo" { capabilities = ["deny"] }',
+        "app": 'path "secret/*" { capabilities = ["read"] } path "sys/tools/*" { capabilities = ["update"] }',
+    }
+    for name, text in rules.items():
+        storage.put(f"sys/policy/{name}", {"Raw": text})
+    gained = {
+        path.rpartition("/")[2]: set(reason.partition("paths that Vault lacks: ")[2].split(", "))
+        for path, reason in list_reasons(plan(storage, tmp_path), "changed").items()
+        if path.startswith("sys/policies/")
+    }
+    assert gained.keys() == {"admin", "writer"}
+    assert {"sys/move", "sys/undo", "sys/import", "sys/sync"} <= gained["admin"]
+    assert "sys/drill" not in gained["admin"], "the deny of its equivalent applies"
+    assert {"sys/move", "sys/sync"} <= gained["writer"]
+    assert not {"sys/import", "sys/undo"} & gained["writer"]
+
+
 def test_policy_whose_name_cannot_be_stored_stops_the_takeover(tmp_path):
     """Its tokens would be converted, and have whatever it denied them."""
     storage = SourceStorage()
