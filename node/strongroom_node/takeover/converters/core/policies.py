@@ -3,6 +3,7 @@
 from strongroom_node.policy.acl import PolicySet
 from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT, IMMUTABLE_POLICIES
 from strongroom_node.policy.parse import parse_policy
+from strongroom_node.policy.rules import Policy
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.converters.core.added_routes import AddedRoute, list_added_routes, list_gained_paths
 from strongroom_node.takeover.errors import Omitted, omit_on_error
@@ -20,15 +21,16 @@ def convert_policies(namespace: SourceNamespace) -> None:
     for record in namespace.scan("sys/policy/"):
         path = f"sys/policies/acl/{record.name}"
         with namespace.item(path, "policies") as item:
-            text = _read_policy_text(item, record.name, item.read_json(record), policies.bytes_max, added_routes)
-            policies.put_in_transaction(item.tx, record.name, text)
+            policy = _read_policy(item, record.name, item.read_json(record))
+            _report_changed_rules(item, policy, policies.bytes_max, added_routes)
+            policies.put_in_transaction(item.tx, record.name, policy.text)
         if not item.is_converted:
             with namespace.item(path, is_essential=True) as item:  # a failure stops the takeover
                 policies.put_in_transaction(item.tx, record.name, DENY_ALL_TEXT)
                 item.report_change("the policy is omitted, so tokens that have it are denied all access")
 
 
-def _read_policy_text(item: Item, name: str, fields: JSONFields, bytes_max: int, added_routes: list[AddedRoute]) -> str:
+def _read_policy(item: Item, name: str, fields: JSONFields) -> Policy:
     fields.ignore("Version", "DataVersion", "Templated")
     item.report_write_time(fields.time("Modified"))
     if name != name.lower():
@@ -40,7 +42,10 @@ def _read_policy_text(item: Item, name: str, fields: JSONFields, bytes_max: int,
             item.report_change("a template grants nothing if its value contains /, + or *")
     text = fields.text("Raw")
     with omit_on_error("its text cannot be parsed"):
-        policy = parse_policy(name, text)
+        return parse_policy(name, text)
+
+
+def _report_changed_rules(item: Item, policy: Policy, bytes_max: int, added_routes: list[AddedRoute]) -> None:
     rules = policy.rules
     if policy.limit_violation:
         item.report_change(f"{policy.limit_violation}, so the rules that list them do not permit what they did")
@@ -56,7 +61,6 @@ def _read_policy_text(item: Item, name: str, fields: JSONFields, bytes_max: int,
         )
     if gained_paths := list_gained_paths(policy, added_routes):
         item.report_change(f"its wildcards also allow paths that Vault lacks: {', '.join(gained_paths)}")
-    return text
 
 
 def convert_password_policies(namespace: SourceNamespace) -> None:
