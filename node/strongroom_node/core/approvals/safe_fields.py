@@ -52,6 +52,7 @@ _NAMES_BY_TYPE: Final = {
         bound_subject callback_mode clock_skew_leeway default_role expiration_leeway groups_claim jwks_ca_pem jwks_url
         jwt_supported_algs jwt_validation_pubkeys limit max_age max_ttl namespace_in_state not_before_leeway num_uses
         oidc_client_id oidc_disable_confirmation oidc_discovery_ca_pem oidc_discovery_url oidc_response_mode
+        oidc_public_device_client
         oidc_response_types oidc_scopes period policies poll_interval role_type ttl user_claim user_claim_json_pointer
         verbose_oidc_logging
     """,
