@@ -42,6 +42,15 @@ async def test_issuer_stops_signing_when_its_key_is_replaced_or_its_grant_remove
     assert "missing grant" in str(await node.expect_error("update", "ssh/sign/r", **USER))
 
 
+@pytest.mark.parametrize("path", ["config/ca", "issuers/import"])
+@pytest.mark.parametrize("is_faulty", [False, True])
+async def test_key_that_fails_a_test_signature_is_imported_with_a_warning(node, hsm, path, is_faulty):
+    reference = await hsm.register(node, "ca", generate_key("p256"), ["ssh"])
+    hsm.corrupts_signatures = is_faulty
+    response = await node.request("update", f"ssh/{path}", external_key_ref=reference)
+    assert ["failed a test signature" in warning for warning in response.warnings] == [True] * is_faulty
+
+
 async def test_unsuitable_key_and_conflicting_fields_are_rejected(node, hsm):
     reference = await hsm.register(node, "ca", generate_key("cipher"), ["ssh"])
     assert "needs an RSA" in str(await node.expect_error("update", "ssh/config/ca", external_key_ref=reference))

@@ -41,8 +41,16 @@ def _get_key_spec(key):
     return "SYMMETRIC_DEFAULT" if isinstance(key, AESGCM) else "ECC_NIST_EDWARDS25519"
 
 
+def _decode_limited(text):
+    """Decode `Message` or `Plaintext`, which have at most 4,096 bytes."""
+    content = base64.b64decode(text)
+    if len(content) > 4096:
+        raise _KMSError("ValidationException")
+    return content
+
+
 def _sign(key, body):
-    algorithm, message = body["SigningAlgorithm"], base64.b64decode(body["Message"])
+    algorithm, message = body["SigningAlgorithm"], _decode_limited(body["Message"])
     if algorithm not in _list_algorithms(key):
         raise _KMSError("InvalidKeyUsageException")
     if algorithm.startswith("ED25519"):
@@ -92,7 +100,7 @@ class FakeAWSKMS(FakeVault):
                 return {"Signature": _sign(key, body)}
             case "TrentService", "Encrypt" if isinstance(key, AESGCM):
                 nonce = os.urandom(12)
-                return {"CiphertextBlob": nonce + key.encrypt(nonce, base64.b64decode(body["Plaintext"]), context)}
+                return {"CiphertextBlob": nonce + key.encrypt(nonce, _decode_limited(body["Plaintext"]), context)}
             case "TrentService", "Decrypt" if isinstance(key, AESGCM):
                 blob = base64.b64decode(body["CiphertextBlob"])
                 try:

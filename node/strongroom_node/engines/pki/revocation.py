@@ -141,13 +141,11 @@ async def ensure_on_crl(engine: PKIEngine, ca_id: str, not_after: int, serial: s
     if find_revocation_signer(engine, ca_id) is None:
         return [_NO_CRL_SIGNER_WARNING]
     error = await catch_external_key_error(engine, ca_id, publish_if_pending(engine, ca_id, key))
-    return (
-        []
-        if error is None
-        else [
-            f"The certificate is revoked, and the CRL will list it once the issuer's signing key is available: {error}"
-        ]
-    )
+    if error is None:
+        return []
+    if isinstance(error, BadRequest):  # waiting does not help
+        return [f"The certificate is revoked, but the CRL is not updated until an operator resolves this: {error}"]
+    return [f"The certificate is revoked, and the CRL will list it once the issuer's signing key is available: {error}"]
 
 
 def describe_revocation(revocation: RevocationRecord) -> dict[str, Any]:

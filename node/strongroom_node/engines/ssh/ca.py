@@ -5,6 +5,7 @@ from typing import Final
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from strongroom_node.engines.ssh import keypair
+from strongroom_node.engines.ssh.certificate import SIGNATURE_ALGORITHM_DEFAULT, select_signature_scheme
 from strongroom_node.engines.ssh.engine import SSHEngine
 from strongroom_node.engines.ssh.issuer_store import (
     DEFAULT_ISSUER,
@@ -19,7 +20,7 @@ from strongroom_node.engines.ssh.issuer_store import (
     require_same_external_key_ref,
 )
 from strongroom_node.engines.ssh.keypair import PrivateKey
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.fields import Bool, Field, Int, Text, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -80,11 +81,25 @@ async def _build_ca_with_external_key(engine: SSHEngine, reference: str) -> Stor
     return StoredCA(private=b"", public=keypair.encode_public_key(public) + "\n", external_key_ref=reference)
 
 
+async def list_external_key_warnings(engine: SSHEngine, stored: StoredCA) -> list[str]:
+    """Return a warning if an external key fails a test signature, before hosts are configured to trust that key."""
+    if not stored.external_key_ref:
+        return []
+    public = keypair.parse_public_key(stored.public_without_comment)
+    scheme = select_signature_scheme(public, SIGNATURE_ALGORITHM_DEFAULT)
+    try:
+        await engine.system.external_keys.sign(stored.external_key_ref, public, b"test signature", scheme)
+    except RequestError as error:
+        return [f"The key failed a test signature, so signing certificates may fail too: {error}"]
+    return []
+
+
 async def configure_ca(engine: SSHEngine, request: Request) -> Response | None:
     """Generate or import the default issuer, if there is none."""
     is_generated = _should_generate_key(request)
     _require_unconfigured(engine.view)
     stored = await create_stored_ca(engine, request)
+    warnings = await list_external_key_warnings(engine, stored)
     with engine.view.transaction() as tx:
         _require_unconfigured(tx)
         if existing := find_issuer_with_key(tx, stored):
@@ -95,7 +110,9 @@ async def configure_ca(engine: SSHEngine, request: Request) -> Response | None:
         put_default_issuer(tx, stored)
     await tx.commit()
     is_explicit_import = request.has("generate_signing_key") and not is_generated  # Vault returns 204 only here
-    return None if is_explicit_import else Response(data={"public_key": stored.public})
+    if is_explicit_import and not warnings:
+        return None
+    return Response(data={"public_key": stored.public}, warnings=warnings)
 
 
 async def delete_ca(engine: SSHEngine, request: Request) -> Response | None:

@@ -66,14 +66,23 @@ async def sign_certificate_externally(
 ) -> str:
     """Sign a certificate like `sign_certificate`, with a key in an HSM or a KMS."""
     certificate_type, body = _encode_unsigned(template, ca_key)
+    algorithm = algorithm if algorithm in _HASHES else SIGNATURE_ALGORITHM_DEFAULT
+    signature = await sign(body, select_signature_scheme(ca_key, algorithm))
     if isinstance(ca_key, rsa.RSAPublicKey):
-        algorithm = algorithm if algorithm in _HASHES else SIGNATURE_ALGORITHM_DEFAULT
-        return _encode_signed(certificate_type, body, algorithm, await sign(body, SignatureScheme(_HASHES[algorithm])))
+        return _encode_signed(certificate_type, body, algorithm, signature)
     if isinstance(ca_key, ed25519.Ed25519PublicKey):
-        return _encode_signed(certificate_type, body, "ssh-ed25519", await sign(body, SignatureScheme()))
-    numbers = utils.decode_dss_signature(await sign(body, SignatureScheme(_CURVE_HASHES[ca_key.key_size])))
+        return _encode_signed(certificate_type, body, "ssh-ed25519", signature)
+    numbers = utils.decode_dss_signature(signature)
     signature = b"".join(_pack_string(number.to_bytes(number.bit_length() // 8 + 1)) for number in numbers)  # mpints
     return _encode_signed(certificate_type, body, f"ecdsa-sha2-nistp{ca_key.key_size}", signature)
+
+
+def select_signature_scheme(ca_key: PublicKey, rsa_algorithm: str) -> SignatureScheme:
+    """Return how an external key signs a certificate."""
+    if isinstance(ca_key, ed25519.Ed25519PublicKey):
+        return SignatureScheme()
+    is_rsa = isinstance(ca_key, rsa.RSAPublicKey)
+    return SignatureScheme(_HASHES[rsa_algorithm] if is_rsa else _CURVE_HASHES[ca_key.key_size])
 
 
 def _create_builder(template: SSHCertificateTemplate) -> SSHCertificateBuilder:

@@ -6,7 +6,12 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.ssh.ca import KEY_FIELDS, create_stored_ca, encode_public_key_file
+from strongroom_node.engines.ssh.ca import (
+    KEY_FIELDS,
+    create_stored_ca,
+    encode_public_key_file,
+    list_external_key_warnings,
+)
 from strongroom_node.engines.ssh.engine import ROLES, SigningRole, SSHEngine
 from strongroom_node.engines.ssh.issuer_store import (
     DEFAULT_ISSUER,
@@ -68,6 +73,7 @@ async def import_issuer(engine: SSHEngine, request: Request) -> Response | None:
     """Generate or import an issuer. The first issuer of a mount becomes the default."""
     require_multi_issuer_support(engine.view)
     stored = await create_stored_ca(engine, request)
+    warnings = await list_external_key_warnings(engine, stored)
     with engine.view.transaction() as tx:
         name = validate_issuer_name(tx, request.get("issuer_name", "").strip())
         existing = find_issuer_with_key(tx, stored)
@@ -79,7 +85,7 @@ async def import_issuer(engine: SSHEngine, request: Request) -> Response | None:
         else:
             require_same_external_key_ref(existing.stored, stored)
     await tx.commit()
-    response = Response(data=_describe_issuer(stored if existing is None else existing.stored))
+    response = Response(data=_describe_issuer(stored if existing is None else existing.stored), warnings=warnings)
     if existing is not None:
         response.warn("An issuer with this public key already exists. Its name and the default issuer are unchanged.")
     return response

@@ -28,6 +28,9 @@ from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
 from strongroom_node.sdk.web import WebClient
 
+MESSAGE_BYTES_MAX: Final = 4096
+"""The KMS API's limit on `Message` of `Sign`, and on `Plaintext` of `Encrypt`."""
+
 _CREDENTIAL_ERRORS: Final = frozenset({
     "AccessDeniedException", "ExpiredTokenException", "InvalidSignatureException", "UnrecognizedClientException",
 })  # fmt: skip
@@ -72,6 +75,11 @@ class AWSKeyClient:
             algorithm = "ED25519_SHA_512"
             message = signing_input.message or b""
             message_type = "RAW"
+            if len(message) > MESSAGE_BYTES_MAX:
+                raise BadRequest(
+                    f"AWS KMS signs at most {MESSAGE_BYTES_MAX} bytes with an Ed25519 key, and this message has "
+                    f"{len(message)}; RSA and ECDSA keys have no such limit"
+                )
         else:
             padding = "RSASSA_PKCS1_V1_5" if signing_input.pss_salt_bytes is None else "RSASSA_PSS"
             algorithm = f"{padding if signing_input.is_rsa else 'ECDSA'}_SHA_{signing_input.require_kms_digest_bits()}"
@@ -82,6 +90,8 @@ class AWSKeyClient:
 
     async def encrypt(self, key: Settings, plaintext: bytes, associated_data: bytes) -> bytes:
         """Encrypt, with the associated data as the encryption context."""
+        if len(plaintext) > MESSAGE_BYTES_MAX:
+            raise BadRequest(f"AWS KMS encrypts at most {MESSAGE_BYTES_MAX} bytes")
         parameters = {"Plaintext": encode_base64(plaintext), **_build_encryption_context(associated_data)}
         return _decode_field(await self._call("Encrypt", key, **parameters), "CiphertextBlob")
 

@@ -322,3 +322,13 @@ async def test_ca_in_a_namespace_uses_only_the_keys_of_that_namespace(ca, hsm):
     reference = await hsm.register(ca.node, "team", generate_key(), ["pki"], prefix="team/")
     root = (await ca.node.request(*generate, common_name="Team", external_key_ref=reference)).data
     assert x509.load_pem_x509_certificate(root["certificate"].encode()).public_key() == hsm.keys["team"].public_key()
+
+
+@pytest.mark.parametrize("path", ["root/generate/kms", "intermediate/generate/kms", "keys/generate/kms"])
+async def test_key_that_signs_whole_messages_gets_a_warning_about_the_size_of_crls(node, hsm, path):
+    await node.request("update", "sys/mounts/limited", type="pki")
+    names = {} if path.startswith("keys") else {"common_name": "CA"}
+    for name, key in [("ec", generate_key()), ("ed25519", ed25519.Ed25519PrivateKey.generate())]:
+        reference = await hsm.register(node, name, key, ["limited"])
+        response = await node.request("update", f"limited/{path}", external_key_ref=reference, **names)
+        assert any("about 100 revoked certificates" in text for text in response.warnings) == (name == "ed25519")

@@ -10,7 +10,7 @@ from support.fakes.vault import running_fake
 from support.harness.namespaces import create_namespaces
 from support.suites.external_key_suite import CONFIG, SCHEMES, Driver, ExternalKeySuite, generate_key, register
 
-from strongroom_node.sdk.errors import UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 
 pytestmark = pytest.mark.integration
 
@@ -93,6 +93,32 @@ class TestAWS(ExternalKeySuite):
     def hsm(self):
         with running_fake(vault=aws_kms.FakeAWSKMS()) as kms:
             yield AWSDriver(kms)
+
+    async def test_input_above_4096_bytes_is_rejected_with_the_limit(self, node, hsm):
+        keys = await register(node, hsm, "ed25519")
+        await register(node, hsm, "cipher", name="aes")
+        public_key = await keys.fetch_public_key("hsm:k")
+        public_key.verify(await keys.sign("hsm:k", public_key, bytes(4096), SCHEMES["ed25519"]), bytes(4096))
+        with pytest.raises(BadRequest, match="signs at most 4096 bytes with an Ed25519 key, and this message has 4097"):
+            await keys.sign("hsm:k", public_key, bytes(4097), SCHEMES["ed25519"])
+        assert await keys.decrypt("hsm:aes", await keys.encrypt("hsm:aes", bytes(4096))) == bytes(4096)
+        with pytest.raises(BadRequest, match="encrypts at most 4096 bytes"):
+            await keys.encrypt("hsm:aes", bytes(4097))
+
+    async def test_revocation_names_the_limit_that_the_crl_of_an_ed25519_ca_exceeds(self, node, hsm):
+        await node.request("update", "sys/mounts/pki", type="pki")
+        await register(node, hsm, "ed25519", "pki")
+        await node.request("update", "pki/root/generate/kms", common_name="Root", external_key_ref="hsm:k", ttl="700h")
+        await node.request("update", "pki/roles/web", allow_any_name=True, key_type="ed25519", ttl="1h")
+        await node.request("update", "pki/config/crl", auto_rebuild=True)
+        for count in range(110):
+            issued = await node.request("update", "pki/issue/web", common_name="a.test")
+            if count == 90:
+                await node.request("update", "pki/config/crl", auto_rebuild=False)
+            response = await node.request("update", "pki/revoke", serial_number=issued.data["serial_number"])
+            assert count > 90 or not response.warnings
+        assert "the CRL is not updated until an operator resolves this" in response.warnings[0]
+        assert "at most 4096 bytes" in response.warnings[0]
 
 
 class TestAzure(ExternalKeySuite):

@@ -37,6 +37,11 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_warning_response, listing
 
 EXTERNAL_KEY_TYPE: Final = "external-key"
+_MESSAGE_LIMIT_WARNING: Final = (
+    "The HSM or KMS must receive each whole CRL to sign it with this type of key, and may limit its size. AWS KMS "
+    "signs at most 4096 bytes, or about 100 revoked certificates. Beyond the limit, the CRL is no longer updated, "
+    "and expires. Prefer an RSA or ECDSA key."
+)
 _UNUSED_FIELDS_BY_KEY_SOURCE: Final = {
     "existing": ("key_type", "key_bits", "key_name"),
     "kms": ("key_type", "key_bits"),
@@ -66,7 +71,7 @@ async def generate_key(engine: PKIEngine, request: Request) -> Response | None:
         raise BadRequest('keys must be generated as "internal", "exported" or "kms"')
     key = await create_ca_key(engine, request, source)
     response = await _store_key(engine, request, key)
-    response.warnings += list_unused_key_field_warnings(request, source)
+    response.warnings += [*list_unused_key_field_warnings(request, source), *list_message_limit_warnings(key)]
     return response
 
 
@@ -96,6 +101,13 @@ def list_unused_key_field_warnings(request: Request, source: str) -> list[str]:
     unused = [name for name in _UNUSED_FIELDS_BY_KEY_SOURCE.get(source, ()) if request.fields.get(name)]
     kind = "an external" if source == "kms" else "an existing"
     return [f"{', '.join(unused)} had no effect, because {kind} key was used"] if unused else []
+
+
+def list_message_limit_warnings(key: keypair.SigningKey) -> list[str]:
+    """Return a warning if the key is external and cannot sign a digest, because CRLs may outgrow its provider."""
+    if not isinstance(key, keypair.ExternalKey) or keypair.get_key_type(key.public) in {"rsa", "ec"}:
+        return []
+    return [_MESSAGE_LIMIT_WARNING]
 
 
 async def generate_private_key(engine: PKIEngine, key_spec: KeySpec) -> keypair.PrivateKey:

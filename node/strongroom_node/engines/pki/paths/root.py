@@ -23,7 +23,12 @@ from strongroom_node.engines.pki.inventory import build_storage_entries, extract
 from strongroom_node.engines.pki.issuance import evaluate_against_role
 from strongroom_node.engines.pki.issuer_store import add_issuer, add_key, check_name
 from strongroom_node.engines.pki.paths.form_sections import FORM_SECTIONS
-from strongroom_node.engines.pki.paths.keys import KEY_FIELDS, create_ca_key, list_unused_key_field_warnings
+from strongroom_node.engines.pki.paths.keys import (
+    KEY_FIELDS,
+    create_ca_key,
+    list_message_limit_warnings,
+    list_unused_key_field_warnings,
+)
 from strongroom_node.engines.pki.paths.urls import NO_AIA_WARNING
 from strongroom_node.engines.pki.records import CertificateURLs, Role
 from strongroom_node.engines.pki.url_templates import expand_urls
@@ -79,8 +84,8 @@ def _create_signer(template: CertificateTemplate, key: SigningKey) -> CASigner:
     return CASigner(DistinguishedName(template.subject), key, key_id)
 
 
-def _list_key_warnings(request: Request) -> list[str]:
-    return list_unused_key_field_warnings(request, _get_key_source(request))
+def _list_key_warnings(request: Request, key: SigningKey) -> list[str]:
+    return [*list_unused_key_field_warnings(request, _get_key_source(request)), *list_message_limit_warnings(key)]
 
 
 def _resolve_root_urls(engine: PKIEngine) -> CertificateURLs:
@@ -119,7 +124,7 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     data = build_certificate_data(issued, encode_pem("CERTIFICATE", issued.der), (), output_format)
     _add_private_key_if_exported(data, request, key, output_format)
     data |= {"issuer_id": issuer_id, "issuer_name": issuer_name, "key_id": key_id, "key_name": key_name}
-    warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request)]
+    warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request, key)]
     response = Response(data=data, warnings=warnings)
     _add_root_warnings(response, template, urls)
     return response
@@ -174,7 +179,7 @@ async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     response = Response(
         data={"csr": strip_pem_armor(text) if output_format == "der" else csr_text, "key_id": key_id, **data}
     )
-    response.warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request)]
+    response.warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request, key)]
     if ExtensionOID.NAME_CONSTRAINTS in template.extensions or request.get("max_path_length", -1) >= 0:
         response.warn(
             "The constraints in the CSR are not applied automatically: sign it with use_csr_values=true, "
