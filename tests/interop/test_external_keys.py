@@ -135,6 +135,64 @@ def test_workers_sign_with_an_external_key_on_every_node_and_after_a_failover(hs
         west.wait(lambda: "missing grant" in sign(west.running()[0]).errors, "the secondary rejects the mount")
 
 
+@pytest.mark.slow
+def test_workers_of_three_nodes_do_not_each_send_a_wrong_pin(hsm, tmp_path):
+    library, failures = tmp_path / "counting.so", tmp_path / "failures"
+    failures.touch()
+    defines = f'-DTARGET="{hsm.softhsm.library}"', f'-DFAILURES="{failures}"'
+    source = Path(__file__).with_name("counting_pkcs11.c")
+    subprocess.run(["cc", "-shared", "-fPIC", *defines, "-o", library, source], check=True)
+    key = hsm.create_key("k", "p256")
+    options = {
+        "extra": f'pkcs11_libraries {{ softhsm = "{library}" }}\n',
+        "binary": write_workers_only_command(tmp_path),
+        "environment": {**PATIENT, "SOFTHSM2_CONF": str(tmp_path / "softhsm2.conf")},
+    }
+    with running_cluster(tmp_path / "cluster", **options) as cluster, ThreadPoolExecutor(18) as pool:
+
+        def sign(node):
+            return node.request("POST", "app/sign/e", {"input": "YQ=="}, cluster.token, seconds=60)
+
+        def sign_everywhere():
+            responses = pool.map(sign, [*cluster.running()] * 6)
+            return {"rejected" if "PinIncorrect" in response.errors else response.status for response in responses}
+
+        def configure(**fields):
+            cluster.root(cluster.leader(), "POST", CONFIG, hsm.config | fields)
+
+        cluster.wait(lambda: cluster.format() >= 4, "the storage format is raised")
+        configure()
+        for path, body in (
+            ("sys/mounts/app", {"type": "transit"}),
+            (f"{CONFIG}/keys/k", key),
+            (f"{CONFIG}/keys/k/grants/app", None),
+            ("app/keys/e", {"type": "external-key", "external_key_ref": "hsm:k"}),
+        ):
+            cluster.root(cluster.leader(), "POST", path, body)
+        cluster.wait(lambda: all(len(workers(node)) == 2 for node in cluster), "all workers serve")
+        assert sign_everywhere() == {200}
+
+        configure(pin="wrong-pin", verify=False)
+        assert (sign_everywhere(), len(failures.read_text())) == ({"rejected"}, 1)
+        configure()
+        assert sign_everywhere() == {200}
+
+        failures.write_text("")
+        with hsm.softhsm.open() as session:
+            session.set_pin(PIN, "second-pin")
+        for node in cluster:  # SoftHSM reads a changed PIN only when its library is initialized
+            cluster.stop(node)
+        for node in cluster:
+            cluster.start(node)
+        for node in cluster:
+            cluster.unseal(node)
+        cluster.wait(lambda: all(len(workers(node)) == 2 for node in cluster), "all workers serve again")
+        assert sign_everywhere() == {"rejected"}
+        assert len(failures.read_text()) <= 2
+        configure(pin="second-pin")
+        assert sign_everywhere() == {200}
+
+
 @pytest.fixture
 def hanging_cluster(hsm, tmp_path):
     """Run a node whose seal and whose transit key `app/keys/e` share the library of `hanging_pkcs11.c`."""

@@ -230,6 +230,7 @@ def _build_engine_services(
         node.config.pkcs11_libraries,
         lambda name: connections.get_system(mounts.all()["sys/"], name),
         node.engine_close_tasks,
+        node.require_active,
     )
     return EngineServices(
         now=node.now,

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
+from strongroom_node.external_keys.shared_login import SharedLogin
 from strongroom_node.external_keys.signatures import SigningInput
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
@@ -50,6 +51,8 @@ class ProviderContext:
 
     system: SystemView
     pkcs11_libraries: Mapping[str, str]
+    shared_login: SharedLogin | None = None
+    """None while a configuration is verified, before it is stored."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,6 +33,15 @@ class KeyMapping(msgspec.Struct, frozen=True, kw_only=True):
     """
 
 
+class LoginOutcome(msgspec.Struct, frozen=True, kw_only=True):
+    """Whether an HSM accepted the PIN of a configuration. `error` is empty if it did."""
+
+    config_digest: bytes
+    """Identifies the configuration, because an older node changes that without deleting this record."""
+    error: str = ""
+
+
+LOGINS: Final = Records("logins/", LoginOutcome)
 CONFIGS: Final = Records("configs/", ProviderConfig)
 KEYS: Final = Records("keys/", KeyMapping)
 """The key mappings, each stored under `<config name>/<key name>`."""

@@ -1,12 +1,13 @@
 """The external keys of one namespace, and a mount's access to them."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.external_keys.records import CONFIGS, KEYS, PREFIX, KeyMapping, ProviderConfig, parse_reference
 from strongroom_node.external_keys.registry import load_provider
+from strongroom_node.external_keys.shared_login import SharedLogin
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.connections import HealthTracker
@@ -32,26 +33,30 @@ class ExternalKeyService:
         pkcs11_libraries: Mapping[str, str],
         get_health_tracker: Callable[[str], HealthTracker],
         close_tasks: BackgroundTasks,
+        require_active: Callable[[], Awaitable[None]],
     ) -> None:
         """Set up the service without reading anything. `get_health_tracker` returns a health tracker by its name."""
         self.view = view
         self._pkcs11_libraries = pkcs11_libraries
         self._get_health_tracker = get_health_tracker
         self._close_tasks = close_tasks
+        self._require_active = require_active
         self._backends: dict[str, tuple[tuple[int, ProviderConfig], KeyBackend]] = {}
 
     def list_connection_names(self) -> list[str]:
         """Return the names under which `sys/connections` and the metrics report the configurations."""
         return [PREFIX + name for name in CONFIGS.names(self.view)]
 
-    async def create_client(self, config: ProviderConfig, system: SystemView) -> "KeyClient":
+    async def create_client(
+        self, config: ProviderConfig, system: SystemView, shared_login: SharedLogin | None = None
+    ) -> "KeyClient":
         """Create a client that the caller must close. Raises BadRequest for an invalid configuration."""
         provider = await load_provider(config.plugin)
         await import_in_thread(_BACKEND_MODULE)
         from strongroom_node.external_keys.backend import create_client  # noqa: PLC0415 -- loaded by now
         from strongroom_node.external_keys.provider import ProviderContext  # noqa: PLC0415 -- loaded by now
 
-        context = ProviderContext(system, self._pkcs11_libraries)
+        context = ProviderContext(system, self._pkcs11_libraries, shared_login)
         return await create_client(provider, config.values, context)
 
     async def open_backend(self, name: str, system: SystemView) -> "KeyBackend":
@@ -63,7 +68,9 @@ class ExternalKeyService:
         if name not in self._backends or self._backends[name][0] != version:
             try:
                 provider = await load_provider(config.plugin)
-                client = await self.create_client(config, system)
+                client = await self.create_client(
+                    config, system, SharedLogin(self.view, name, config, self._require_active)
+                )
             except BadRequest as error:
                 # The configuration was valid on the node that stored it, so this node lacks something, like a library.
                 with self._get_health_tracker(PREFIX + name).track_call("login"):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec.structs import replace
 
 from strongroom_node.core.mounts.table import normalize_mount_path
-from strongroom_node.external_keys.records import CONFIGS, KEYS, PREFIX, KeyMapping, ProviderConfig
+from strongroom_node.external_keys.records import CONFIGS, KEYS, LOGINS, PREFIX, KeyMapping, ProviderConfig
 from strongroom_node.external_keys.registry import load_provider
 from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable, UpstreamFailed
@@ -112,6 +112,7 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
         if stored is None and len(CONFIGS.names(tx)) >= CONFIGS_MAX:
             raise BadRequest(f"a namespace can have at most {CONFIGS_MAX} configs")
         CONFIGS.put(tx, name, stored, config)
+        tx.delete(LOGINS.prefix + name)  # allows a new login, even with the same PIN
     await tx.commit()
     health_tracker = engine.components.connections.get_system(engine.mount, PREFIX + name)
     health_tracker.retry()  # skip the backoff, because the new configuration may have fixed an outage
@@ -145,6 +146,7 @@ async def delete_config(engine: "SystemEngine", request: Request) -> None:
     name = _get_config_name(request)
     with _get_view(engine).transaction() as tx:
         tx.delete_tree(f"{KEYS.prefix}{name}/", KEYS_MAX)
+        tx.delete(LOGINS.prefix + name)
         CONFIGS.put(tx, name, None, None)  # a new value of None deletes the record
     await tx.commit()
     engine.components.external_keys.close_backend(name)

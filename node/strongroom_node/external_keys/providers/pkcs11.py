@@ -6,6 +6,7 @@ seal.
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -17,12 +18,14 @@ from pkcs11.util.rsa import encode_rsa_public_key
 
 from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
 from strongroom_node.external_keys.signatures import SigningInput, encode_ecdsa_signature, load_der_public_key
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, SystemRejected
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.seals.pkcs11.sessions import (
     DECRYPTION_ERRORS,
     MECHANISM_ERRORS,
+    PINRejected,
+    PINWithheld,
     PKCS11LoginSettings,
     TokenSessions,
     get_error_name,
@@ -67,6 +70,7 @@ class PKCS11KeyClient:
         library = context.pkcs11_libraries[settings["lib"]]
         login = PKCS11LoginSettings(library, slot, settings["token_label"], settings["pin"], settings["serial"])
         self._sessions = TokenSessions(login, "update the config with the correct PIN")
+        self._shared_login = context.shared_login
 
     async def check_login(self) -> None:
         """Open a session."""
@@ -92,7 +96,31 @@ class PKCS11KeyClient:
         """Do nothing: no session stays open."""
 
     async def _call(self, work: Callable[[Session, Settings], T], key_settings: Settings) -> T:
-        return await self._sessions.call(lambda session: work(session, key_settings))
+        """Run `work` in a session, without letting each process of the cluster spend a login attempt.
+
+        Only the active node sends a PIN that is untested, or that follows a failed login. It stores a rejection, which
+        stops all processes until the configuration is written again. Raises NotActive to forward the request there.
+        """
+        call = partial(self._sessions.call, lambda session: work(session, key_settings))
+        shared_login = self._shared_login
+        if shared_login is None:
+            return await call()
+        outcome = shared_login.get_outcome()
+        if outcome is not None and outcome.error:
+            raise SystemRejected(outcome.error)
+        try:
+            if outcome is not None:
+                with suppress(PINWithheld):
+                    return await call(may_follow_failed_login=False)
+            await shared_login.require_active()
+            result = await call()
+        except PINRejected as error:
+            await shared_login.require_active()
+            await shared_login.store_outcome(str(error))
+            raise
+        if outcome is None:
+            await shared_login.store_outcome("")
+        return result
 
 
 def _find_key(session: Session, key_settings: Settings) -> Any:

@@ -5,16 +5,19 @@ Each call opens its own session, so that calls keep working after the HSM restar
 
 import asyncio
 import ctypes
+import fcntl
 import os
 import threading
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import pkcs11
-from pkcs11 import PKCS11Error, Session
+from pkcs11 import PKCS11Error, Session, TokenFlag
 
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 
@@ -22,6 +25,10 @@ T = TypeVar("T")
 
 CALL_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a login and one operation. A smart card needs a few seconds."""
+
+LOGIN_LOCK_TIMEOUT_SECONDS: Final = 5.0
+"""How long a login waits for those of other processes. It leaves half of the call's timeout for the login itself."""
+_LOGIN_LOCK_POLL_SECONDS: Final = 0.001
 
 MECHANISM_ERRORS: Final = (
     pkcs11.ArgumentsBad,
@@ -47,6 +54,14 @@ A vendor's library need not be thread-safe, can be initialized only once, and ha
 """
 
 
+class PINRejected(SealRefused):
+    """The token rejected the PIN, in this call or in an earlier one."""
+
+
+class PINWithheld(SealRefused):
+    """The PIN was not sent, because the token's last login, by any client, failed."""
+
+
 @dataclass(frozen=True, slots=True)
 class PKCS11LoginSettings:
     """A token and its PIN. The token must match all of `slot`, `label` and `serial` that are set."""
@@ -67,14 +82,17 @@ class TokenSessions:
         self._pin_advice = pin_advice
         self._pin_error = ""
 
-    async def call(self, work: Callable[[Session], T]) -> T:
-        """Run `work` in a daemon thread, because a call into a hung library can be neither canceled nor joined."""
+    async def call(self, work: Callable[[Session], T], *, may_follow_failed_login: bool = True) -> T:
+        """Run `work` in a daemon thread, because a call into a hung library can be neither canceled nor joined.
+
+        Without `may_follow_failed_login`, raises PINWithheld while the token counts a failed login.
+        """
         result: Future[T] = Future()
 
         def run_work() -> None:
             if result.set_running_or_notify_cancel():
                 try:
-                    result.set_result(self._run_in_session(work))
+                    result.set_result(self._run_in_session(work, may_follow_failed_login=may_follow_failed_login))
                 except Exception as error:  # noqa: BLE001 -- the caller raises it
                     result.set_exception(error)
 
@@ -84,7 +102,7 @@ class TokenSessions:
         except TimeoutError:
             raise SealUnavailable(f"no response from the HSM within {CALL_TIMEOUT_SECONDS:.0f} seconds") from None
 
-    def _run_in_session(self, work: Callable[[Session], T]) -> T:
+    def _run_in_session(self, work: Callable[[Session], T], *, may_follow_failed_login: bool) -> T:
         path, lock = _libraries.setdefault(
             os.path.realpath(self._login.library), (self._login.library, threading.Lock())
         )
@@ -93,7 +111,9 @@ class TokenSessions:
         library = None
         try:
             library = _load_library(path)
-            with self._open_session(library) as session:
+            with _lock_logins(path):
+                session = self._open_session(library, may_follow_failed_login=may_follow_failed_login)
+            with session:
                 return work(session)
         except MECHANISM_ERRORS as error:
             raise SealRefused(
@@ -107,7 +127,7 @@ class TokenSessions:
         finally:
             lock.release()
 
-    def _open_session(self, library: Any) -> Session:
+    def _open_session(self, library: Any, *, may_follow_failed_login: bool) -> Session:
         """Log in. A rejected PIN is never sent again, because a few more attempts would lock the token."""
         login = self._login
         if not self._pin_error:
@@ -121,13 +141,46 @@ class TokenSessions:
                 raise pkcs11.NoSuchToken
             if len(tokens) > 1:
                 raise SealRefused("several tokens have this token_label; set slot too")
+            _require_spare_attempt(tokens[0].flags, may_follow_failed_login=may_follow_failed_login)
             try:
                 session: Session = tokens[0].open(rw=login.needs_write_session, user_pin=login.pin)
             except _PIN_ERRORS as error:
                 self._pin_error = get_error_name(error)
             else:
                 return session
-        raise SealRefused(f"the HSM rejected the PIN ({self._pin_error}); {self._pin_advice}")
+        raise PINRejected(f"the HSM rejected the PIN ({self._pin_error}); {self._pin_advice}")
+
+
+def _require_spare_attempt(flags: TokenFlag, *, may_follow_failed_login: bool) -> None:
+    """Raise SealRefused unless the token can afford a failed login. Its flags count the failures of all clients."""
+    if flags & TokenFlag.USER_PIN_LOCKED:
+        raise SealRefused("the token's PIN is locked; unlock it with the HSM's own tools")
+    if flags & TokenFlag.USER_PIN_FINAL_TRY:
+        raise SealRefused(
+            "the PIN was not sent, because one more failed login locks the token; "
+            "log in with the HSM's own tools to reset its count"
+        )
+    if flags & TokenFlag.USER_PIN_COUNT_LOW and not may_follow_failed_login:
+        raise PINWithheld("the PIN was not sent, because the token's last login failed")
+
+
+@contextmanager
+def _lock_logins(library_path: str) -> Iterator[None]:
+    """Serialize the logins of this host's processes, so that each reads the flags that the previous one left.
+
+    The lock is on the library, which all of them can open. So can other users, so the login proceeds without the lock
+    after a timeout.
+    """
+    deadline = time.monotonic() + LOGIN_LOCK_TIMEOUT_SECONDS
+    with ExitStack() as stack:
+        with suppress(OSError):  # the dynamic loader resolves the name, or the file system has no such locks
+            file = stack.enter_context(Path(library_path).open("rb"))
+            while time.monotonic() < deadline:
+                with suppress(BlockingIOError):
+                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    break
+                time.sleep(_LOGIN_LOCK_POLL_SECONDS)
+        yield
 
 
 def _load_library(path: str) -> Any:
