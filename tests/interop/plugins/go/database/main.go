@@ -1,6 +1,7 @@
 // A database plugin whose database is a JSON file of users, which the tests read and change.
 //
 // The argument "single" turns multiplexing off. The statement "fail" causes an error that quotes passwords.
+// The setting "api_key" logs in as the user "root" without a username, as the plugins of hosted databases do.
 package main
 
 import (
@@ -56,13 +57,19 @@ func (db *database) change(statements dbplugin.Statements, secret string, apply 
 	if content, err = json.Marshal(users); err != nil {
 		return err
 	}
-	return os.WriteFile(db.file, content, 0o600)
+	if err := os.WriteFile(db.file+".new", content, 0o600); err != nil {
+		return err
+	}
+	return os.Rename(db.file+".new", db.file) // a test may be reading the file
 }
 
 func (db *database) Initialize(_ context.Context, req dbplugin.InitializeRequest) (dbplugin.InitializeResponse, error) {
 	db.file, _ = req.Config["file"].(string)
 	db.username, _ = req.Config["username"].(string)
 	db.password, _ = req.Config["password"].(string)
+	if key, exists := req.Config["api_key"].(string); exists {
+		db.username, db.password = "root", key
+	}
 	response := dbplugin.InitializeResponse{Config: req.Config}
 	response.SetSupportedCredentialTypes([]dbplugin.CredentialType{
 		dbplugin.CredentialTypePassword, dbplugin.CredentialTypeRSAPrivateKey, dbplugin.CredentialTypeClientCertificate,

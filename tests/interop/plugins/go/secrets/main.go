@@ -60,6 +60,10 @@ func newBackend(ctx context.Context, config *logical.BackendConfig) (logical.Bac
 		entry, err := r.Storage.Get(ctx, r.Path)
 		return entry != nil, err
 	}
+	roles := declare("roles/(?P<name>.+)", operations{logical.UpdateOperation: echo})
+	for _, name := range []string{"token_policies", "groups"} {
+		roles.Fields[name] = &framework.FieldSchema{Type: framework.TypeCommaStringSlice, Description: "A list."}
+	}
 	b.Backend = &framework.Backend{
 		Help:           "A test engine.",
 		BackendType:    logical.TypeLogical,
@@ -70,6 +74,7 @@ func newBackend(ctx context.Context, config *logical.BackendConfig) (logical.Bac
 		},
 		Paths: []*framework.Path{
 			items,
+			roles,
 			declare("items/(?P<name>.*)", operations{logical.ListOperation: listItems}),
 			declare("echo/(?P<name>.+)", operations{logical.ReadOperation: echo, logical.UpdateOperation: echo}),
 			declare("creds/(?P<name>.+)", operations{logical.ReadOperation: b.createAccount}),
