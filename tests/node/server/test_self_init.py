@@ -135,10 +135,15 @@ async def test_initialize_stanza_can_configure_autopilot(tmp_path):
         ),
         (format_request("sys/mounts/x", type="kv"), "no client could log in"),
         (format_request("auth/token/create", id="child"), "no client could log in"),
+        (format_request("auth/token/create-orphan", policies=["root"]), "no client could log in"),
+        (
+            ADMINISTRATOR.replace('["admin"]', '["amdin"]'),
+            "(auth/userpass/users/admin has the unknown policy amdin and default): give one a policy",
+        ),
         (TOKEN + format_request("sys/seal"), "could not be revoked"),
         (TOKEN + SOCKET_AUDIT, "could not be audited: device main/"),
     ],
-    ids=["request", "no login", "child token", "sealed", "audit device"],
+    ids=["request", "no login", "child token", "generated token", "misspelled policy", "sealed", "audit device"],
 )
 async def test_failed_self_init_stores_nothing_and_the_next_start_succeeds(tmp_path, monkeypatch, stanzas, message):
     monkeypatch.setattr(staging, "AUDIT_TIMEOUT_SECONDS", 0.05)

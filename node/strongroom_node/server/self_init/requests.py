@@ -45,11 +45,13 @@ class _Exchange(NamedTuple):
 async def run_requests(
     core: Core, requests: Sequence[SelfInitRequest], evaluator: ValueEvaluator, root_token: str, *, is_strict: bool
 ) -> list[str]:
-    """Run the requests in order, and return the tokens that they created. Raises ConfigInvalid at the first failure.
+    """Run the requests in order, and return the new tokens that a client can know. Raises ConfigInvalid at a failure.
 
-    Without `is_strict`, a problem with a parameter is only logged.
+    No client sees the responses, so it knows only a token that a request chose or passed on in its data. Without
+    `is_strict`, a problem with a parameter is only logged.
     """
     tokens = []
+    bodies = []
     for request in requests:
         if not evaluator.is_enabled(request):
             continue
@@ -68,8 +70,9 @@ async def run_requests(
             raise ConfigInvalid("; ".join(errors))
         if token := (exchange.body.get("auth") or {}).get("client_token"):
             tokens.append(token)
+        bodies.append(repr(fields.get("data")))
         evaluator.record_response(request, exchange.body)
-    return tokens
+    return [token for token in tokens if any(token in body for body in bodies)]
 
 
 def _find_problems(request: SelfInitRequest, fields: Mapping[str, Any], exchange: _Exchange) -> list[ParameterProblem]:

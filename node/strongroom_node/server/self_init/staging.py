@@ -26,6 +26,7 @@ from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.runtime.core import Core
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.server.self_init.administrators import explain_lockout
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
 from strongroom_node.server.self_init.requests import RequestFailed, run_requests, send_request
 from strongroom_storage.entry import FLAGS_OFFSET, RESERVED_PREFIX, TRANSACTION_BYTES_MAX
@@ -123,12 +124,8 @@ async def _configure_core(core: Core, requests: Sequence[SelfInitRequest], evalu
     components = core.components
     if core.seal_manager.is_sealed or components.tokens.lookup(root_token) is not None:
         raise ConfigInvalid(f"{location}: the root token could not be revoked after the initialize requests")
-    has_auth_method = any(path.startswith("auth/") and path != "auth/token/" for path in components.mounts.all())
-    if not has_auth_method and not any(components.tokens.lookup(token) for token in tokens):
-        raise ConfigInvalid(
-            f"{location}: no client could log in after the initialize requests, because the root token is revoked"
-            " with its children: enable an auth method in the root namespace, or create an orphan token"
-        )
+    if reason := await explain_lockout(components, tokens):
+        raise ConfigInvalid(f"{location}: {reason}")
     if undelivered := await _wait_for_audit_devices(core.audit_manager):
         raise ConfigInvalid(f"{location}: the initialize requests could not be audited: {undelivered}")
 

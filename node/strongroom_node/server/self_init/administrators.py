@@ -1,0 +1,107 @@
+"""Check that a client can administer a new cluster, which has neither a root token nor recovery keys."""
+
+from collections.abc import AsyncGenerator, Collection, Iterator
+from contextlib import aclosing
+from typing import Final, cast
+
+import structlog
+
+from strongroom_node.core.components import Components
+from strongroom_node.identity import groups
+from strongroom_node.policy.acl_cache import PolicyLimitExceeded
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.system.engine import SystemEngine
+from strongroom_node.system.policy_tools.holders import PolicyHolder, iter_holders
+
+_PREFIXES: Final = ("sys/policies/acl/", "sys/policy/", "sys/auth/")
+_RECOVERY_KEYS_PATH: Final = "sys/rotate/recovery/init"
+"""With a write to this path or below one of `_PREFIXES`, a client can grant itself whatever else it needs."""
+
+_ROOT_POLICY: Final = "root"
+_DESCRIBED_CLIENTS_MAX: Final = 5
+
+_log = structlog.get_logger("server")
+
+
+async def explain_lockout(components: Components, tokens: Collection[str]) -> str:
+    """Return why no client can administer the cluster, or "" if one can. `tokens` are those that a client knows."""
+    auth_mounts = [mount for mount in components.mounts.all().values() if mount.is_auth and mount.type != "token"]
+    entries = [entry for entry in map(components.tokens.lookup, tokens) if entry is not None]
+    if not auth_mounts and not entries:
+        return (
+            "no client could log in after the initialize requests, because the root token is revoked with its"
+            " children: enable an auth method in the root namespace, or create an orphan token with an id"
+        )
+    clients = []
+    async with aclosing(_iter_clients(components, entries)) as candidates:
+        async for name, entry in candidates:
+            if await _can_administer(components, entry):
+                return ""
+            clients.append(f"{name} has {_describe_policies(components, entry)}")
+    for mount in auth_mounts:
+        if mount.is_external or components.plugins.find_package(mount.plugin_kind, mount.type):
+            _log.warning("cannot verify that a login of a plugin can administer the cluster", mount=mount.path)
+            return ""
+    return (
+        "no user, role or token could administer the cluster after the initialize requests"
+        f" ({'; '.join(clients[:_DESCRIBED_CLIENTS_MAX]) or 'none has a policy'}): give one a policy that may"
+        f" write to sys/policies/acl/*, or with sudo to sys/auth/* or {_RECOVERY_KEYS_PATH}; a login cannot have root"
+    )
+
+
+async def _iter_clients(
+    components: Components, entries: Collection[TokenEntry]
+) -> AsyncGenerator[tuple[str, TokenEntry], None]:
+    """Yield the name of each token, user, role, entity and group, and a token with its policies."""
+    for entry in entries:
+        yield "a token", entry
+    route = components.router.get_route(components.mounts.all()["sys/"])
+    engine = cast("SystemEngine", route.engine)
+    request = Request(Operation.READ, "")
+    async with aclosing(iter_holders(engine, request, components.policies.list_names())) as holders:
+        async for holder in holders:
+            if _can_log_in(components, holder):
+                yield holder.path, TokenEntry(key="", policies=holder.policy_names)
+
+
+def _can_log_in(components: Components, holder: PolicyHolder) -> bool:
+    identity = components.identity
+    if holder.kind == "auth":  # a token role needs a token, and a login with the root policy is rejected
+        return not holder.path.startswith("auth/token/") and _ROOT_POLICY not in holder.policy_names
+    if holder.kind == "entity":
+        entity = identity.get_entity(holder.entity_id)
+        return entity is not None and bool(entity.aliases)
+    group = identity.get_group_by_name(holder.path.removeprefix("identity/group/name/"))
+    return group is not None and bool(
+        group.alias or groups.count_members(identity.view, group.id) or groups.list_children(identity.view, group.id)
+    )
+
+
+async def _can_administer(components: Components, entry: TokenEntry) -> bool:
+    identity_policies = components.authorizers.validate_token(entry, None)
+    if not isinstance(identity_policies, tuple):
+        return False
+    try:
+        authorizer = await components.authorizers.load_for_token(entry, identity_policies)
+    except PolicyLimitExceeded:
+        return False
+    for path in _iter_administrative_paths(components, (*entry.policies, *identity_policies)):
+        decision = await authorizer.load_decision(Operation.UPDATE, path)
+        if decision.is_granted and (decision.sudo or path != _RECOVERY_KEYS_PATH):  # its handler checks for sudo
+            return True
+    return False
+
+
+def _iter_administrative_paths(components: Components, policy_names: tuple[str, ...]) -> Iterator[str]:
+    """Yield the paths to try, including one for each rule that allows only some names, such as `sys/auth/team-*`."""
+    yield _RECOVERY_KEYS_PATH
+    yield from (prefix + "x" for prefix in _PREFIXES)
+    for stored in components.policies.load_policies(policy_names):
+        patterns = (rule.path for rule in stored.parse().rules if rule.path.startswith(_PREFIXES))
+        yield from (pattern.replace("*", "x").replace("+", "x") for pattern in patterns)
+
+
+def _describe_policies(components: Components, entry: TokenEntry) -> str:
+    names = (name if components.policies.exists(name) else f"the unknown policy {name}" for name in entry.policies)
+    return " and ".join(names) or "no policy"
