@@ -91,6 +91,7 @@ groups:
           sum by (job, webhook) (increase(vault_webhooks_attempts{outcome="failure"}[10m])) > 0
           and max by (job, webhook) (vault_webhooks_queued) > 0
           unless sum by (job, webhook) (increase(vault_webhooks_attempts{outcome="success"}[10m])) > 0
+          or max by (job, webhook) (vault_webhooks_disabled) > 0
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "the receiver of the webhook {{ $labels.webhook }} accepts no events", runbook: runbooks/StrongroomWebhookFailing.md}

@@ -152,6 +152,16 @@ tests:
       - {eval_time: 50m, alertname: StrongroomWebhookFailing, exp_alerts: []}
   - interval: 1m
     input_series:
+      - {series: 'vault_webhooks_disabled{job="strongroom", instance="one:8200", webhook="chat"}', values: '1x30 0x30'}
+    alert_rule_test:
+      - eval_time: 25m
+        alertname: StrongroomWebhookFailing
+        exp_alerts:
+          - exp_labels: {job: strongroom, webhook: chat, severity: warning}
+            exp_annotations: {summary: "the receiver of the webhook chat accepts no events", runbook: runbooks/StrongroomWebhookFailing.md}
+      - {eval_time: 50m, alertname: StrongroomWebhookFailing, exp_alerts: []}
+  - interval: 1m
+    input_series:
       - {series: 'vault_webhooks_lost{job="strongroom", instance="one:8200", webhook="chat", reason="gap"}', values: '_x10 1x50'}
     alert_rule_test:
       - eval_time: 15m

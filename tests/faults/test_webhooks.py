@@ -63,7 +63,8 @@ async def test_secondary_delivers_queued_webhook_events_only_after_its_promotion
             sites.set_partitioned(True)
             sites.succeed(west, f"{DR}secondary/promote", {"force": True})
             west.wait(lambda: sites.call(west, "kv/data/b", {"data": {"k": "v"}}).status == 200, "a write")
-            west.wait(lambda: receiver.list_subjects() == ["a", "a", "b"], "the deliveries")
+            west.wait(lambda: receiver.list_subjects() == ["a", "a", "webhook/events-lost", "b"], "the deliveries")
+            assert sites.succeed(west, f"{PATH}/status", method="GET").data["gaps"] == 1
 
     async with WebhookReceiver() as receiver:
         await asyncio.to_thread(run, receiver)

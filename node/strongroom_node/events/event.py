@@ -1,6 +1,7 @@
 """The stored form of an event, and the IDs that order events. No I/O."""
 
 import re
+from hashlib import blake2b
 from typing import Any, Final
 
 import msgspec
@@ -9,6 +10,8 @@ from strongroom_storage.crypto.entropy import random_uuid
 
 _ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _SEQUENCE_DIGITS: Final = 12
+_RUN: Final = slice(9, 23)
+"""The three middle groups of a UUID, which have 42 random bits."""
 
 
 class PluginInfo(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -44,17 +47,37 @@ class Event(msgspec.Struct, frozen=True, array_like=True):
         path = self.metadata.get("path") or self.metadata.get("data_path")
         return path if isinstance(path, str) else ""
 
+    @property
+    def tenant(self) -> str:
+        """Return the name of the event's top-level namespace; "" for root."""
+        return self.namespace.partition("/")[0]
+
+    @property
+    def tenant_key(self) -> str:
+        """Return a short digest of `tenant`, for storage keys and counters; "" for root."""
+        return self.tenant and blake2b(self.tenant.encode(), digest_size=8).hexdigest()
+
 
 encode_event: Final = msgspec.msgpack.Encoder().encode
 decode_event: Final = msgspec.msgpack.Decoder(Event).decode
 
 
-def generate_event_id(sequence: int) -> str:
-    """Generate a UUID that ends with the event's sequence number.
+def generate_run() -> str:
+    """Generate the ID of a *run*: the events that one active node appends to one history.
 
-    The random part distinguishes events that share a number, as they can after a restore or a DR promotion.
+    It distinguishes events that share a sequence number, as they can after a restore or a DR promotion.
     """
-    return f"{random_uuid()[:-_SEQUENCE_DIGITS]}{sequence:0{_SEQUENCE_DIGITS}x}"
+    return random_uuid()[_RUN]
+
+
+def generate_event_id(sequence: int, run: str = "") -> str:
+    """Generate a UUID that ends with the event's run, by default a new one, and its sequence number."""
+    return f"{random_uuid()[: _RUN.start]}{run or generate_run()}-{sequence:0{_SEQUENCE_DIGITS}x}"
+
+
+def parse_run(event_id: str) -> str:
+    """Return the run of a valid event ID."""
+    return event_id[_RUN]
 
 
 def parse_sequence(event_id: str) -> int:

@@ -12,7 +12,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from strongroom_node.events.log import EventLog, LoggedEvent
+from strongroom_node.events.log import EventLog, EventsLost, LoggedEvent
+from strongroom_node.events.retention import EventRetention
+from strongroom_node.events.selector import EventSelector
 from strongroom_node.events.time_slices import TimeSliceQueue, TimeSliceRequest
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.watch.protocol import NO_QUORUM, SEALED, NodeState
@@ -44,6 +46,7 @@ class EventFeed:
 
     def __init__(self, log: EventLog, get_cluster_id: Callable[[], str]) -> None:
         self.log = log
+        self.retention = EventRetention(log)
         self.get_cluster_id = get_cluster_id
         self.generation = 0
         """Incremented whenever all subscriptions are terminated."""
@@ -66,8 +69,17 @@ class EventFeed:
         if not self.log.is_recording:
             await self._start_recording()
 
-    def get_next(self, position: str) -> CachedEvent | None:
-        """Return the event after a position, or None if there is none yet. Raises EventsLost."""
+    def get_next(self, position: str, selector: EventSelector) -> CachedEvent | None:
+        """Return the event after a position, or None if there is none yet. Raises EventsLost.
+
+        Lost events that `selector` cannot select are skipped.
+        """
+        try:
+            return self._get_next_in_ring(position)
+        except EventsLost:  # the result is not cached, because another selector may miss the skipped events
+            return next(map(CachedEvent, self.retention.read_complete(position, 1, selector)), None)
+
+    def _get_next_in_ring(self, position: str) -> CachedEvent | None:
         if position not in self._next_event_by_position and position != self.log.get_position():
             previous = position
             for logged_event in self.log.read_after(position, _READ_BATCH_EVENTS):

@@ -16,6 +16,7 @@ from strongroom_node.events.event import (
     decode_event,
     encode_event,
     generate_event_id,
+    generate_run,
     parse_sequence,
 )
 from strongroom_node.sdk.errors import BadRequest
@@ -55,13 +56,18 @@ class EventLog:
         self.may_be_recording = True
         """False once a transaction has found recording off, so that later writes need no lookup."""
         self._now = now
+        self._run = generate_run()
         self._write_waiter: asyncio.Future[None] | None = None
 
     # --- writing, on the active node
 
     def invalidate(self) -> None:
-        """Invalidate the cached recording state, because another node or a restore may have changed it."""
+        """Invalidate the cached recording state, because another node or a restore may have changed it.
+
+        This also starts a new run, because the next sequence numbers may have been used in a discarded history.
+        """
         self.may_be_recording = True
+        self._run = generate_run()
 
     async def start_recording(self) -> None:
         """Start recording events, unless already started. Raises BadRequest, or NotActive on a standby."""
@@ -71,7 +77,8 @@ class EventLog:
             self.may_be_recording = True
             head = tx.get(_HEAD)
             if head is None:  # a sentinel event without a type provides the first position, and is never delivered
-                _put_event(tx, Event(generate_event_id(0), self._now(), ""))
+                self._run = generate_run()
+                _put_event(tx, Event(generate_event_id(0, self._run), self._now(), ""))
             else:
                 tx.put(_HEAD, head)  # rewrite it, so that this commit waits for a concurrent `start_recording`
         await tx.commit()
@@ -85,7 +92,7 @@ class EventLog:
         while deleted_count == _DELETE_BATCH_SIZE:
             with self.view.transaction() as tx:
                 is_restarted = tx.get(_HEAD) is not None
-                deleted_count = 0 if is_restarted else tx.delete_tree(_RING, _DELETE_BATCH_SIZE)
+                deleted_count = 0 if is_restarted else tx.delete_tree("", _DELETE_BATCH_SIZE)
             await tx.commit()
 
     def append(
@@ -106,7 +113,7 @@ class EventLog:
         if head is None:
             self.may_be_recording = bool(tx.list_unapplied_keys(""))  # an in-flight `stop_recording` may still fail
             return
-        event_id = generate_event_id(parse_sequence(head.decode()) + 1)
+        event_id = generate_event_id(parse_sequence(head.decode()) + 1, self._run)
         details = (dict(metadata), plugin, tuple(entity_ids), note)
         _put_event(tx, Event(event_id, self._now(), event_type, namespace.id, namespace.path, *details))
 
@@ -128,6 +135,21 @@ class EventLog:
             raise EventsLost
         last_sequence = min(parse_sequence(head), sequence + limit)
         return [self._read_slot(number) for number in range(sequence + 1, last_sequence + 1)]
+
+    def has_position(self, position: str) -> bool:
+        """Return whether the ring has the event of a position."""
+        try:
+            self.read_after(position, 0)
+        except EventsLost:
+            return False
+        return True
+
+    def get_position_at(self, sequence: int) -> str:
+        """Return the ID of the ring's event with a sequence number. Raises EventsLost."""
+        position = self._read_slot(sequence).event.id
+        if parse_sequence(position) != sequence:
+            raise EventsLost
+        return position
 
     def _read_slot(self, sequence: int) -> LoggedEvent:
         key = _build_slot_key(sequence)

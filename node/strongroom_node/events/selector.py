@@ -22,6 +22,16 @@ class EventSelector:
         self._last_source: tuple[str, str] | None = None
         self._is_last_source_selected = False
 
+    def may_select_tenant(self, tenant: str) -> bool:
+        """Return False if no event of a top-level namespace or its descendants, or of root for "", can be selected."""
+        if not tenant:
+            return matches_any("", self._namespaces)
+        for pattern in self._namespaces:
+            prefix, wildcard, _ = pattern.partition("*")
+            if prefix.partition("/")[0] == tenant or (wildcard and tenant.startswith(prefix)):
+                return True
+        return False
+
     def matches(self, event: Event) -> bool:
         """Return whether an event is selected."""
         source = event.type, event.namespace

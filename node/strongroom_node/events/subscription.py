@@ -112,7 +112,7 @@ class Subscription:
             if tick != self._last_authorized_tick:
                 is_allowed = self._access.authorize()
                 self._last_authorized_tick = tick
-            while (cached := self._feed.get_next(position)) is not None:
+            while (cached := self._feed.get_next(position, self._selector)) is not None:
                 event = cached.logged_event.event
                 if self._selector.matches(event):
                     # Authorize in every slice, so that no event is sent after the caller's access is revoked.

@@ -6,6 +6,7 @@ To "open" a namespace is to build its components, such as its mount table and to
 import asyncio
 import hashlib
 import hmac
+import math
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final
@@ -28,7 +29,7 @@ from strongroom_node.namespaces.store import (
 )
 from strongroom_node.policy.builtin import DEFAULT_TEXT
 from strongroom_node.policy.store import PolicyStore
-from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.errors import BadRequest, NotFound, TooManyRequests
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sync import store as sync_store
@@ -84,6 +85,25 @@ class Descendants:
         lineage = self._store.find_by_id(self._namespace.id)
         if lineage is not None and lineage.locked_path:
             raise build_locked_error(lineage)
+
+    def charge_writes(self, count: int) -> None:
+        """Charge a request's writes to the `rate` of this namespace and its ancestors. Raises TooManyRequests.
+
+        A request of any size is accepted unless earlier ones have left a debt. The debt does not delay ordinary
+        requests, because one large move would otherwise be an outage for the namespace's applications.
+        """
+        node = self._tree.root.components.node
+        lineage = self._store.find_by_id(self._namespace.id)
+        rates = [(each, each.limits.rate) for each in (lineage.rate_limited if lineage else ()) if each.limits]
+        for record, rate in rates:
+            if delay_seconds := node.buckets.get_write_delay(record.id, node.now()):
+                raise TooManyRequests(
+                    f'namespace quota exceeded: rate of "{record.path}" is {rate} requests per second, and each write'
+                    f" of a move or an undo counts; retry in {math.ceil(delay_seconds)}s",
+                    {"Retry-After": str(math.ceil(delay_seconds))},
+                )
+        for record, rate in rates:
+            node.buckets.count_writes(record.id, rate, count, node.now())
 
     def get_usage(self, record: NamespaceRecord) -> Usage:
         """Return the usage of a namespace together with its descendants."""

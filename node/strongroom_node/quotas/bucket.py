@@ -151,9 +151,7 @@ class RateLimitBuckets:
 
     def count_request(self, rule: RateLimit, client: str, now: float) -> RateLimitDecision:
         """Count one request of `client` under `rule`."""
-        bucket_id = f"{client}\0{rule.name}".encode(errors="surrogatepass")
-        client_hash = int.from_bytes(blake2b(bucket_id, digest_size=8, key=self._key).digest()) or 1
-        offset = client_hash % BUCKET_COUNT * _BUCKET_LAYOUT.size
+        client_hash, offset = self._locate(f"{client}\0{rule.name}")
         stored_hash, window_start, request_count, blocked_until = _BUCKET_LAYOUT.unpack_from(self._table, offset)
         if stored_hash != client_hash:
             window_start, request_count, blocked_until = now, 0.0, 0.0
@@ -168,3 +166,24 @@ class RateLimitBuckets:
             request_count, blocked_until, retry_after = request_count + 1.0, 0.0, 0.0
         _BUCKET_LAYOUT.pack_into(self._table, offset, client_hash, window_start, request_count, blocked_until)
         return RateLimitDecision(allowed=not retry_after, retry_after_seconds=retry_after)
+
+    def count_writes(self, name: str, rate: float, count: int, now: float) -> None:
+        """Charge `count` writes to a budget of `rate` per second. Any count is accepted, and may leave a debt."""
+        client_hash, offset = self._locate(f"writes\0{name}")
+        paid_at = max(self._get_paid_time(name, now), now) + count / rate
+        _BUCKET_LAYOUT.pack_into(self._table, offset, client_hash, now, 0.0, paid_at)
+
+    def get_write_delay(self, name: str, now: float) -> float:
+        """Return the seconds until a budget allows more writes. It allows a burst of one second."""
+        return max(0.0, self._get_paid_time(name, now) - now - 1.0)
+
+    def _get_paid_time(self, name: str, now: float) -> float:
+        client_hash, offset = self._locate(f"writes\0{name}")
+        stored_hash, charged_at, _, paid_at = _BUCKET_LAYOUT.unpack_from(self._table, offset)
+        return float(paid_at) if stored_hash == client_hash and charged_at <= now else 0.0
+
+    def _locate(self, bucket_id: str) -> tuple[int, int]:
+        """Return the hash that identifies a bucket, and the bucket's offset in the table."""
+        digest = blake2b(bucket_id.encode(errors="surrogatepass"), digest_size=8, key=self._key).digest()
+        client_hash = int.from_bytes(digest) or 1
+        return client_hash, client_hash % BUCKET_COUNT * _BUCKET_LAYOUT.size

@@ -23,6 +23,7 @@ from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.ha.active_duties import ActiveDuties
+from strongroom_node.ha.continuity import Consumer, Continuity
 from strongroom_node.ha.drill import DrillManager
 from strongroom_node.ha.forwarder import KIND_FIELD, ForwarderHooks, RequestForwarder
 from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend_synced_secrets
@@ -300,6 +301,9 @@ class Core:
         await components.tokens.ensure_keys()
         await write_initial_records(components.mounts, components.settings, self.config.cluster_name, self.now())
         await components.policies.ensure_defaults()
+        lossy_timelines = (each.number for each in self.replication.store.state.timelines if not each.is_lossless)
+        continuity = Continuity(self.store.barrier, max(lossy_timelines, default=0))
+        await continuity.initialize()
         self.mount_manager.warn_of_tainted_mounts()
         self.duties.start("hold", components.takeover_hold.warn_until_activated)
         self.duties.start("expiration", components.expiration.run)
@@ -307,9 +311,10 @@ class Core:
         self.duties.start("maintenance", self._maintain_keyring)
         self.duties.start("periodic", self.periodic.run)
         self.duties.start("usage", self.usage.run_maintenance)
-        self.duties.start("webhooks", self.webhooks.run)
-        if self.now() < self._sync_resend_deadline:
-            self.duties.start("sync resend", self._resend_synced_secrets)
+        self.duties.start("event retention", components.event_feed.retention.run)
+        self.duties.start("webhooks", partial(self.webhooks.run, continuity))
+        if self.now() < self._sync_resend_deadline or continuity.is_broken(Consumer.SYNC):
+            self.duties.start("sync resend", partial(self._resend_synced_secrets, continuity))
         if self.drills is not None:
             self.duties.start("drill expiry", self.drills.run_expiry_loop)
 
@@ -318,8 +323,11 @@ class Core:
         if name not in self.duties:
             self.duties.start(name, loop)
 
-    async def _resend_synced_secrets(self) -> None:
+    async def _resend_synced_secrets(self, continuity: Continuity) -> None:
         await resend_synced_secrets(self.namespaces)
+        with self.store.barrier.root_view.transaction() as tx:
+            continuity.acknowledge(tx, Consumer.SYNC)
+        await tx.commit()
         self._sync_resend_deadline = -math.inf
 
     async def _stop_duties(self) -> None:

@@ -262,6 +262,9 @@ DECLARED: Final = (
     ),
     MetricDeclaration("webhooks.attempts", "counter", "Requests to a webhook's receiver", ("outcome", "webhook")),
     MetricDeclaration(
+        "webhooks.disabled", "gauge", "1 while a 410 has stopped the deliveries, on the active node", ("webhook",)
+    ),
+    MetricDeclaration(
         "webhooks.lost",
         "counter",
         "Events that a webhook dropped, plus one for each period in which it may have missed events",

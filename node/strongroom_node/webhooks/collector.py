@@ -9,14 +9,14 @@ from msgspec.structs import replace
 
 from strongroom_node.core.services import NodeServices
 from strongroom_node.events.log import EventsLost, LoggedEvent
+from strongroom_node.events.selector import EventSelector
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.webhooks.store import (
-    EVENTS_LOST,
     NO_POSITION,
     WEBHOOK_STATES,
     WebhookStore,
-    create_synthetic_event,
     enqueue,
+    report_gap,
 )
 
 BATCH_EVENTS: Final = 256
@@ -33,6 +33,8 @@ POSITION_STORE_DELAY_SECONDS: Final = 10.0
 
 A new active node resumes at the stored position. If the selector has changed, it could otherwise select old events.
 """
+
+_GAP_MESSAGE: Final = "events may be missing: the event log was cleared, or advanced too fast"
 
 _log = structlog.get_logger("webhooks")
 
@@ -53,17 +55,17 @@ class EventCollector:
         self._on_queued = on_queued
         self._position = self._stored_position = NO_POSITION
         self._skipped_count = 0
+        self._last_reported_lost_sequence = 0
         self._position_write_deadline: float | None = None
 
     async def run(self) -> None:
         """Collect events until the webhook is deleted."""
-        event_log = self._node.event_log
         if (state := WEBHOOK_STATES.get(self._store.view, self._id)) is None:
             return
         self._position = self._stored_position = state.position
         while (webhook := self._store.get_webhook(self._name)) and webhook.settings.id == self._id:
             try:
-                events = event_log.read_after(self._position, BATCH_EVENTS)
+                events, has_gap = self._read_events(webhook.selector)
             except EventsLost:
                 await self._skip_lost_events()
                 continue
@@ -73,10 +75,20 @@ class EventCollector:
             selected = [logged async for logged in iter_time_sliced(events) if webhook.selector.matches(logged.event)]
             self._position = events[-1].event.id
             self._skipped_count += len(events)
-            if selected or self._skipped_count >= SKIPPED_EVENTS_MAX:
-                await self._store_progress(selected)
+            if selected or has_gap or self._skipped_count >= SKIPPED_EVENTS_MAX:
+                await self._store_progress(selected, has_gap=has_gap)
             elif self._position_write_deadline is None:
                 self._position_write_deadline = asyncio.get_running_loop().time() + POSITION_STORE_DELAY_SECONDS
+
+    def _read_events(self, selector: EventSelector) -> tuple[list[LoggedEvent], bool]:
+        """Return the next events, and whether a gap has to be reported before them. Raises EventsLost."""
+        try:
+            return self._node.event_log.read_after(self._position, BATCH_EVENTS), False
+        except EventsLost:
+            events, last_lost = self._node.event_feed.retention.read_after(self._position, BATCH_EVENTS, selector)
+        has_gap = last_lost > self._last_reported_lost_sequence
+        self._last_reported_lost_sequence = max(last_lost, self._last_reported_lost_sequence)
+        return events, has_gap
 
     async def _wait_for_events(self) -> None:
         try:
@@ -91,12 +103,10 @@ class EventCollector:
         event_log = self._node.event_log
         await event_log.start_recording()
         self._position = event_log.get_position() or NO_POSITION
-        message = "events may be missing: the event log was cleared, or advanced too fast"
-        await self._store_progress([create_synthetic_event(EVENTS_LOST, message, self._node.now())], gaps=1)
-        _log.error("webhook may have missed events", webhook=self._name)
-        self._node.metrics.counter("webhooks.lost", webhook=self._name, reason="gap").add()
+        self._last_reported_lost_sequence = 0
+        await self._store_progress([], has_gap=True)
 
-    async def _store_progress(self, events: Sequence[LoggedEvent], gaps: int = 0) -> None:
+    async def _store_progress(self, events: Sequence[LoggedEvent], *, has_gap: bool = False) -> None:
         self._skipped_count = 0
         self._position_write_deadline = None
         with self._store.view.transaction() as tx:
@@ -105,14 +115,20 @@ class EventCollector:
                 return
             if before.position != self._stored_position:  # a write of this node's previous collector was in flight
                 self._position = self._stored_position = before.position
+                self._last_reported_lost_sequence = 0
                 return
-            after = replace(before, position=self._position, gaps=before.gaps + gaps)
+            after = replace(before, position=self._position)
+            if has_gap:
+                after = report_gap(tx, self._id, after, _GAP_MESSAGE, self._node.now())
             after = enqueue(tx, self._id, after, events, self._node.now())
             WEBHOOK_STATES.put(tx, self._id, before, after)
         await tx.commit()
         self._stored_position = self._position
         self._on_queued()
+        if has_gap:
+            _log.error("webhook may have missed events", webhook=self._name, reason=_GAP_MESSAGE)
+            self._node.metrics.counter("webhooks.lost", webhook=self._name, reason="gap").add()
         if dropped := after.dropped - before.dropped:
             self._node.metrics.counter("webhooks.lost", webhook=self._name, reason="queue_full").add(dropped)
-            if not before.is_overflowing:
+            if after.is_overflowing > before.is_overflowing or after.overflowing_tenants - before.overflowing_tenants:
                 _log.error("webhook queue is full; dropping new events", webhook=self._name)

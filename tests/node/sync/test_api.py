@@ -8,6 +8,7 @@ import pytest
 from support.harness.kv_tools import create_token
 from support.harness.namespaces import create_namespaces
 
+from strongroom_node.ha.continuity import CONTINUITY_MARKER_PREFIX, Consumer, Continuity
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
 
 pytestmark = pytest.mark.integration
@@ -176,6 +177,22 @@ async def test_all_secrets_are_synced_again_after_a_snapshot_restore(sync, node,
     node.core.on_state_replaced()
     async with asyncio.timeout(60):
         while store.read_values() != {"app": '{"n":1}'}:
+            await asyncio.sleep(0.01)
+            await synced.settle(1)
+
+
+async def test_secrets_are_synced_again_by_a_node_that_did_not_witness_the_restore(synced, node, store):
+    await synced.write("app", n=1)
+    await synced.associate("app")
+    store.vault.secrets["app"].versions[-1]["value"] = "newer than the snapshot"
+    await node.core.active_duties.stop()
+    with node.core.store.barrier.root_view.transaction() as tx:
+        tx.delete_tree(CONTINUITY_MARKER_PREFIX)
+    await tx.commit()
+    await node.core.active_duties.start()
+    continuity = Continuity(node.core.store.barrier, 0)
+    async with asyncio.timeout(60):
+        while store.read_values() != {"app": '{"n":1}'} or continuity.is_broken(Consumer.SYNC):
             await asyncio.sleep(0.01)
             await synced.settle(1)
 

@@ -65,8 +65,8 @@ async def test_failed_event_is_retried_with_the_same_id_before_later_ones(hook):
     assert hook.receiver.sent_to("elsewhere") == []
 
 
-async def test_event_whose_content_is_rejected_is_dropped_and_counted(hook):
-    hook.receiver.respond_with(*[respond(503)] * 2, *[respond(400)] * 3, respond(200))
+async def test_event_that_is_too_large_for_the_receiver_is_dropped_and_counted(hook):
+    hook.receiver.respond_with(*[respond(503)] * 2, *[respond(413)] * 3, respond(200))
     await hook.create()
     await hook.write_secrets("a", "b")
     await hook.wait_for_status(delivered=1, dropped=1)

@@ -24,6 +24,7 @@ from strongroom_cluster.snapshots.staging import (
     StageDraft,
     StagingRejected,
 )
+from strongroom_node.ha.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY_MARKER_PREFIX
 from strongroom_node.ha.io_thread import IOThread
 from strongroom_node.ha.join.admission import ClusterSealInfo
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestTooLarge, Unavailable
@@ -333,7 +334,10 @@ class SnapshotRestorer:
                 overrides[path] = value
         # The archive's replication keys are discarded, because they would let this cluster impersonate the site that
         # created the snapshot.
-        local_prefixes = ((_PREFIX + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)
+        local_prefixes: tuple[bytes, ...] = ((_PREFIX + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)
+        # The missing markers tell webhooks and secret sync that history was discarded.
+        local_prefixes += (CONTINUITY_MARKER_PREFIX.encode(),)
+        overrides[CONTINUITY_ENABLED_KEY] = b"1"
         return RestoreContext(barrier.keys.root_key(), index, local_prefixes, overrides, self._store.log.members.format)
 
 

@@ -4,7 +4,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.events.event import is_event_id
-from strongroom_node.events.log import RING_SLOTS, EventLog, EventsLost
+from strongroom_node.events.feed import EventFeed
+from strongroom_node.events.log import RING_SLOTS, EventsLost
+from strongroom_node.events.selector import EventSelector
 from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.fields import Bool, Int, StringList, Text
@@ -25,7 +27,6 @@ PATTERN_CHARACTERS_MAX: Final = 1024
 async def subscribe(engine: "SystemEngine", request: Request) -> Response:
     """Accept the WebSocket, and return the stream of its frames."""
     # Imported here, so that a server without subscribers does not load the WebSocket library.
-    from strongroom_node.events.selector import EventSelector  # noqa: PLC0415
     from strongroom_node.events.subscription import EVENTS_LOST_MESSAGE, Subscription  # noqa: PLC0415
     from strongroom_node.sdk.internal.websocket import accept_upgrade  # noqa: PLC0415
     from strongroom_node.system.events.access import TokenEventAccess  # noqa: PLC0415
@@ -38,7 +39,7 @@ async def subscribe(engine: "SystemEngine", request: Request) -> Response:
     headers = accept_upgrade(request.headers)
     selector = EventSelector([request.fields["type"]], _list_namespace_patterns(request), request.get("filter", ""))
     position: str = request.get("after", "")
-    if position and not _can_resume(feed.log, position):
+    if position and not _can_resume(feed, position, selector):
         raise BadRequest(EVENTS_LOST_MESSAGE)
     if request.auth.namespace and not feed.log.is_recording:  # recording makes every tenant's writes more expensive
         raise BadRequest("event recording is disabled: an operator must first write to sys/events/recording")
@@ -62,11 +63,12 @@ def _list_namespace_patterns(request: Request) -> list[str]:
     return [(request.resolved_namespace.path + pattern.strip("/")).rstrip("/") for pattern in ("", *patterns)]
 
 
-def _can_resume(log: EventLog, position: str) -> bool:
+def _can_resume(feed: EventFeed, position: str, selector: EventSelector) -> bool:
     if not is_event_id(position):
         raise BadRequest('"after" must be an event ID')
     try:
-        log.read_after(position, 0)
+        if not feed.log.has_position(position):
+            feed.retention.read_complete(position, 1, selector)
     except EventsLost:
         return False
     return True

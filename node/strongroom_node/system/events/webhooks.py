@@ -20,7 +20,7 @@ from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.web import WebClient, create_tls_context
 from strongroom_node.webhooks.message import FORMATS, KEY_BYTES, encode_secret, parse_secret
-from strongroom_node.webhooks.sender import post_event
+from strongroom_node.webhooks.sender import TEST_EVENT, post_event
 from strongroom_node.webhooks.store import (
     CONFIGS,
     NO_POSITION,
@@ -84,7 +84,7 @@ def _get_store(engine: "SystemEngine") -> WebhookStore:
 
 
 async def write_webhook(engine: "SystemEngine", request: Request) -> Response | None:
-    """Create or update a webhook. If a secret is generated for a new webhook, the response contains it."""
+    """Create, update or resume a webhook. If a secret is generated for a new webhook, the response contains it."""
     name = CONFIGS.key(request)
     service = engine.core.webhooks
     event_log = engine.components.node.event_log
@@ -104,6 +104,8 @@ async def write_webhook(engine: "SystemEngine", request: Request) -> Response | 
             if len(CONFIGS.names(tx)) >= WEBHOOKS_MAX:
                 raise BadRequest(f"a cluster can have at most {WEBHOOKS_MAX} webhooks")
             WEBHOOK_STATES.put(tx, webhook.id, None, WebhookState(position=event_log.get_position() or NO_POSITION))
+        elif (state := WEBHOOK_STATES.get(tx, webhook.id)) is not None and state.is_disabled:
+            WEBHOOK_STATES.put(tx, webhook.id, state, replace(state, is_disabled=False))
         CONFIGS.put(tx, name, before, webhook)
     await tx.commit()
     service.notify_change()
@@ -161,6 +163,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     if webhook is None or (state := WEBHOOK_STATES.get(store.view, webhook.settings.id)) is None:
         return None
     oldest_event = store.get_oldest_event(webhook.settings.id, state)
+    delivery_state = "disabled" if state.is_disabled else "failing" if state.failures else "ok"
     times = {
         "oldest_queued_time": oldest_event.event.time if oldest_event else 0.0,
         "last_success_time": state.last_success,
@@ -168,7 +171,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     }
     return Response(
         data={
-            "state": "held" if engine.components.takeover_hold.is_on_hold() else "failing" if state.failures else "ok",
+            "state": "held" if engine.components.takeover_hold.is_on_hold() else delivery_state,
             **{name: getattr(state, name) for name in ("queued", "delivered", "dropped", "gaps", "last_error")},
             "consecutive_failures": state.failures,
             **{name: format_micros(seconds_to_micros(seconds)) if seconds else "" for name, seconds in times.items()},
@@ -182,7 +185,7 @@ async def send_test_event(engine: "SystemEngine", request: Request) -> Response:
     webhook = engine.core.webhooks.store.get_webhook(name)
     if webhook is None:
         raise NotFound(f"there is no webhook named {name}")
-    test_event = create_synthetic_event("webhook/test", f"test of the webhook {name}", node.now())
+    test_event = create_synthetic_event(TEST_EVENT, f"test of the webhook {name}", node.now())
     attempt = await post_event(node, WebClient(is_pooled=False), webhook, test_event)
     return Response(data={"delivered": not attempt.error, "status_code": attempt.status, "error": attempt.error})
 
@@ -197,11 +200,13 @@ _SETTINGS: Final[dict[str, Field]] = {
     "ca_cert": Text("PEM-encoded CA certificates that verify the receiver, instead of the system trust store."),
 }
 _STATUS: Final[dict[str, Field]] = {
-    "state": Text("ok, failing, or held (the cluster is not yet activated after a takeover)."),
+    "state": Text("ok, failing, disabled (after a 410), or held (the cluster is not yet activated after a takeover)."),
     "queued": Int("Events that await delivery."),
     "delivered": Int("Events that the receiver has accepted."),
     "dropped": Int("Events that did not fit into the queue, or that the receiver rejected."),
-    "gaps": Int("Number of times that events may have been missed, because they were no longer in the event log."),
+    "gaps": Int(
+        "Number of times that events had left the event log, or that a restore or promotion discarded changes."
+    ),
     "consecutive_failures": Int("Failed attempts to send the oldest event."),
     "last_error": Text("Reason of the latest failure."),
     "oldest_queued_time": Text("Time of the oldest event in the queue."),

@@ -237,7 +237,11 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
         policies = await list_read_access_changes(engine, caller, source, target, is_copy=move.mover.is_copy)
         counts = {"secrets": move.size.secrets, "versions": move.version_count}
         return Response(data={**data, **counts, "policies": policies})
-    async with audit_accesses(components.audit, caller, move.iter_accesses()):
+    components.descendants.charge_writes(len(move.checked_secrets) * (1 if move.mover.is_copy else 2))
+    async with (
+        audit_accesses(components.audit, caller, move.iter_accesses()),
+        components.event_feed.retention.reserve_room(),
+    ):
         for location in (source, target):
             components.mounts.require_mounted(location.engine.mount, location.path)
         with source.engine.view.transaction() as tx:

@@ -148,6 +148,7 @@ class FolderUndo:
         if not request.get("dry_run"):
             if not request.get("partial"):
                 self._require_no_problems()
+            self._components.descendants.charge_writes(len(self._changes))
             batch_size = PARTIAL_BATCH_SECRETS if request.get("partial") else CHANGES_MAX
             for start in range(0, len(self._changes), batch_size):
                 await self._apply(self._changes[start : start + batch_size])
@@ -294,7 +295,10 @@ class FolderUndo:
             for undo in changes
             for operation, prefix in self._list_accesses(undo)
         )
-        async with audit_accesses(components.audit, self._caller, accesses):
+        async with (
+            audit_accesses(components.audit, self._caller, accesses),
+            components.event_feed.retention.reserve_room(),
+        ):
             components.mounts.require_mounted(mount, location.path)
             with location.engine.view.transaction() as tx:
                 for planned in changes:

@@ -14,7 +14,12 @@ import { editWebhook, rotateSecret, WEBHOOKS } from "./forms.js";
 
 const NEW_WEBHOOK = `${WEBHOOKS}new`; // stands for any name when the capabilities are looked up
 const POLL_INTERVAL_MS = 10_000;
-const STATES = { ok: ["ok", "Healthy"], failing: ["danger", "Failing"], held: ["warning", "On hold"] };
+const STATES = {
+	ok: ["ok", "Healthy"],
+	failing: ["danger", "Failing"],
+	disabled: ["danger", "Disabled"],
+	held: ["warning", "On hold"],
+};
 
 async function load(signal, options = {}) {
 	const { keys } = await list(WEBHOOKS, {}, signal, options);
@@ -87,6 +92,8 @@ function Webhook(state, webhook) {
 		{ title: [name, " ", title && Badge(tone, title)], actions: Actions(state, webhook) },
 		secret && state.once.view(),
 		status?.state === "failing" && Notice("danger", `${status.last_error}\nThe events stay queued, and are retried.`),
+		status?.state === "disabled" &&
+			Notice("danger", `${status.last_error}\nThe events stay queued. Edit and save the webhook to resume.`),
 		Properties([
 			secret && ["Signing secret", SecretValue("signing secret", secret)],
 			config && ["Events", Chips(config.event_types)],
