@@ -209,6 +209,10 @@ class Path:
     """For a built-in route that Vault lacks: the ordinary requests that it equals, whose restrictions then apply."""
     equivalents: tuple[Equivalent, ...] = field(init=False, repr=False, compare=False)
     """The requests that `reaches` lists."""
+    keeps_omitted_fields: bool = False
+    """Whether an update keeps every stored field that it omits, so that the web UI sends only the changed fields.
+
+    Otherwise the UI sends back what it has read, and makes the user enter the fields that a read omits."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)
@@ -314,6 +318,7 @@ class Hints(TypedDict, total=False):
     ui_shown_if: tuple[Mapping[str, bool | tuple[str, ...]], ...]
     ui_hidden: bool
     shown_once: bool
+    keeps_omitted_fields: bool
     # The deprecated names of `form_sections`, `ui_shown_if` and `ui_hidden`.
     topics: Mapping[str, str]
     offered_if: tuple[Mapping[str, bool | tuple[str, ...]], ...]

@@ -75,10 +75,19 @@ export function decodeBase64(encoded) {
 	}
 }
 
-/** Return the field that an error message names first, so that the error can appear beside it. */
-export function findNamedField(fields, message) {
+/**
+ * Return the field that an error message names first, so that the error can appear beside it. Of fields that must be
+ * set together, return the one that `isBlank`.
+ */
+export function findNamedField(fields, message, isBlank = (_field) => false) {
 	const words = message.toLowerCase();
 	const quoted = fields.find(({ name }) => words.includes(`field "${name}"`));
 	const positions = fields.map(({ name }) => words.search(new RegExp(`\\b${name.replace(/[\W_]/g, "[-_ ]")}\\b`)));
-	return quoted ?? fields[positions.indexOf(Math.min(...positions.filter((position) => position >= 0)))];
+	const blank =
+		/\b(both|together)\b/.test(words) && fields.find((field, index) => positions[index] >= 0 && isBlank(field));
+	return (
+		quoted ??
+		(blank || undefined) ??
+		fields[positions.indexOf(Math.min(...positions.filter((position) => position >= 0)))]
+	);
 }

@@ -54,6 +54,7 @@ function describeEndpoint(document, mountPath, url, item) {
 		description: item.description.replaceAll("`", ""),
 		parameters,
 		fields: inputs.filter(isUsable),
+		deprecatedFields: inputs.filter((field) => field.deprecated && !field["x-strongroom-support"]),
 		queryFields: describeParameters(item.get?.parameters).filter((field) => field.name !== "list" && isUsable(field)),
 		// A response field that has the name of an input is that input's value.
 		responseFields: [...declaredResponse, ...parameters, ...inputs],
@@ -73,6 +74,7 @@ function describeEndpoint(document, mountPath, url, item) {
 		needsCreate: Boolean(item["x-vault-createSupported"]),
 		isPublic: Boolean(item["x-vault-unauthenticated"]),
 		isSetting: Boolean(item["x-strongroom-setting"]),
+		keepsOmittedFields: Boolean(item["x-strongroom-keeps-omitted-fields"]),
 		hasSideEffects: Boolean(item["x-strongroom-side-effects"]),
 	};
 }

@@ -11,9 +11,9 @@ export async function requireUnchanged(read, expected, name) {
 	throw new Error(`${name} was ${current === null ? "deleted" : "changed"} in the meantime.`);
 }
 
-/** Report a change, and offer to `revert` it for as long as `read()` returns what it does now. */
-export async function offerRevert({ name, read, revert, ...message }) {
-	const expected = await read().catch(() => undefined);
+/** Report a change, and offer to `revert` it for as long as `read()` returns what it does now, or `expected`. */
+export async function offerRevert({ name, read, revert, expected = undefined, ...message }) {
+	expected ??= await read().catch(() => undefined);
 	if (expected === undefined) return announce(message.text); // the change itself has succeeded
 	async function undo() {
 		await requireUnchanged(read, expected, name);

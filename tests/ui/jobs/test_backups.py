@@ -48,6 +48,7 @@ def test_operator_schedules_a_snapshot_sees_it_verified_and_runs_a_drill(open_ta
 def test_schedule_is_edited_and_deleted_and_stopping_a_drill_removes_its_temporary_mount(open_tab, cluster):
     api = API(cluster.standbys()[0].address, cluster.token)
     schedule = {"interval": 5400, "retain": 3, "storage_type": "local", "path_prefix": "a", "local_max_space": 2**30}
+    schedule["file_prefix"] = "nightly"  # the form does not show it
     api.write(f"{PAGE}config/often", **schedule)
     user = User(open_tab(api.address, bypass_csp=True), api)
     user.tab.allow("status of 50", "status of 404")
@@ -56,7 +57,7 @@ def test_schedule_is_edited_and_deleted_and_stopping_a_drill_removes_its_tempora
     user.type("Snapshots to retain", "2")
     user.click("Save schedule")
     user.tab.expect_status("Saved the schedule")
-    assert api.read(f"{PAGE}config/often") == {**schedule, "retain": 2, "file_prefix": "vault-snapshot"}
+    assert api.read(f"{PAGE}config/often") == {**schedule, "retain": 2}
     user.click("Delete often")
     user.click("Delete")
     user.tab.expect_text("No snapshots are scheduled")

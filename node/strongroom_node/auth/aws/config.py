@@ -106,6 +106,7 @@ PATHS = (
         build_record=update_client_config,
         delete=CLIENT_CONFIG.delete,
         has_create=True,
+        keeps_omitted_fields=True,
         help="Configure the credentials and endpoints for AWS API calls.",
         title="AWS API access",
     ),

@@ -60,5 +60,6 @@ PATHS = CONFIG.paths(
     delete=AzureAuthEngine.delete_config,
     has_create=True,
     response_fields=CONFIG_RESPONSE,
+    keeps_omitted_fields=True,
     help="Configure the tenant and the audience of tokens, and the credentials for Azure.",
 )

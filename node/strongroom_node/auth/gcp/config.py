@@ -113,5 +113,6 @@ PATHS = CONFIG.paths(
     describe=_describe_config,
     response_fields={**_KEY_FIELDS, **CONSTANT_RESPONSE_FIELDS},
     write=_write_config,
+    keeps_omitted_fields=True,
     help="Configure the credentials for calls to GCP, and identity aliases.",
 )

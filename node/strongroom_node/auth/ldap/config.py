@@ -66,6 +66,7 @@ PATHS = CONFIG.paths(
     describe=_describe_config,
     write=write,
     response_fields=SCHEDULED_ROTATION_FIELDS,
+    keeps_omitted_fields=True,
     help="Configure the LDAP connection and the token parameters.",
     form_sections={"User search": "user* discoverdn upndomain enable_sam* case_*", "Group search": "*group*"},
 )

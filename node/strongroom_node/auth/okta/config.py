@@ -65,5 +65,6 @@ PATHS = CONFIG.paths(
     describe=_describe_config,
     build_record=update_config,
     has_create=True,
+    keeps_omitted_fields=True,
     help="Configure the Okta organization and the token parameters.",
 )

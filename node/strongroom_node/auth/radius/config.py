@@ -51,5 +51,6 @@ PATHS = CONFIG.paths(
     describe=Config.describe,
     build_record=update_config,
     has_create=True,
+    keeps_omitted_fields=True,
     help="Configure the RADIUS server and the token parameters.",
 )

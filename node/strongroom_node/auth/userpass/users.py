@@ -105,6 +105,7 @@ PATHS = (
         describe=_describe_user,
         write=write,
         has_create=True,
+        keeps_omitted_fields=True,
         help="Manage users that may log in.",
         list_help="List users.",
     ),

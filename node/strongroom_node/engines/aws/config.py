@@ -98,6 +98,7 @@ PATHS = (
         write=_write_root,
         setting=False,  # the access key can be written only together with its secret key
         allowed_during_takeover_hold=True,
+        keeps_omitted_fields=True,
         help="Configure the root credentials.",
         title="Root credentials",
     ),

@@ -51,6 +51,7 @@ PATHS = (
         response_fields=CONFIG_RESPONSE,
         setting=True,
         allowed_during_takeover_hold=True,
+        keeps_omitted_fields=True,
         help="Configure the subscription, and the credentials with which the engine calls Azure.",
     ),
 )

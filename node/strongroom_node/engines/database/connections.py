@@ -422,6 +422,7 @@ PATHS = (
             "root_credentials_rotate_statements": StringList("The value of `root_rotation_statements`."),
         },
         allowed_during_takeover_hold=True,
+        keeps_omitted_fields=True,
         help="Configure the connection to a database.",
         list_help="List connections.",
         title="Connection",

@@ -290,6 +290,7 @@ PATHS = (
         has_create=True,
         watchable=True,
         allowed_during_takeover_hold=True,
+        keeps_omitted_fields=True,
         help="Manage static roles, whose passwords are rotated automatically.",
         list_help="List static roles.",
         columns=("db_name", "username", "rotation_period"),

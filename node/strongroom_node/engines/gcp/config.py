@@ -32,5 +32,6 @@ PATHS = CONFIG.paths(
     response_fields={"service_account_email": Text("Always empty."), **CONSTANT_RESPONSE_FIELDS},
     write=_write_config,
     allowed_during_takeover_hold=True,
+    keeps_omitted_fields=True,
     help="Configure the credentials for calls to GCP, and TTLs.",
 )

@@ -107,6 +107,7 @@ PATHS = (
         delete=partial(delete_record, ROLESETS),
         has_create=True,
         setting=False,  # bindings are written as text and read as a map
+        keeps_omitted_fields=True,
         help="Manage rolesets, each of which has a service account that the engine creates.",
         list_help="List rolesets.",
     ),

@@ -65,6 +65,7 @@ PATHS = (
         delete=partial(delete_record, STATIC_ACCOUNTS),
         has_create=True,
         setting=False,  # bindings are written as text and read as a map
+        keeps_omitted_fields=True,
         help="Manage static accounts, which issue credentials for an existing service account.",
         list_help="List static accounts.",
     ),

@@ -61,6 +61,7 @@ PATHS = (
         write=_write,
         delete=CONFIG.delete,
         allowed_during_takeover_hold=True,
+        keeps_omitted_fields=True,
         help="Configure the connection to the Kubernetes API.",
     ),
     Path(

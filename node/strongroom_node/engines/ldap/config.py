@@ -238,5 +238,6 @@ PATHS = CONFIG.paths(
         "last_bind_password_rotation": Text("When `bindpass` was last rotated."),
     },
     allowed_during_takeover_hold=True,
+    keeps_omitted_fields=True,
     help="Configure the connection to the directory.",
 )

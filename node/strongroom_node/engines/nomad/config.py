@@ -136,6 +136,7 @@ PATHS = (
         describe=_describe_config,
         has_create=True,
         allowed_during_takeover_hold=True,
+        keeps_omitted_fields=True,
         help="Configure the connection to Nomad.",
         title="Connection",
     ),

@@ -17,6 +17,7 @@ def describe_path(path: Path) -> dict[str, Any]:
             "offered-if": path.ui_shown_if,
             "unlisted": path.ui_hidden,
             "shown-once": path.shown_once,
+            "keeps-omitted-fields": path.keeps_omitted_fields,
         }
     )
 

@@ -294,6 +294,7 @@ def _declare_paths(destination_type: DestinationType) -> tuple[Path, Path]:
             exists=partial(destination_exists, destination_type),
             response_fields=_RESPONSE,
             reaches=Reach.CHECKED_BY_HANDLER,
+            keeps_omitted_fields=True,
             help=f"Manage a destination that syncs secrets to {destination_type.title}.",
         ),
     )

@@ -42,6 +42,7 @@ export function createForm({ fields, values = {}, submit, id = "field", topics =
 			fields.length <= LEADING_FIELDS + 2 ||
 			field.required ||
 			field.isCommon ||
+			field.isShown ||
 			leading.includes(field) ||
 			isSet(field),
 	);
@@ -79,7 +80,8 @@ export function createForm({ fields, values = {}, submit, id = "field", topics =
 				await runJob(() => submit(changes));
 			}
 		} catch (error) {
-			const field = error.status !== 403 && (error.field ?? findNamedField(fields, error.message)?.name);
+			const isBlank = ({ name }) => state.texts[name] === "";
+			const field = error.status !== 403 && (error.field ?? findNamedField(fields, error.message, isBlank)?.name);
 			Object.assign(state, { isSaved: false }, field ? { errors: { [field]: error.message } } : { error });
 		}
 		state.isBusy = false;

@@ -154,6 +154,7 @@ _LIST_PATH, _ITEM_PATH = PROVIDERS.paths(
     read=read,
     write=write,
     list=list_names,
+    keeps_omitted_fields=True,
     help="Create, read and delete providers.",
     list_help="List the names of providers.",
     title="OIDC provider",

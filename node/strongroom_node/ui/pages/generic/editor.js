@@ -8,13 +8,17 @@ import { Result } from "../../components/record.js";
 import { createShownOnce } from "../../components/shown_once.js";
 import { announce } from "../../components/status.js";
 import { isEqual } from "../../diff.js";
-import { formatField, isEmpty, parseField } from "../../field_values.js";
+import { formatLabel } from "../../format.js";
 import { fillTemplate, matchEndpoint } from "../../openapi.js";
 import { offerRevert, requireUnchanged } from "../../undo.js";
-import { buildCrumbs, holdSecrets, isAllowed, listSecrets } from "./common.js";
-import { findEditor, pickWritable, readRecord } from "./record.js";
+import { buildCrumbs, holdSecrets, isAllowed } from "./common.js";
+import { pickWritable, readRecord } from "./record.js";
 import { link, navigate } from "./routes.js";
+import { buildRequest, buildUndoRequest, describeEdit, isReentered } from "./save_request.js";
 import { formatItemName, formatNoun, formatTitle } from "./titles.js";
+
+/** The name of the checkbox that accepts the loss of unreadable values. It is not sent. */
+const CONSENT = "accept-loss";
 
 export async function openEditor(page) {
 	const { endpoint, endpoints, values, mount } = page;
@@ -22,16 +26,12 @@ export async function openEditor(page) {
 	const path = fillTemplate(endpoint.template, values);
 	const isReadable = !open.length && isAllowed(await loadCapabilities([path]), endpoint, path, "read");
 	const data = isReadable ? await readRecord(endpoint, path) : null;
-	const target = data ? findEditor(endpoint, endpoints) : endpoint;
-	const edit = {
-		...page,
-		target,
-		before: pickWritable(data, target.fields),
-		isNew: open.length > 0 || (isReadable && !data),
-	};
+	const edit = describeEdit(page, data, open.length > 0 || (isReadable && !data));
+	const { target, unreadable } = edit;
 	const once = createShownOnce(page);
 	let result = null;
-	async function submit(changes) {
+	async function submit({ [CONSENT]: hasConsent, ...changes }) {
+		if (!hasConsent) requireReentered(edit, changes);
 		const request = buildRequest(edit, changes);
 		if (matchEndpoint(endpoints, request.recordPath)?.endpoint !== endpoint) {
 			throw Object.assign(new Error("This name would address another path."), { field: open.at(-1)?.name });
@@ -43,10 +43,7 @@ export async function openEditor(page) {
 		if (hasNews) result = { response, path: request.recordPath };
 		else if (!page.signal.aborted) navigate(request.recordPath);
 	}
-	const fields = [
-		...open.map((field) => ({ ...field, of: null })),
-		...target.fields.filter(({ name }) => !endpoint.parameters.some((each) => each.name === name)),
-	];
+	const fields = [...open.map((field) => ({ ...field, of: null })), ...listFormFields(edit)];
 	const form = createForm({ fields, values: edit.before ?? {}, submit, topics: target.topics });
 	page.guard(form.isDirty);
 	const noun = endpoint.list ? formatNoun(endpoint.list) : formatTitle(endpoint, mount.path);
@@ -56,13 +53,14 @@ export async function openEditor(page) {
 			? `Create ${noun}`
 			: `Edit ${formatItemName(endpoint.list, Object.values(values).at(-1), data)}`;
 	const back = open.length ? `${fillTemplate(endpoint.list.template, values)}/` : path;
-	const requests = () => [{ label: "Save", ...buildRequest(edit, form.readChanges()) }];
+	function requests() {
+		const { [CONSENT]: _, ...changes } = form.readChanges();
+		return [{ label: "Save", ...buildRequest(edit, changes) }];
+	}
 	return () =>
 		Page(
 			{ title, crumbs: buildCrumbs(page), requests },
-			!edit.isNew &&
-				!isReadable &&
-				Notice("warning", "Your token may not read the current values. Saving may reset those that you leave empty."),
+			!result && unreadable.length > 0 && Notice("warning", describeLoss(edit)),
 			result
 				? Section(
 						{ title: "Saved", actions: Button({ kind: "primary", href: link(result.path) }, "Continue") },
@@ -73,57 +71,67 @@ export async function openEditor(page) {
 		);
 }
 
-function buildRequest({ endpoint, target, values, before, isNew }, changes) {
-	const filled = { ...changes, ...values };
-	const changed = Object.fromEntries(
-		Object.entries(changes).filter(([key]) => !endpoint.parameters.some(({ name }) => name === key)),
-	);
-	// Some paths replace the whole record, so the unchanged values are sent too.
-	const unchanged = Object.entries(target === endpoint ? (before ?? {}) : {}).filter(
-		([, value]) => endpoint.isSetting || !isEmpty(value),
-	);
-	return {
-		method: "POST",
-		path: fillTemplate(target.template, filled),
-		recordPath: fillTemplate(endpoint.template, filled),
-		body: { ...Object.fromEntries(unchanged), ...changed },
-		changed,
-		secrets: listSecrets(target.fields).filter((name) => name in changed),
-		sudo: target.needsSudo,
-		capabilities: [isNew && target.needsCreate ? "create" : "update"],
+const formatLabels = (fields) =>
+	new Intl.ListFormat("en").format(fields.map(({ label, name }) => `“${label ?? formatLabel(name)}”`));
+
+const describeLoss = ({ before, unreadable }) =>
+	before
+		? `Saving replaces the whole record, and ${formatLabels(unreadable)} cannot be read back. Enter what must stay.`
+		: "Your token may not read the current values. Saving may reset those that you leave empty.";
+
+function listFormFields({ fields, before, unreadable }) {
+	if (!unreadable.length) return fields;
+	const consent = {
+		name: CONSENT,
+		type: "boolean",
+		isShown: true,
+		label: "Save without the values that I have not entered again",
+		description: "Their stored values may be lost, and that cannot be undone.",
 	};
+	return [
+		...fields.map((field) => (before && unreadable.includes(field) ? { ...field, isShown: true } : field)),
+		consent,
+	];
 }
 
-async function save({ endpoint, target, before, isNew }, request) {
+/** Throw if a save would lose a stored value that the user has not entered again. */
+function requireReentered({ before, unreadable }, changes) {
+	const missing = unreadable.filter(({ name }) => !isReentered(name, changes));
+	if (!missing.length) return;
+	const message = before
+		? `Enter ${formatLabels(missing)} again, or confirm below that you save without ${missing.length > 1 ? "them" : "it"}.`
+		: "Confirm that the values that you left empty may be reset.";
+	throw Object.assign(new Error(message), { field: before ? missing[0].name : CONSENT });
+}
+
+async function save(edit, request) {
+	const { endpoint, before, isNew } = edit;
 	const { recordPath: path, changed } = request;
 	const name = path.split("/").at(-1);
 	const can = await loadCapabilities([path]);
 	const isReadable = isAllowed(can, endpoint, path, "read");
-	const read = async () => pickWritable(await readRecord(endpoint, path), target.fields);
+	const read = async () => pickWritable(await readRecord(endpoint, path), edit.writable);
 	if (isReadable && (before || isNew))
 		await requireUnchanged(read, before, name).catch((error) => {
 			throw Object.assign(error, { field: isNew && endpoint.parameters.at(-1)?.name });
 		});
 	const response = await send(request);
 	const text = [`${isNew ? "Created" : "Saved"} ${name}.`, ...(response.warnings ?? [])].join(" ");
+	const expected = before ? await read().catch(() => null) : null; // the change itself has succeeded
+	const undoRequest = buildUndoRequest(edit, changed, expected);
 	if (isReadable && isNew && endpoint.isSetting && endpoint.canDelete && isAllowed(can, endpoint, path, "delete")) {
 		const afterUndo = () => navigate(endpoint.list ? `${path.slice(0, path.lastIndexOf("/"))}/` : path);
 		await offerRevert({ name, path, text, effect: "Undo deletes it.", read, revert: () => remove(path), afterUndo });
-	} else if (before && !request.secrets.length) {
+	} else if (undoRequest) {
 		await offerRevert({
 			name,
 			path,
 			text,
 			effect: "Undo restores the previous settings.",
 			read,
+			expected,
 			afterUndo: () => navigate(path),
-			revert: () =>
-				revert(
-					request,
-					target.fields.filter((field) => field.name in changed),
-					before,
-					read,
-				),
+			revert: () => revert(undoRequest, before, read),
 		});
 	} else {
 		announce(text, response.warnings?.length ? "warning" : "ok");
@@ -131,13 +139,9 @@ async function save({ endpoint, target, before, isNew }, request) {
 	return { ...response, stored: isReadable && response.data ? await readRecord(endpoint, path) : null };
 }
 
-async function revert(request, fields, before, read) {
-	const previous = fields.map((field) => [
-		field.name,
-		before[field.name] ?? parseField(field, formatField(field, undefined)),
-	]);
-	await send({ ...request, body: { ...request.body, ...Object.fromEntries(previous) } });
+async function revert(request, before, read) {
+	await send(request);
 	const restored = await read();
-	const stuck = fields.find(({ name }) => name in before && !isEqual(restored[name], before[name]));
-	if (stuck) throw new Error(`the server does not allow changing ${stuck.name} back.`);
+	const stuck = Object.keys(request.changed).find((name) => name in before && !isEqual(restored[name], before[name]));
+	if (stuck) throw new Error(`the server does not allow changing ${stuck} back.`);
 }

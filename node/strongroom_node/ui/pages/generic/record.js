@@ -6,6 +6,7 @@ import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { Record } from "../../components/record.js";
 import { announce } from "../../components/status.js";
+import { isObject } from "../../diff.js";
 import { isEmpty } from "../../field_values.js";
 import { fillTemplate, listRelated } from "../../openapi.js";
 import { h } from "../../render.js";
@@ -20,12 +21,22 @@ const SHORTCUTS_MAX = 6;
 export const findEditor = (endpoint, endpoints) =>
 	endpoints.find((each) => each.type === "action" && each.template === `${endpoint.template}/config`) ?? endpoint;
 
+/** Return a response under the names of a write. Connections, sync destinations and MFA methods group or rename fields. */
+export function flattenRecord(data) {
+	const options = data?.connection_details && data.options;
+	const renamed = { granularity: options?.granularity_level, method_name: data?.name, push_info: data?.pushinfo };
+	const present = Object.entries(renamed).filter(([, value]) => value !== undefined);
+	return { ...Object.fromEntries(present), ...options, ...data?.connection_details, ...data };
+}
+
 /** Return the values of `data` that can be written back. */
 export function pickWritable(data, fields) {
-	// The response for a database connection groups some of its fields.
-	const flat = { ...data?.connection_details, ...data };
+	const flat = flattenRecord(data);
 	const present = fields.filter(({ name, isSecret }) => !isSecret && flat[name] != null);
-	return data && Object.fromEntries(present.map(({ name }) => [name, flat[name]]));
+	// A field that is written as JSON text is read as an object.
+	const format = ({ name, type, syntax }) =>
+		type === "string" && syntax === "json" && isObject(flat[name]) ? JSON.stringify(flat[name]) : flat[name];
+	return data && Object.fromEntries(present.map((field) => [field.name, format(field)]));
 }
 
 /** Read a record. Some engines report missing settings as an error instead of a 404. */
@@ -135,8 +146,8 @@ export async function openRecord(page) {
 		);
 }
 
-// Writing a record back restores it only if the response has all of it: no secret, generated value or dependent record.
-function isRestorable(endpoint, data, related) {
+/** Return whether writing `data` back restores a record: it has no secret, generated value or dependent record. */
+export function isRestorable(endpoint, data, related) {
 	const inputs = [
 		...endpoint.fields,
 		...endpoint.parameters,
@@ -147,6 +158,7 @@ function isRestorable(endpoint, data, related) {
 		!isEmpty(data) &&
 		!listSecrets(endpoint.responseFields).length &&
 		!related.some(({ isBelow }) => isBelow) &&
+		!(endpoint.template.endsWith("/static-roles/{name}") || data.persist_app) && // these own an external credential
 		Object.entries(data).every(
 			([key, value]) => key === "name" || !value || isEmpty(value) || inputs.some(({ name }) => name === key),
 		)

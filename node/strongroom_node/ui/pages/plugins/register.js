@@ -27,7 +27,10 @@ async function readBinary(form, file) {
 function Effect(form, plugins) {
 	const others = plugins.filter(({ type, name }) => type === form.kind && name === form.name.trim());
 	if (others.some((plugin) => !plugin.builtin && !plugin.package))
-		return Notice("info", "If this version is registered already, it is replaced, and the plugin restarts.");
+		return Notice(
+			"info",
+			"If this version is registered already, it is replaced and restarts. Enter its arguments and environment again, or they are removed.",
+		);
 	return (
 		others.length > 0 &&
 		Notice("warning", "New mounts of this type may then use this binary instead of the built-in plugin.")
