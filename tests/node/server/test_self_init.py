@@ -245,6 +245,17 @@ def test_diagnose_checks_the_parameters_of_built_in_paths_only(tmp_path, stanzas
     assert (finding.status, "unknown parameter odd" in finding.text) == ("failure" if is_found else "success", is_found)
 
 
+def test_diagnose_only_warns_of_a_line_break_in_a_password_that_no_one_types(tmp_path):
+    stanzas = DATABASE + format_request("db/config/a", plugin_name="postgresql-database-plugin", password="a\n")
+    assert [finding.status for finding in diagnose_stanzas(write_config(tmp_path, stanzas))] == ["warning"]
+
+
+def test_diagnose_skips_a_request_whose_path_depends_on_a_response(tmp_path):
+    path = '{ eval_type = "string", eval_source = "template", template = "{{ .responses.a.b.data.path }}" }'
+    stanzas = format_request("computed", odd=1).replace('path = "computed"', f"path = {path}")
+    assert [finding.status for finding in diagnose_stanzas(write_config(tmp_path, stanzas))] == ["success"]
+
+
 def test_diagnose_finds_an_unknown_parameter_beside_values_that_it_cannot_compute(tmp_path):
     path = write_config(tmp_path, MISSPELLED + COMPUTED_VALUES.replace("NUMBER_FILE", "absent"))
     missing, unknown = diagnose_stanzas(path, {})

@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import re
+from types import SimpleNamespace
 
 import pytest
 
@@ -125,6 +126,18 @@ async def test_device_polls_within_the_interval_do_not_reach_the_provider(oidc_m
         oidc_mount.clock.advance(seconds)
         with pytest.raises(BadRequest, match=message):
             await poll(oidc_mount, login)
+
+
+@pytest.mark.parametrize(("status", "body"), [(503, {"error": "overloaded"}), (400, {}), (200, [])])
+async def test_device_poll_reports_an_unusable_response_as_a_provider_failure(oidc_mount, monkeypatch, status, body):
+    started = await start(oidc_mount, "device")
+
+    async def respond(*_arguments, **_options):
+        return SimpleNamespace(status=status, json=lambda: body)
+
+    monkeypatch.setattr("strongroom_node.auth.jwt.provider.send_request", respond)
+    with pytest.raises(UpstreamFailed, match=f"returned status {status}"):
+        await poll(oidc_mount, started)
 
 
 def test_poll_limiter_is_bounded_and_survives_a_clock_that_goes_back(monkeypatch):
