@@ -278,3 +278,46 @@ async def test_self_paths_ignore_a_token_in_the_body(node):
     assert response.auth.accessor == caller.accessor
     await node.request("update", "auth/token/revoke-self", caller.client_token, **fields)
     await node.request("read", "auth/token/lookup-self", other.client_token)
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "message"),
+    [
+        ("create/missing", {}, "unknown role missing"),
+        ("create", {"display_name": "x" * 4097}, "display_name has more than 4096 characters"),
+        ("lookup-accessor", {"accessor": "unknown"}, "invalid accessor"),
+        ("revoke-accessor", {}, "missing accessor"),
+        ("renew", {}, "missing token ID"),
+        ("revoke", {}, "missing token ID"),
+        ("revoke-orphan", {}, "missing token ID"),
+        ("revoke-orphan", {"token": "unknown"}, "token to revoke not found"),
+    ],
+)
+async def test_token_request_with_a_missing_or_invalid_target_is_rejected(node, path, body, message):
+    with pytest.raises(errors.BadRequest, match=message):
+        await node.request("update", f"auth/token/{path}", "root", body)
+
+
+async def test_revoked_token_can_neither_be_used_nor_own_a_lease_through_an_entry_that_was_read_earlier(node):
+    store = node.core.components.tokens
+    entry = store.lookup((await create_token(node, policies=["default"], num_uses=2)).client_token)
+    await store.revoke(entry.key)
+    with pytest.raises(errors.PermissionDenied):
+        await store.consume_use(entry)
+    with store.view.transaction() as tx:
+        assert not store.is_usable(tx, entry.key)
+        with pytest.raises(errors.PermissionDenied):
+            store.register_owning_token(tx, entry.key)
+
+
+@pytest.mark.parametrize(
+    ("entry", "message"),
+    [
+        (TokenEntry(key="k", type="batch"), "batch tokens cannot be renewed"),
+        (TokenEntry(key="k", lease_id="l", renewable=True), "lease is not renewable"),
+    ],
+    ids=["batch", "without expiry"],
+)
+async def test_token_store_does_not_renew_a_batch_token_or_one_that_never_expires(node, entry, message):
+    with pytest.raises(errors.BadRequest, match=message):
+        await node.core.components.tokens.renew(entry, lambda _: pytest.fail("a TTL was computed"))

@@ -146,3 +146,9 @@ def test_remaining_ttl_is_whole_seconds_and_never_negative():
     assert compute_remaining_ttl(110.0, 100.2) == 10
     assert compute_remaining_ttl(100.0, 110.0) == 0
     assert compute_remaining_ttl(0.0, 110.0) == 0
+
+
+@pytest.mark.parametrize(("start", "max_ttl", "now"), [(100.9, 10.0, 110.1), (100.0, 10.5, 110.6)])
+def test_token_is_not_renewed_in_the_last_fraction_of_a_second_of_its_max_ttl_or_after_it(start, max_ttl, now):
+    with pytest.raises(BadRequest, match="past the max TTL"):
+        compute_ttl(RequestedTTL(explicit_max_ttl=max_ttl), TTLLimits(3600.0, 3600.0), start, now)
