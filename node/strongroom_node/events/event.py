@@ -40,6 +40,8 @@ class Event(msgspec.Struct, frozen=True, array_like=True):
     plugin: PluginInfo | None = None
     entity_ids: tuple[str, ...] = ()
     note: str = ""
+    audience: tuple[str, ...] = ()
+    """For a control group's event: who may see its request. It is not delivered."""
 
     @property
     def path(self) -> str:

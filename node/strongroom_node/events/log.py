@@ -104,6 +104,7 @@ class EventLog:
         plugin: PluginInfo | None = None,
         entity_ids: Sequence[str] = (),
         note: str = "",
+        audience: tuple[str, ...] = (),
     ) -> None:
         """Add an event to a transaction on any view, unless recording is off."""
         if not self.may_be_recording:
@@ -115,7 +116,7 @@ class EventLog:
             return
         event_id = generate_event_id(parse_sequence(head.decode()) + 1, self._run)
         details = (dict(metadata), plugin, tuple(entity_ids), note)
-        _put_event(tx, Event(event_id, self._now(), event_type, namespace.id, namespace.path, *details))
+        _put_event(tx, Event(event_id, self._now(), event_type, namespace.id, namespace.path, *details, audience))
 
     # --- reading, on any node
 

@@ -39,6 +39,12 @@ class ScopedEventSender:
         if self._log.may_be_recording:
             self._append(tx, event_type, metadata, (), "")
 
+    def emit_to_audience(
+        self, tx: Transaction, event_type: str, metadata: Mapping[str, Any], audience: tuple[str, ...]
+    ) -> None:
+        """Add an event of the core that only some subscribers may see. The caller limits its size."""
+        self._log.append(tx, self._namespace, event_type, metadata, audience=audience)
+
     async def send(
         self, event_type: str, metadata: Mapping[str, Any], *, entity_ids: Sequence[str] = (), note: str = ""
     ) -> None:

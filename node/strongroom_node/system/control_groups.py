@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_node.core.approvals.audience import EVENT_PATH, is_in_audience
 from strongroom_node.core.approvals.records import ControlGroupConfig, Participant, PendingRequest
 from strongroom_node.core.approvals.redaction import select_kv_content, select_safe_data
 from strongroom_node.core.approvals.step import REASON_CHARACTERS_MAX, require_printable_reason
@@ -17,6 +18,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_mic
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.system.self_service import authorize_self_service, deny_request
 from strongroom_storage.transaction import Transaction
 
@@ -36,8 +38,7 @@ class _Reviewer:
         self._approvals = components.approvals
         self._token_key = request.auth.key
         self.participant = components.approvals.approvers.identify(request.auth, components.now(), reason)
-        decision = authorizer.decide(Operation.UPDATE, "sys/control-group/authorize", {"accessor": ""})
-        self._has_capability = decision.allowed or decision.is_conditional
+        self._has_capability = _may_authorize(authorizer)
 
     def is_requester(self, pending: PendingRequest) -> bool:
         """Return whether the caller has the requester's token, its entity, or the entity of one of its creators."""
@@ -93,6 +94,23 @@ class _Reviewer:
             "is_requester": self.is_requester(pending),
             "can_authorize": denial is None and self.is_approver(pending) and not self.has_approved(pending),
         }
+
+
+def _may_authorize(authorizer: Authorizer) -> bool:
+    decision = authorizer.decide(Operation.UPDATE, "sys/control-group/authorize", {"accessor": ""})
+    return decision.allowed or decision.is_conditional
+
+
+def may_see_event(components: Components, entry: TokenEntry, authorizer: Authorizer, audience: tuple[str, ...]) -> bool:
+    """Return whether a subscriber is the requester or a possible approver. An older node's event has no audience.
+
+    A tenant cannot create webhooks, so `sudo` on the exact path lets its notifier receive every request's events.
+    """
+    if authorizer.has_sudo(Operation.LIST, EVENT_PATH) and authorizer.is_named_by_rule(Operation.LIST, EVENT_PATH):
+        return True
+    approvers = components.approvals.approvers
+    caller = approvers.identify(entry, components.now())
+    return is_in_audience(approvers, audience, caller, entry.key, may_authorize=_may_authorize(authorizer))
 
 
 def _describe_participant(participant: Participant) -> dict[str, str]:

@@ -93,14 +93,14 @@ class Approvers:
         bits_by_namespace: dict[str, dict[str, int]] = {}
         for factor in factors:
             if factor.namespace not in bits_by_namespace:
-                bits_by_namespace[factor.namespace] = self._index_members(participants, factor.namespace)
+                bits_by_namespace[factor.namespace] = self.index_members(participants, factor.namespace)
             bits_by_group = bits_by_namespace[factor.namespace]
             member_bits = 0
             for group_id in self.list_group_ids(factor) if bits_by_group else ():
                 member_bits |= bits_by_group.get(group_id, 0)
             yield member_bits
 
-    def _index_members(self, participants: Sequence[Participant], namespace: str) -> dict[str, int]:
+    def index_members(self, participants: Sequence[Participant], namespace: str) -> dict[str, int]:
         """Return the bit set of the participants in each group of a namespace, by the group's ID."""
         if len(participants) == 1:  # usually the caller, whose groups are cached
             context = self._resolve_context(participants[0], namespace)

@@ -14,6 +14,7 @@ from multidict import CIMultiDict
 
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.approvals.approvers import Approvers
+from strongroom_node.core.approvals.audience import EVENT_PATH, list_audience
 from strongroom_node.core.approvals.records import (
     Participant,
     PendingRequest,
@@ -108,7 +109,7 @@ class ApprovalStep:
             "reason": actor.reason,
         }
         metadata = {
-            "path": "sys/control-group/request",
+            "path": EVENT_PATH,
             "operation": action,
             "modified": "false",
             "accessor": pending.accessor,
@@ -116,7 +117,7 @@ class ApprovalStep:
             "approved": "true" if self.approvers.is_approved(pending, pending.factors) else "false",
             **{name: text.encode()[:_EVENT_TEXT_BYTES_MAX].decode(errors="ignore") for name, text in texts.items()},
         }
-        self._events.emit(tx, f"control-group/{action}", metadata)
+        self._events.emit_to_audience(tx, f"control-group/{action}", metadata, list_audience(self.approvers, pending))
 
     def deny_in_transaction(self, tx: Transaction, pending: PendingRequest, denier: Participant) -> None:
         """Deny a request permanently, unless it is already denied."""

@@ -4,12 +4,14 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 
+from strongroom_node.core.approvals.audience import EVENT_PATH
 from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.dependencies import DescendantAccess
 from strongroom_node.events.event import Event
 from strongroom_node.policy.visibility import get_folder
 from strongroom_node.sdk.errors import NamespaceLocked, NotFound, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.system.control_groups import may_see_event
 from strongroom_node.system.usage.path_filter import is_object_denied
 
 
@@ -47,9 +49,16 @@ class TokenEventAccess:
                 return False
         if authorizer.is_root or not event.path:
             return authorizer.is_root
+        if event.path == EVENT_PATH and not self._is_in_audience(authorizer, event):
+            return False
         return authorizer.may_subscribe(event.path, event.type) and not any(
             is_object_denied(authorizer, path) for path in _list_paths(event)
         )
+
+    def _is_in_audience(self, authorizer: Authorizer, event: Event) -> bool:
+        components = self._descendants.open(event.namespace_id)
+        entry, _ = components.authorizers.authenticate(self._token, self._address)
+        return may_see_event(components, entry, authorizer, event.audience)
 
     async def compile_policies(self, event: Event | None) -> None:
         """Compile the ACLs for the subscription's path and, if there is an event, for the event's paths."""

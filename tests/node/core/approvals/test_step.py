@@ -365,3 +365,34 @@ async def test_control_group_or_mfa_on_a_secret_denies_its_import_and_sync(team,
     await team.policy("gated", READ_ALL.replace("kv", "other"))
     with pytest.raises((BadRequest, NotFound)):  # the history is empty, and the destination does not exist
         await team.send("alice", "update", path, **fields)
+
+
+async def test_approved_request_is_denied_by_a_new_rule_for_another_spelling_of_its_path(team):
+    await team.root("sys/auth/userpass", type="userpass")
+    await team.root("auth/userpass/users/admin", password="p")
+    await team.policy("gated", team.build_rule("auth/userpass/*"))
+    pending = await team.defer("alice", "read", "auth/userpass/users/aDMIN")
+    assert (await team.show(pending, "bob"))["request_path"] == "auth/userpass/users/admin"
+    await team.approve(pending)
+    await team.policy("approver", 'path "auth/userpass/users/Admin" { capabilities = ["deny"] }')
+    with pytest.raises(PermissionDenied):
+        await team.unwrap(pending)
+
+
+@pytest.mark.parametrize("change", ["none", "deny", "more approvals"])
+async def test_approved_request_is_authorized_again_as_the_request_that_it_equals(team, change):
+    await team.root("sys/mounts/ssh", type="ssh")
+    broad_rule = 'path "ssh/*" { capabilities = ["create", "update"] }\n'
+    await team.policy("gated", broad_rule + team.build_rule("ssh/config/ca"))
+    pending = await team.defer("alice", "update", "ssh/issuers/import", key_type="ed25519", generate_signing_key=True)
+    await team.approve(pending)
+    if change == "none":
+        assert (await team.unwrap(pending))["data"]["public_key"]
+    elif change == "deny":
+        await team.policy("gated", broad_rule + 'path "ssh/config/ca" { capabilities = ["deny"] }')
+        with pytest.raises(PermissionDenied):
+            await team.unwrap(pending)
+    else:
+        await team.policy("gated", broad_rule + team.build_rule("ssh/config/ca", approvals=3))
+        with pytest.raises(BadRequest, match="the required approvals have changed"):
+            await team.unwrap(pending)
