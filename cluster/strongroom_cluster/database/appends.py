@@ -5,15 +5,13 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
+from strongroom_cluster.database.decision import RENEW_INTERVAL_SECONDS
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import COMMAND_PREFIX, LocalCopy
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable, StoredSnapshot
 from strongroom_cluster.database.sleep import sleep_unless_woken
 from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected, ProposalTimedOut
 from strongroom_cluster.stats import ObservationRing
-
-RENEW_INTERVAL_SECONDS: Final = 1.0
-"""The leader renews its lease after this long without an append: a third of the lease duration."""
 
 APPEND_ATTEMPTS_MAX: Final = 3
 """Limits retries, so that a statement that always times out or is dropped by a proxy cannot block later writes."""

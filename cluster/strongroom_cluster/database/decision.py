@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from strongroom_cluster.formats import OLDEST_FORMAT
+from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
 
 LEASE_SECONDS: Final = 3.0
 """The leader's lease duration, by the database's clock. A crash is detected sooner, because the session closes."""
@@ -15,6 +16,12 @@ STALL_NOTICE_TTL_SECONDS: Final = 0.5
 
 This is ten times the interval between notices, so that the leader has time to renew its lease after the stall.
 """
+
+RENEW_INTERVAL_SECONDS: Final = 1.0
+"""The leader renews its lease after this long without an append: a third of the lease duration."""
+
+STALLED_LEASE_SECONDS_MAX: Final = RENEW_INTERVAL_SECONDS + STALL_SECONDS_MAX + STALL_NOTICE_TTL_SECONDS
+"""The age of a lease at which notices no longer extend it: the longest stall, starting just as a renewal is due."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +50,10 @@ def extend_lease_for_stall(leader_row: LeaderRow, notice: StallNotice, now: floa
     """Return the leader row, with a renewed lease if its holder has just reported a stall."""
     is_from_holder = (notice.sender, notice.term) == (leader_row.holder, leader_row.term)
     is_fresh = now - notice.received_at <= STALL_NOTICE_TTL_SECONDS
-    return replace(leader_row, seconds_since_renewal=0.0) if is_from_holder and is_fresh else leader_row
+    is_tolerated = abs(leader_row.seconds_since_renewal) <= STALLED_LEASE_SECONDS_MAX
+    return (
+        replace(leader_row, seconds_since_renewal=0.0) if is_from_holder and is_fresh and is_tolerated else leader_row
+    )
 
 
 def is_leadership_free(leader_row: LeaderRow, disconnected_seconds: float) -> bool:

@@ -17,6 +17,7 @@ from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.leadership_transfer import LeadershipTransfer
 from strongroom_cluster.raft.log_matching import DeferredAck
 from strongroom_cluster.raft.syncobj import SyncObjRaft
+from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
 
 _NEVER: Final = float("inf")
 
@@ -44,6 +45,7 @@ class Elections:
         self._deferred_ack = deferred_ack
         self._step_down_reason = REASON_NO_QUORUM
         self._leader_contact_at = self._became_leader_at = self._lost_leadership_at = now()
+        self._leader_message_at = now()  # unlike `_leader_contact_at`, a stall notice does not update it
         self._has_leader_disconnected = False  # whether the leader disconnected since it was last heard
         self._votes: set[str] = set()
         self._pre_votes: set[str] | None = None  # None unless a pre-vote is in progress
@@ -54,8 +56,8 @@ class Elections:
     # Leader contact
 
     def record_leader_contact(self) -> None:
-        """Record contact with the leader of the current term."""
-        self._leader_contact_at = now()
+        """Record a message from the event loop of the current term's leader."""
+        self._leader_contact_at = self._leader_message_at = now()
         self._has_leader_disconnected = False
         self._cancel_pre_vote()
 
@@ -71,11 +73,14 @@ class Elections:
     def on_leader_stalled(self, peer: str) -> bool:
         """Count a stall notice as a heartbeat if `peer` is the leader and connected. Return whether it counted.
 
-        A stall notice reports that the peer is alive but its event loop is blocked.
+        A stall notice reports that the peer is alive but its event loop is blocked. The limit of a stall is enforced
+        here too, because the leader's reporter may be as faulty as its event loop.
         """
-        if peer != self._raft.leader or self._has_leader_disconnected:
+        is_overdue = now() - self._leader_message_at > STALL_SECONDS_MAX
+        if peer != self._raft.leader or self._has_leader_disconnected or is_overdue:
             return False
-        self.record_leader_contact()
+        self._leader_contact_at = now()
+        self._cancel_pre_vote()
         self._raft.postpone_election()
         return True
 
@@ -88,9 +93,9 @@ class Elections:
             and not self._has_won_pre_vote
             and raft.leader is not None
         ):
-            raft.election_deadline = min(
-                raft.election_deadline + stall_seconds, now() + timings.election_timeout_seconds_max
-            )
+            latest_start = min(now(), self._leader_message_at + STALL_SECONDS_MAX)
+            extended = min(raft.election_deadline + stall_seconds, latest_start + timings.election_timeout_seconds_max)
+            raft.election_deadline = max(raft.election_deadline, extended)
 
     @property
     def has_recent_leader_contact(self) -> bool:

@@ -9,6 +9,7 @@ from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.timeouts import DISK_FULL_TIMEOUT_SECONDS
+from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
 
 # Group commit keeps one proposal in flight. Exceeding this limit means that a caller does not wait for results.
 IN_FLIGHT_MAX: Final = 256
@@ -16,6 +17,7 @@ IN_FLIGHT_MAX: Final = 256
 
 class _Proposal(NamedTuple):
     deadline: float
+    earlier_stall_seconds: float  # the total of this node's stalls before the proposal
     log_index: int
     future: asyncio.Future[int]
 
@@ -36,11 +38,11 @@ class InFlightProposals:
     def add(self, index: int, future: asyncio.Future[int]) -> None:
         """Track a proposal, which times out after `commit_timeout_seconds` unless it is resolved.
 
-        Time during which this node itself was stalled does not count toward the timeout. Otherwise a local stall could
-        force the leader to step down, which it does when a proposal times out.
+        This node's own stalls extend the timeout, by at most `STALL_SECONDS_MAX` in total. Otherwise a local stall
+        could force the leader to step down, which it does when a proposal times out.
         """
-        deadline = now() - self._core.stalls.own_stall_seconds + self._context.timings.commit_timeout_seconds
-        self._proposals.append(_Proposal(deadline, index, future))
+        deadline = now() + self._context.timings.commit_timeout_seconds
+        self._proposals.append(_Proposal(deadline, self._core.stalls.own_stall_seconds, index, future))
 
     def drop_resolved(self) -> None:
         """Drop resolved proposals up to the first unresolved one."""
@@ -49,17 +51,20 @@ class InFlightProposals:
 
     def expire(self, current_time: float, *, is_disk_full: bool) -> None:
         """Time out overdue proposals. The timeout is shorter with a full disk, because nothing will commit soon."""
-        current_time -= self._core.stalls.own_stall_seconds
         if is_disk_full:
             current_time += self._context.timings.commit_timeout_seconds - DISK_FULL_TIMEOUT_SECONDS
         in_flight = self._proposals
-        while in_flight and (in_flight[0].future.done() or in_flight[0].deadline <= current_time):
+        while in_flight and (in_flight[0].future.done() or self._compute_deadline(in_flight[0]) <= current_time):
             proposal = in_flight.popleft()
             if not proposal.future.done():
                 # Later transactions would not see this proposal, yet it may still commit before them.
                 self._context.stats.unknown_outcomes += 1
                 self._core.abandon_proposal(proposal.log_index)
                 proposal.future.set_exception(ProposalTimedOut("timed out waiting for a quorum"))
+
+    def _compute_deadline(self, proposal: _Proposal) -> float:
+        stall_seconds = self._core.stalls.own_stall_seconds - proposal.earlier_stall_seconds
+        return proposal.deadline + min(stall_seconds, STALL_SECONDS_MAX)
 
     def fail_all(self, error: type[ProposalOutcomeUnknown], reason: str) -> None:
         """Fail all proposals with `error`, because this node will not learn their outcome."""

@@ -39,11 +39,8 @@ class StallTolerance:
         """Count a peer's stall notice as a heartbeat from the leader, or as a follower's response for CheckQuorum."""
         if term != self._raft.term:
             return
-        if self._raft.is_leader:
-            self._raft.record_alive(peer)
-        elif not self._elections.on_leader_stalled(peer):
-            return
-        self._last_notice_at = now()
+        if self._raft.record_alive(peer) if self._raft.is_leader else self._elections.on_leader_stalled(peer):
+            self._last_notice_at = now()
 
     def compensate_for_own_stall(self) -> None:
         """Extend the timeouts by the time in which this node could neither send nor read. Call before each tick.

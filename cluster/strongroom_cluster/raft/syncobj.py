@@ -19,6 +19,7 @@ from pysyncobj.version import VERSION
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext, SyncObjCallbacks
+from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
 
 REQUIRED_VERSION: Final = "0.3.17"
 
@@ -269,16 +270,20 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         """Record a response from a follower. A leader steps down if a majority stops responding."""
         self._SyncObj__lastResponseTime[self._node(peer)] = self._responded_at[peer] = now()
 
-    def record_alive(self, peer: str) -> None:
-        """Count a member as alive for CheckQuorum while its blocked event loop keeps it from responding."""
-        if peer in self._responded_at:
-            self._SyncObj__lastResponseTime[self._node(peer)] = now()
+    def record_alive(self, peer: str) -> bool:
+        """Count a stalled member as alive for CheckQuorum. Return False if it has been silent for too long."""
+        if peer not in self._responded_at or now() - self._responded_at[peer] > STALL_SECONDS_MAX:
+            return False
+        self._SyncObj__lastResponseTime[self._node(peer)] = now()
+        return True
 
     def extend_quorum_timeout(self, extra_seconds: float) -> None:
-        """Give the followers more time to respond before this leader steps down."""
+        """Give the followers more time to respond: in total, at most `STALL_SECONDS_MAX` since each last did."""
         times, current_time = self._SyncObj__lastResponseTime, now()
-        for node, responded_at in times.items():
-            times[node] = min(responded_at + extra_seconds, current_time)
+        for peer, responded_at in self._responded_at.items():
+            node = self._node(peer)
+            if node in times:
+                times[node] = min(times[node] + extra_seconds, current_time, responded_at + STALL_SECONDS_MAX)
 
     def get_last_response_time(self, peer: str, default: float) -> float:
         """Return when a follower last responded to this leader, or `default` if it never has."""

@@ -1,6 +1,8 @@
 """A leader whose event loop stalls keeps its session and its role."""
 
 import asyncio
+import math
+from dataclasses import replace
 
 import pytest
 
@@ -28,9 +30,16 @@ def test_only_a_recent_stall_notice_from_the_leader_extends_its_lease(notice, se
     assert extend_lease_for_stall(EXPIRED, notice, 100.0).seconds_since_renewal == seconds_since_renewal
 
 
+@pytest.mark.parametrize(("lease_age", "is_extended"), [(6.0, True), (7.0, False), (-7.0, False)])
+def test_stall_notices_extend_a_lease_only_for_the_longest_tolerated_stall(lease_age, is_extended):
+    row = extend_lease_for_stall(replace(EXPIRED, seconds_since_renewal=lease_age), StallNotice("a", 7, 100.0), 100.0)
+    assert row.seconds_since_renewal == (0.0 if is_extended else lease_age)
+
+
 @pytest.mark.integration
 async def test_standby_takes_over_an_expired_lease_only_when_stall_notices_stop(harness, monkeypatch):
     monkeypatch.setattr("strongroom_cluster.database.decision.STALL_NOTICE_TTL_SECONDS", 3600)
+    monkeypatch.setattr("strongroom_cluster.database.decision.STALLED_LEASE_SECONDS_MAX", math.inf)
     await harness.start("a")
     leader = await harness.leader()
     standby = await harness.start("b")

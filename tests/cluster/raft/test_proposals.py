@@ -41,13 +41,16 @@ async def test_proposal_is_abandoned_after_the_commit_timeout() -> None:
     assert (abandoned, stats.unknown_outcomes) == ([2], 1)
 
 
-async def test_stall_time_of_the_leader_does_not_count_toward_the_commit_timeout() -> None:
+@pytest.mark.parametrize(("stall_seconds", "extension"), [(3, 3), (12, 5)])
+async def test_stalls_of_the_leader_extend_the_commit_timeout_by_at_most_five_seconds(
+    stall_seconds: int, extension: int
+) -> None:
     stalls = SimpleNamespace(own_stall_seconds=100.0)
     proposals, (waiting,), _, _ = create_proposals(1, stalls)
-    stalls.own_stall_seconds += 12
-    proposals.expire(now() + RaftTimings().commit_timeout_seconds + 11, is_disk_full=False)
+    stalls.own_stall_seconds += stall_seconds
+    proposals.expire(now() + RaftTimings().commit_timeout_seconds + extension - 1, is_disk_full=False)
     assert not waiting.done()
-    proposals.expire(now() + RaftTimings().commit_timeout_seconds + 13, is_disk_full=False)
+    proposals.expire(now() + RaftTimings().commit_timeout_seconds + extension + 1, is_disk_full=False)
     assert isinstance(waiting.exception(), ProposalTimedOut)
 
 

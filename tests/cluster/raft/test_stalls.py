@@ -134,3 +134,54 @@ def test_repeatedly_stalling_followers_still_replace_a_paused_leader():
             node.stall(0.2)
         world.run_for(0.201)
     assert leader(world, [node.name for node in followers]) is not None
+
+
+def send_notices_forever(world, sender, receivers):
+    """Block a node's event loop, with a faulty reporter that never stops sending notices."""
+    term = sender.core.raft.term
+    sender.stall(60, is_paused=True)
+
+    def report():
+        for node in receivers:
+            world.post_notice(sender.name, node.name, term)
+        world.at(0.05, report)
+
+    report()
+
+
+def stall_repeatedly(world, node, seconds):
+    node.stall(seconds)
+    world.at(seconds + 0.001, lambda: stall_repeatedly(world, node, seconds))
+
+
+def test_followers_ignore_notices_five_seconds_after_the_last_message_of_the_leader():
+    world, leader_node, followers = start_cluster()
+    send_notices_forever(world, leader_node, followers)
+    assert STALL_SECONDS_MAX < measure_failover(world, followers) < STALL_SECONDS_MAX + 1
+
+
+def test_leader_ignores_notices_five_seconds_after_the_last_response_of_a_follower():
+    world, leader_node, followers = start_cluster()
+    for node in followers:
+        send_notices_forever(world, node, [leader_node])
+    world.run_for(STALL_SECONDS_MAX - 0.1)
+    assert leader_node.core.raft.is_leader
+    world.run_for(0.6)
+    assert not leader_node.core.raft.is_leader
+
+
+def test_repeated_stalls_extend_the_quorum_timeout_by_five_seconds_in_total():
+    world, leader_node, followers = start_cluster()
+    world._cut = {(node.name, leader_node.name) for node in followers}
+    stall_repeatedly(world, leader_node, 3.5)
+    assert measure_failover(world, followers) < 2 * 3.5 + 1
+
+
+def test_repeated_stalls_extend_the_election_timeout_by_five_seconds_in_total():
+    world, leader_node, followers = start_cluster()
+    pre_votes = count_pre_votes(world)
+    leader_node.stall(60, is_paused=True)
+    for node in followers:
+        stall_repeatedly(world, node, 3.5)
+    world.run_for(2 * 3.5 + 0.1)
+    assert count_pre_votes(world) > pre_votes
