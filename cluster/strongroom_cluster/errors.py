@@ -13,12 +13,16 @@ class ProposalDiskFull(ProposalRejected):
     """The disk is full on this node, or on too many other nodes. Nothing was written, and reads still work."""
 
 
+class ProposalDiskHung(ProposalRejected):
+    """This node's disk has missed its deadline. Nothing was written."""
+
+
 class ProposalOutcomeUnknown(ClusterError):
     """The log accepted a command and then failed; the command may or may not be committed."""
 
 
 class ProposalTimedOut(ProposalOutcomeUnknown):
-    """No quorum responded in time. The log is still running, and the command may still be committed."""
+    """No quorum or no disk responded in time. The log is still running, and the command may still be committed."""
 
 
 class CommandInvalid(ClusterError):
@@ -31,6 +35,10 @@ class JournalCorrupt(ClusterError):
 
 class JournalFull(ClusterError):
     """The disk has no space for an entry. The entry is not in the journal, and the write may be retried."""
+
+
+class DiskTimedOut(ClusterError):
+    """The disk has missed its deadline. The write must not be relied on, but may still become durable."""
 
 
 class LogTruncated(ClusterError):

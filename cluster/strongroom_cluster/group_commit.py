@@ -10,12 +10,12 @@ from typing import Final
 import msgspec
 
 from strongroom_cluster.command import encode_write
-from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected, ProposalTimedOut
+from strongroom_cluster.errors import ProposalDiskFull, ProposalDiskHung, ProposalRejected, ProposalTimedOut
 from strongroom_cluster.port import LeadershipState, OrderedLog
 from strongroom_cluster.stats import ObservationRing
 from strongroom_cluster.traces import build_request_tag
 from strongroom_cluster.write_tracker import CURRENT_WRITES
-from strongroom_storage.errors import CommitUnknown, LogBusy, LogFailed, LogFull, NotActive
+from strongroom_storage.errors import CommitUnknown, DiskHung, LogBusy, LogFailed, LogFull, NotActive
 from strongroom_storage.log import Operation
 from strongroom_storage.write_future import WriteFuture
 
@@ -81,13 +81,15 @@ class GroupCommit:
         return self._log.is_active and self._failure is None
 
     def admit(self) -> None:
-        """Raise NotActive, LogBusy, LogFull or LogFailed if a write could not be queued now."""
+        """Raise NotActive, LogBusy, LogFull, DiskHung or LogFailed if a write could not be queued now."""
         if self._failure is not None:
             raise LogFailed("the log has failed; this node accepts no more writes") from self._failure
         if not self._log.is_active:
             raise NotActive("this node is not active")
         if self._log.is_full:
             raise LogFull(self._describe_disk_shortage())
+        if self._log.is_waiting_for_disk:
+            raise DiskHung("this node's disk is not responding")
         request_writes = CURRENT_WRITES.get()
         if request_writes is not None:
             if request_writes.store_generation != self._log.store_generation:
@@ -210,7 +212,7 @@ class GroupCommit:
                 self._build_rejection(error_type, str(error)) if is_rejected else CommitUnknown(str(error)),
                 error,
             )
-        self._reject_queued(error_type, error)
+        self._reject_queued(DiskHung if self._log.is_active and self._log.is_waiting_for_disk else error_type, error)
 
     def _reject_queued(self, error_type: type[LogBusy | NotActive], error: BaseException) -> None:
         while self._queue:
@@ -228,6 +230,8 @@ class GroupCommit:
 
 
 def _choose_error_type(error: BaseException) -> type[LogBusy]:
+    if isinstance(error, ProposalDiskHung):
+        return DiskHung
     return LogFull if isinstance(error, ProposalDiskFull) else LogBusy
 
 

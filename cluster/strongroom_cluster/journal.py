@@ -21,7 +21,7 @@ from strongroom_cluster.segment import (
     segment_path,
     zero_segment_tail,
 )
-from strongroom_storage.files import is_disk_full_error, sync_directory, write_all
+from strongroom_storage.files import is_disk_full_error, report_progress, sync_directory, write_all
 
 _log = structlog.get_logger("strongroom.journal")
 
@@ -160,6 +160,7 @@ class FileJournal:
         encoded = record.encode(index, term, self._durable_index, data)
         if not self._segments or self._segments[-1].end + self._buffered_bytes + len(encoded) > self._segments[-1].size:
             self.sync()
+            report_progress()
             self._create_segment(index, len(encoded))
         self._buffer.append(encoded)
         self._buffered_bytes += len(encoded)

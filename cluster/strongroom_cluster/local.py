@@ -1,15 +1,20 @@
 """The ordered log of a single node: a journal and a state machine on one event loop."""
 
 import asyncio
-import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import Final, NamedTuple
 
 import structlog
 
-from strongroom_cluster.errors import JournalFull, ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
+from strongroom_cluster.disks.watch import DiskThread, DiskWatch
+from strongroom_cluster.errors import (
+    JournalFull,
+    ProposalDiskFull,
+    ProposalDiskHung,
+    ProposalOutcomeUnknown,
+    ProposalRejected,
+    ProposalTimedOut,
+)
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import Journal
 from strongroom_cluster.port import LeadershipState
@@ -31,21 +36,34 @@ class _Proposal(NamedTuple):
 
 
 class LocalLog:
-    """An `OrderedLog` without peers. If a write or an apply fails, it stops and calls `on_failure` once."""
+    """An `OrderedLog` without peers. If a write or an apply fails, it stops and calls `on_failure` once.
+
+    `is_volatile` means that the journal is in memory.
+    """
 
     store_generation = 0  # this log never restores snapshots
 
-    def __init__(self, journal: Journal, machine: StateMachine, on_failure: Callable[[BaseException], None]) -> None:
+    def __init__(
+        self,
+        journal: Journal,
+        machine: StateMachine,
+        on_failure: Callable[[BaseException], None],
+        *,
+        is_volatile: bool = False,
+    ) -> None:
         self._journal = journal
         self._state_machine = machine
         self._on_failure = on_failure
         self._listeners: list[Callable[[LeadershipState], None]] = []
         self._state = LeadershipState.STANDBY
         self._queued: list[_Proposal] = []
-        self._sync_future: asyncio.Future[float] | None = None
+        self._in_flight: list[_Proposal] = []
         self._next_index = 0
         self.sync_speed = SyncSpeed()
-        self._executor: ThreadPoolExecutor | None = None
+        self._is_batch_overdue = False  # it may still be applied, so no write may be based on the current state
+        self.disk_watch = DiskWatch()
+        self.disk_watch.on_hung.append(self._time_out_proposals)
+        self._thread = DiskThread(self.disk_watch, "journal", is_volatile=is_volatile)
         self._on_applied: list[Callable[[int], None]] = []
 
     @property
@@ -62,6 +80,11 @@ class LocalLog:
     def is_full(self) -> bool:
         """Return False, because a full disk is detected only by attempting a write."""
         return False
+
+    @property
+    def is_waiting_for_disk(self) -> bool:
+        """Return whether proposals are rejected because the disk hangs, or a batch that timed out is in flight."""
+        return self._is_batch_overdue or self.disk_watch.health.is_hung
 
     @property
     def applied_index(self) -> int:
@@ -97,58 +120,49 @@ class LocalLog:
         return self._state_machine.applied_index
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
-        """Append a command. The sync runs inline if the disk is fast, and on a thread otherwise."""
+        """Append a command. If the disk is fast, the command is acknowledged before this method returns."""
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         if self._state is not LeadershipState.ACTIVE:
             future.set_exception(ProposalRejected("the log is not running"))
             return future
+        if self.is_waiting_for_disk:
+            future.set_exception(ProposalDiskHung("the disk is not responding"))
+            return future
         self._queued.append(_Proposal(self._next_index, command, future))
         self._next_index += 1
-        if self._sync_future is None:
+        if not self._thread.is_busy:
             self._append_and_sync_queued()
         return future
 
     async def close(self) -> None:
         """Wait for commands in flight, then reject further ones."""
-        while self._sync_future is not None and self._state is LeadershipState.ACTIVE:
-            await asyncio.wait([self._sync_future])
-            await asyncio.sleep(0)
+        await self._thread.wait_until_idle()
         if self._state is LeadershipState.ACTIVE:
             self._set_state(LeadershipState.STANDBY)
-        if self._executor is not None:
-            self._executor.shutdown(wait=True)
-            self._executor = None
+        self._thread.close()
 
     def _append_and_sync_queued(self) -> None:
         """Append and sync all waiting proposals."""
-        batch, self._queued = self._queued, []
-        try:
-            batch = self._append_batch(batch)
-            if not self.sync_speed.is_slow:
-                self._record_sync_duration(_measure_seconds(self._journal.sync))
-                self._apply_and_acknowledge(batch)
-                return
-        except JournalFull as error:
-            self._apply_and_acknowledge(self._reject_unwritten(batch, error))
-            return
-        except (OSError, ValueError) as error:
-            self._fail_log(batch, error)
-            return
-        if self._executor is None:
-            self._executor = ThreadPoolExecutor(1, thread_name_prefix="journal")
-        self._sync_future = asyncio.get_running_loop().run_in_executor(
-            self._executor, _measure_seconds, self._journal.sync
-        )
-        self._sync_future.add_done_callback(partial(self._handle_sync_done, batch))
+        self._in_flight, self._queued = self._queued, []
+        self._thread.start(self._write_batch, self._handle_sync_done, should_wait=not self.sync_speed.is_slow)
 
-    def _append_batch(self, batch: list[_Proposal]) -> list[_Proposal]:
-        """Append proposals to the journal and return those that fit."""
-        for proposal in batch:
-            try:
-                self._journal.append(proposal.log_index, TERM, proposal.command)
-            except JournalFull as error:
-                return self._reject_unwritten(batch, error)
-        return batch
+    def _write_batch(self) -> None:
+        """Append and sync the batch in flight, on the journal's thread. After JournalFull, what fitted is durable."""
+        for proposal in self._in_flight:
+            self._journal.append(proposal.log_index, TERM, proposal.command)
+        self._journal.sync()
+
+    def _time_out_proposals(self) -> None:
+        """Fail the proposals that wait for a hung disk. The batch in flight is still applied if its sync completes."""
+        if not self._thread.is_busy:
+            return
+        self._is_batch_overdue = True
+        queued, self._queued = self._queued, []
+        self._next_index -= len(queued)
+        for proposal in self._in_flight:
+            if not proposal.future.done():
+                proposal.future.set_exception(ProposalTimedOut("the disk is not responding"))
+        self._reject_proposals(queued, "the disk is not responding", ProposalDiskHung)
 
     def _reject_unwritten(self, batch: list[_Proposal], error: JournalFull | StoreFull) -> list[_Proposal]:
         """Reject the proposals that are not in the journal, and return the rest. A full disk is not fatal."""
@@ -161,16 +175,16 @@ class LocalLog:
         )
         return [other for other in batch if other.log_index <= last]
 
-    def _handle_sync_done(self, batch: list[_Proposal], sync_future: asyncio.Future[float]) -> None:
-        self._sync_future = None
-        error = sync_future.exception()
+    def _handle_sync_done(self, duration_seconds: float, error: Exception | None) -> None:
+        batch, self._in_flight = self._in_flight, []
+        self._is_batch_overdue = False
         if isinstance(error, JournalFull):
             batch = self._reject_unwritten(batch, error)
         elif error is not None:
             self._fail_log(batch, error)
             return
         else:
-            self._record_sync_duration(sync_future.result())
+            self._record_sync_duration(duration_seconds)
         self._apply_and_acknowledge(batch)
         if self._queued and self._state is LeadershipState.ACTIVE:
             self._append_and_sync_queued()
@@ -228,10 +242,3 @@ class LocalLog:
             self._state = state
             for listener in self._listeners:
                 listener(state)
-
-
-def _measure_seconds(function: Callable[[], None]) -> float:
-    """Call `function` and return its duration in seconds."""
-    started_at = time.perf_counter()
-    function()
-    return time.perf_counter() - started_at

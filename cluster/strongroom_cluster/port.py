@@ -16,6 +16,7 @@ from collections.abc import Callable
 from enum import StrEnum
 from typing import TYPE_CHECKING, Protocol
 
+from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.history import LogHistory
 from strongroom_cluster.membership import Members
 from strongroom_cluster.snapshots.stream import ReadView
@@ -45,6 +46,11 @@ class OrderedLog(Protocol):
     @property
     def is_full(self) -> bool:
         """Return whether this active node is known to reject proposals for lack of disk space."""
+        ...
+
+    @property
+    def is_waiting_for_disk(self) -> bool:
+        """Return whether this active node rejects proposals until a disk operation that is overdue completes."""
         ...
 
     @property
@@ -128,6 +134,11 @@ class NodeStore(Protocol):
     @property
     def applied_index(self) -> int:
         """Return the index of the last applied change."""
+        ...
+
+    @property
+    def disk_watch(self) -> DiskWatch:
+        """Return the watch that enforces the deadline of this node's disk operations."""
         ...
 
     @property

@@ -34,6 +34,7 @@ class ReadOnlyLog:
     active_term = 0
     term_if_leader_tags_writes = 0  # 0: no known leader tags forwarded writes with their request IDs
     is_full = False
+    is_waiting_for_disk = False
     is_blocked_by_full_disk = False
     is_behind = False
 

@@ -86,6 +86,7 @@ class LocalStore:
     ) -> None:
         self.backend = backend
         self.log = log
+        self.disk_watch = log.disk_watch
         self.history = history
         self.group_commit = GroupCommit(log, describe_disk_shortage=lambda: _DISK_FULL_MESSAGE)
         self.barrier = Barrier(backend, self.group_commit, clock)
@@ -145,7 +146,8 @@ def open_store(
     if path is None:
         inmem_backend = InmemBackend()
         machine = StateMachine(inmem_backend)
-        return LocalStore(inmem_backend, LocalLog(MemoryJournal(), machine, on_failure), LogHistory(machine), clock)
+        log = LocalLog(MemoryJournal(), machine, on_failure, is_volatile=True)
+        return LocalStore(inmem_backend, log, LogHistory(machine), clock)
     directory = StoreDirectory(path)
     try:
         backend, journal = _open_files(directory)

@@ -1,11 +1,11 @@
-"""Decide whether the disk is fast enough to run fsync on the event loop instead of a thread."""
+"""Decide whether the disk is fast enough for the event loop to block during a sync."""
 
 from collections import deque
 from typing import Final
 
 SYNC_WINDOW_SIZE: Final = 256
 """The number of recent syncs over which the mean duration is computed."""
-# An inline sync blocks the loop for its duration, while a thread handoff costs 0.1 ms even if the sync is instant. The
+# Waiting blocks the loop for the sync's duration, while a callback costs more CPU time even if the sync is instant. The
 # mean detects a slow disk without reacting to a busy machine, where an occasional sync waits milliseconds for a CPU.
 MEAN_SECONDS_MAX: Final = 0.002
 
@@ -23,7 +23,7 @@ class SyncSpeed:
 
     @property
     def is_slow(self) -> bool:
-        """Return whether the next sync should run on a thread."""
+        """Return whether the next sync should run in the background."""
         return self.is_checkpointing or self._total_seconds > MEAN_SECONDS_MAX * SYNC_WINDOW_SIZE
 
     def record_sync(self, duration_seconds: float) -> None:

@@ -39,6 +39,10 @@ groups:
         expr: vault_raft_disk_full == 1
         labels: {severity: critical}
         annotations: {summary: "the disk of {{ $labels.instance }} is full or nearly full", runbook: runbooks/StrongroomDiskFull.md}
+      - alert: StrongroomDiskHung
+        expr: vault_disk_hung == 1 or increase(vault_disk_timeouts[15m]) > 0
+        labels: {severity: critical}
+        annotations: {summary: "the disk of {{ $labels.instance }} stopped responding", runbook: runbooks/StrongroomDiskHung.md}
       - alert: StrongroomAuditRefuses
         expr: increase(vault_audit_log_request_failure[5m]) + increase(vault_audit_log_response_failure[5m]) > 0
         labels: {severity: critical}

@@ -78,6 +78,15 @@ tests:
             exp_annotations: {summary: "the disk of one:8200 is full or nearly full", runbook: runbooks/StrongroomDiskFull.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_disk_timeouts{job="strongroom", instance="one:8200"}', values: '0 0 _ _ 1x30'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomDiskHung
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", severity: critical}
+            exp_annotations: {summary: "the disk of one:8200 stopped responding", runbook: runbooks/StrongroomDiskHung.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_audit_log_request_failure{job="strongroom", instance="one:8200"}', values: '0 0 5x30'}
       - {series: 'vault_audit_log_response_failure{job="strongroom", instance="one:8200"}', values: '0x40'}
     alert_rule_test:
@@ -251,6 +260,7 @@ tests:
       - {eval_time: 20m, alertname: StrongroomElections, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomSlow, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomDiskFull, exp_alerts: []}
+      - {eval_time: 20m, alertname: StrongroomDiskHung, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomAuditRefuses, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomAuditBehind, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomBackupMissing, exp_alerts: []}

@@ -56,6 +56,10 @@ class LogFull(LogBusy):
     """This node or too many others are out of disk space. Nothing was written, and reads still work."""
 
 
+class DiskHung(LogBusy):
+    """This node's disk has missed its deadline. Nothing was written, and writes resume when the disk responds."""
+
+
 class LogFailed(StorageError):
     """The log has stopped after a failure and accepts no more writes. Nothing was written."""
 

@@ -2,7 +2,8 @@
 
 import errno
 import os
-from collections.abc import Iterable
+import threading
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -11,6 +12,19 @@ from strongroom_storage.errors import StoreFull
 
 # A full disk, an exceeded quota and a file size limit. None corrupts data, and all can clear without a restart.
 _DISK_FULL_ERRORS: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
+
+_thread_state: Final = threading.local()
+
+
+def set_progress_callback(callback: Callable[[], None]) -> None:
+    """Set the function that `report_progress` calls on the current thread."""
+    _thread_state.on_progress = callback
+
+
+def report_progress() -> None:
+    """Report that a sync has completed, between the syncs of one operation. Each sync then has its own deadline."""
+    if (callback := getattr(_thread_state, "on_progress", None)) is not None:
+        callback()
 
 
 def is_disk_full_error(error: BaseException | None) -> bool:
@@ -45,11 +59,13 @@ def has_space_for(directory: Path, size: int) -> bool:
 
 def sync_directory(directory: Path) -> None:
     """Sync a directory so that its entries are durable."""
+    report_progress()  # the sync of the new file
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+    report_progress()
 
 
 def open_subdirectory(root: Path, parts: Iterable[str]) -> int:

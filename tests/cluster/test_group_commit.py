@@ -8,11 +8,17 @@ from support.harness.clocks import FakeClock
 
 from strongroom_cluster import group_commit
 from strongroom_cluster.command import decode_write
-from strongroom_cluster.errors import ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
+from strongroom_cluster.errors import (
+    ProposalDiskFull,
+    ProposalDiskHung,
+    ProposalOutcomeUnknown,
+    ProposalRejected,
+    ProposalTimedOut,
+)
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
-from strongroom_storage.errors import CommitUnknown, LogBusy, LogFailed, LogFull, NotActive
+from strongroom_storage.errors import CommitUnknown, DiskHung, LogBusy, LogFailed, LogFull, NotActive
 
 
 class SlowLog:
@@ -23,6 +29,7 @@ class SlowLog:
     def __init__(self) -> None:
         self.is_active = True
         self.is_full = False
+        self.is_waiting_for_disk = False
         self.proposals: list[tuple[bytes, asyncio.Future[int]]] = []
         self.listeners: list[Callable[[LeadershipState], None]] = []
 
@@ -338,4 +345,25 @@ async def test_request_that_started_before_a_restore_cannot_open_a_transaction()
             commit.admit()
     finally:
         CURRENT_WRITES.reset(token)
+    commit.admit()
+
+
+@pytest.mark.parametrize(
+    ("log_error", "write_error"), [(ProposalTimedOut, CommitUnknown), (ProposalDiskHung, DiskHung)]
+)
+async def test_new_and_queued_writes_are_rejected_while_the_disk_hangs(log_error, write_error) -> None:
+    log = SlowLog()
+    commit = GroupCommit(log, FakeClock(1.0))
+    in_flight = commit.submit([(b"1", b"v")])
+    await run_pending_callbacks()
+    queued = commit.submit([(b"2", b"v")])
+    log.is_waiting_for_disk = True
+    log.proposals[0][1].set_exception(log_error())
+    with pytest.raises(write_error):
+        await in_flight
+    with pytest.raises(DiskHung):
+        await queued
+    with pytest.raises(DiskHung):
+        commit.admit()
+    log.is_waiting_for_disk = False
     commit.admit()

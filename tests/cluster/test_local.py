@@ -7,10 +7,18 @@ from pathlib import Path
 
 import pytest
 from support.harness.faults.full_disk import FullDisk
+from support.harness.faults.hung_disk import reach_deadline, wait_for_recovery
 
 from strongroom_cluster import local, sync_speed
 from strongroom_cluster.command import encode_write
-from strongroom_cluster.errors import ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
+from strongroom_cluster.disks import watch
+from strongroom_cluster.errors import (
+    ProposalDiskFull,
+    ProposalDiskHung,
+    ProposalOutcomeUnknown,
+    ProposalRejected,
+    ProposalTimedOut,
+)
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import FileJournal, MemoryJournal
 from strongroom_cluster.local import LocalLog
@@ -82,24 +90,40 @@ async def test_slow_disk_does_not_block_the_event_loop(monkeypatch: pytest.Monke
     assert failures == []
 
 
-async def test_fsync_moves_to_a_thread_when_slow_and_back_to_the_event_loop_when_fast(
+async def test_event_loop_stops_waiting_for_syncs_when_they_are_slow_and_resumes_when_they_are_fast(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    log, _ = create_log(MemoryJournal())
-    seconds = [0.2] * 5 + [0.0001] * 300
-    threads = []
-
-    def measure_seconds(_work: object) -> float:
-        threads.append(threading.current_thread() is not threading.main_thread())
-        return seconds.pop(0)
-
-    monkeypatch.setattr(local, "_measure_seconds", measure_seconds)
+    log = LocalLog(MemoryJournal(), StateMachine(InmemBackend()), pytest.fail, is_volatile=True)
+    times = [moment for seconds in [0.2] * 5 + [0.0001] * 300 for moment in (0.0, seconds)]
+    monkeypatch.setattr(watch, "perf_counter", lambda: times.pop(0))
+    has_waited = []
     await log.start()
     for number in range(300):
-        await log.propose(put(b"%d" % number))
-    assert threads[:3] == [False] * 3
-    assert threads[3] is True
-    assert threads[-1] is False
+        proposal = log.propose(put(b"%d" % number))
+        has_waited.append(proposal.done())
+        await proposal
+    assert has_waited[:4] == [True, True, True, False]
+    assert has_waited[-1]
+    await log.close()
+
+
+async def test_hung_sync_fails_waiting_proposals_and_the_log_recovers() -> None:
+    journal = GatedJournal()
+    log, failures = create_log(journal)
+    log.sync_speed.is_checkpointing = True
+    await log.start()
+    in_flight = log.propose(put(b"1"))
+    queued = log.propose(put(b"2"))
+    reach_deadline(log.disk_watch)
+    with pytest.raises(ProposalTimedOut):
+        await in_flight
+    for rejected in (queued, log.propose(put(b"3"))):
+        with pytest.raises(ProposalDiskHung):
+            await rejected
+    journal.gate.set()
+    await wait_for_recovery(log.disk_watch)
+    assert await log.propose(put(b"4")) == 2
+    assert (log.is_active, failures) == (True, [])
     await log.close()
 
 

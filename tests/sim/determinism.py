@@ -26,6 +26,10 @@ def install():
     os.urandom = _entropy.randbytes
     os.fsync = os.fdatasync = lambda _descriptor: None  # no simulated crash loses the page cache
     ThreadPoolExecutor.submit = _run_inline
+    from strongroom_cluster.disks.watch import DiskThread  # not at the top, because it binds the replaced clock
+
+    DiskThread._submit = lambda _thread, job: job()
+    DiskThread._call_after_work = _call_after_thread_delay
 
 
 def run(coroutine, seed):
@@ -44,6 +48,10 @@ def _run_inline(_executor, work, /, *arguments, **keywords):
     except Exception as error:
         future.set_exception(error)
     return future
+
+
+def _call_after_thread_delay(_thread, callback):
+    asyncio.get_running_loop().run_in_executor(None, int).add_done_callback(lambda _future: callback())
 
 
 class _SkippingSelector(selectors.SelectSelector):

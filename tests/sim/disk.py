@@ -44,6 +44,7 @@ class SimDisk:
         self.entries: list[tuple[bytes, int, int]] = []  # durable, from first_index on
         self._buffer: list[tuple[bytes, int, int]] = []
         self.ballot: tuple[int, str | None] = (0, None)
+        self._confirmed_term = 0
         self.mark = SimMark()
         self.lost: dict[
             int, int
@@ -93,9 +94,14 @@ class SimDisk:
         if not self.has_room("ballot"):
             raise JournalFull
         self.crash_point("before ballot")
-        assert term >= self.ballot[0]
+        assert term >= self._confirmed_term
         self.ballot = (term, vote)
+        self._confirmed_term = term
         self.crash_point("after ballot")
+
+    def save_unconfirmed(self, term: int, vote: str | None) -> None:
+        """Store the result of a save that timed out. A later save may replace it with an earlier term."""
+        self.ballot = (term, vote)
 
     def lose(self, steps: list[Any], survive: int) -> None:
         """Simulate a crash while writing `steps`: the first `survive` of them reach the disk, the watermark does not."""

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from sim.history import History, Operation, Violation
 from sim.returning import ReturningLeader
-from sim.world import NEVER, World, plan_for
+from sim.world import NEVER, World, add_bad_disks, plan_for
 
 from strongroom_cluster.raft.log_matching import SyncObjFixes
 
@@ -76,6 +76,16 @@ def test_invariants_hold_when_nodes_skip_raft_loop_iterations_before_and_after_a
             pytest.fail(f"seed {seed} with skips_iterations: {error}")
         acknowledged += world.counts["acknowledged"]
     assert acknowledged > 200
+
+
+@fix_set_order
+def test_invariants_hold_when_disks_hang_or_are_slow() -> None:
+    hung_count = 0
+    for seed in range(14):
+        world = World(seed, add_bad_disks(plan_for(seed)))
+        world.run()
+        hung_count += world.counts["disks hung"]
+    assert hung_count >= 3
 
 
 def test_same_seed_reproduces_the_same_run() -> None:

@@ -7,7 +7,7 @@ are checked during the run, and the guarantees to clients after it.
 import heapq
 import random
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import msgpack
@@ -15,6 +15,7 @@ import structlog
 from sim.disk import SimDisk, SimMachine
 from sim.history import History, Operation, Violation
 from sim.replacement import Replacement
+from sim.slow_disk import HUNG, SlowDisk
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.membership import Members, MembershipChangeRejected
@@ -74,6 +75,7 @@ class Plan:
     sync_loss: float = 0.0  # the share of one node's crashes that lose synced entries
     empty_every: float = 1e9  # mean seconds until a node's disk is wiped and it must rejoin
     stall_every: float = 1e9  # mean seconds until an event loop stalls or a process is paused
+    bad_disk_every: float = 1e9  # mean seconds until a disk hangs or becomes slow, for longer than its deadline
     skips_iterations: bool = False  # whether nodes skip the iterations around a sync, as the asyncio driver does
     syncobj_fixes: SyncObjFixes = field(default_factory=SyncObjFixes)
 
@@ -82,7 +84,7 @@ def plan_for(seed: int) -> Plan:
     """Return a random plan, so that each seed has a different mix of faults."""
     rng = random.Random(seed ^ 0x5EED)
     calm = rng.random() < 0.15
-    return Plan(
+    plan = Plan(
         nodes=rng.choice([3, 3, 3, 5, 2, 1, 4]),
         seconds=rng.uniform(1.5, 3.0),
         drop=0 if calm else rng.choice([0, 0.01, 0.05, 0.2]),
@@ -103,6 +105,14 @@ def plan_for(seed: int) -> Plan:
         **rng.choice([{}, {}, {"sync_loss": 0.5}, {"empty_every": 0.5}]),
         stall_every=rng.choice([0.4, 1.5, NEVER]),
     )
+    return add_bad_disks(plan) if seed % 40 == 39 else plan
+
+
+def add_bad_disks(plan: Plan) -> Plan:
+    """Add disks that hang or are slow. The run must outlast their deadline, so all other events become rarer."""
+    rates = ("crash_every", "partition_every", "change_every", "full_every", "restore_every", "stall_every")
+    rarer = {name: getattr(plan, name) * 10 for name in (*rates, "empty_every", "write_every", "read_every")}
+    return replace(plan, seconds=20.0, bad_disk_every=3.0, die_at_point=plan.die_at_point / 10, **rarer)
 
 
 # Leaders change often and are reelected while responses from their earlier term are still in flight.
@@ -135,6 +145,7 @@ class SimNode:
         self.name = name
         self.full: dict[str, float] = {}  # the probability that a write fails, by full disk area
         self.former: tuple[SimDisk, SimMachine] | None = None  # its former disk and state, while it waits to rejoin
+        self.slow_disk = SlowDisk(self)
         self._reset_storage()
         self.core: RaftCore | None = None
         self.life = 0
@@ -183,7 +194,7 @@ class SimNode:
             self.disk.reset(self.machine.applied_index)
         journal = RaftJournal(
             self.disk,
-            self.disk,
+            self.slow_disk,
             (self.machine.applied_index, self.machine.applied_term),
             watermark_storage=self.disk.mark,
             trailing_entries=self.world.plan.trailing,
@@ -197,6 +208,7 @@ class SimNode:
             network=self,
             timings=TIMINGS,
             random=self.world.rng.random,
+            disk_health=self.slow_disk.restart(),
             quorum_recovery=quorum_recovery,
             syncobj_fixes=self.world.plan.syncobj_fixes,
         )
@@ -309,6 +321,8 @@ class SimNode:
     def _tick(self) -> None:
         assert self.core is not None
         self.core.record_free_space(0 if "low" in self.full else 1 << 40)
+        self.slow_disk.run_timers()
+        self.core.check_disk_health()
         self._run_iteration()
         self.later(TIMINGS.tick_interval_seconds, self._tick)
 
@@ -329,7 +343,8 @@ class SimNode:
             self._work = work
             plan, rng = self.world.plan, self.world.rng
             slow = rng.random() < plan.sync_slow and self.world.is_hostile
-            self.later(rng.uniform(0.05, 0.8) if slow else rng.expovariate(1 / plan.sync_mean), self._synced)
+            seconds = rng.uniform(0.05, 0.8) if slow else rng.expovariate(1 / plan.sync_mean)
+            self.slow_disk.sync("journal", seconds, self._synced)
 
     def _synced(self) -> None:
         core = self.core
@@ -361,7 +376,8 @@ class SimNode:
     # The network of the core
 
     def send(self, peer: str, message: wire.Message) -> None:
-        self.crash_point("send")
+        if not isinstance(message, wire.DiskHealthReport):
+            self.crash_point("send")
         self.world.post(self.name, peer, message)
 
     def set_peers(self, addresses: dict[str, str]) -> None:
@@ -379,6 +395,7 @@ class World:
         self.seed = seed
         self.plan = plan if plan is not None else plan_for(seed)
         self.rng = random.Random(seed)
+        self._report_rng = random.Random(f"reports {seed}")  # so that periodic reports shift no other event
         self.clock = 1000.0
         self.is_hostile = True
         self.history = History()
@@ -387,7 +404,7 @@ class World:
         self.counts = {"acknowledged": 0, "reads": 0, "terms": 0, "crashes": 0, "snapshots": 0, "changes": 0}
         self.counts |= {"refused by the disk": 0, "refused as no member": 0, "excluded": 0}
         self.counts |= {"restores": 0, "restores abandoned": 0, "synced entries lost": 0, "no intact quorum": 0}
-        self.counts |= {"emptied": 0, "readmitted": 0, "stalls": 0}
+        self.counts |= {"emptied": 0, "readmitted": 0, "stalls": 0, "disks hung": 0}
         self.is_stuck = False  # no quorum has complete logs, so an operator would have to intervene
         self.restored: dict[int, bytes] = {}  # the staged state of each acknowledged restore
         self._archives: dict[bytes, dict[str, int]] = {}
@@ -438,13 +455,14 @@ class World:
 
     def post(self, source: str, target: str, message: wire.Message) -> None:
         body = wire.encode(message)
-        self._transmit(source, target, lambda core: self._receive(core, source, wire.decode(body)))
+        rng = self._report_rng if isinstance(message, wire.DiskHealthReport) else self.rng
+        self._transmit(source, target, lambda core: self._receive(core, source, wire.decode(body)), rng)
 
     def post_notice(self, source: str, target: str, term: int) -> None:
-        self._transmit(source, target, lambda core: core.stalls.on_notice(source, term))
+        self._transmit(source, target, lambda core: core.stalls.on_notice(source, term), self.rng)
 
-    def _transmit(self, source: str, target: str, handle: Callable[[RaftCore], None]) -> None:
-        plan, rng = self.plan, self.rng
+    def _transmit(self, source: str, target: str, handle: Callable[[RaftCore], None], rng: random.Random) -> None:
+        plan = self.plan
         if target not in self.nodes:
             return
         if self.is_hostile and (not self.is_linked(source, target) or rng.random() < plan.drop):
@@ -572,6 +590,15 @@ class World:
         rng = self.rng
         seconds = rng.uniform(0.05, rng.choice([0.3, 1.0, 1.0, 2 * STALL_SECONDS_MAX]))
         rng.choice(list(self.nodes.values())).stall(seconds, is_paused=rng.random() < 0.3)
+
+    def degrade_disk(self) -> None:
+        """Make a disk hang or sync slowly for a while. It is often the leader's."""
+        rng = self.rng
+        leaders = [node for node in self.nodes.values() if node.core is not None and node.core.raft.is_leader]
+        node = rng.choice(leaders if leaders and rng.random() < 0.6 else list(self.nodes.values()))
+        node.slow_disk.sync_seconds = rng.choice([HUNG, HUNG, 1.5, 3.0])
+        self.log(f"{node.name} takes {node.slow_disk.sync_seconds} s for a sync")
+        self.at(rng.uniform(5.0, 16.0), node.slow_disk.repair)
 
     def lose_synced_entries(self, node: SimNode) -> None:
         """Give the last node a disk that reports syncs that it did not perform."""
@@ -725,6 +752,8 @@ class World:
             self._every(plan.restore_every, self.restore)
         if plan.stall_every < NEVER:
             self._every(plan.stall_every, self.stall)
+        if plan.bad_disk_every < NEVER:
+            self._every(plan.bad_disk_every, self.degrade_disk)
         self.run_for(plan.seconds)
         self.heal()
         self.check()
@@ -737,6 +766,7 @@ class World:
             node.resume()
         for node in self.nodes.values():
             node.full.clear()
+            node.slow_disk.repair()
             if node.core is None and node.former is None:
                 node.life += 1
                 node.start()

@@ -51,6 +51,7 @@ class DatabaseLog(NotifyingLog):
     """
 
     is_full = False  # a full disk is detected only by attempting a write
+    is_waiting_for_disk = False  # appends wait only for the database
     lacks_acknowledged_entries = False
     has_stalled_peer = False  # a read index never waits for another node
 

@@ -15,6 +15,7 @@ from strongroom_cluster.database.log import DatabaseLog
 from strongroom_cluster.database.port import DatabaseDialect, DatabaseSession
 from strongroom_cluster.database.restore import DatabaseRestorer
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
+from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardHandler, ForwardRejected, reject_request
 from strongroom_cluster.group_commit import GroupCommit
@@ -72,6 +73,8 @@ class DatabaseStore:
         self.settings = settings
         self.backend = files.backend
         self.log = log
+        self.disk_watch = DiskWatch(lambda: bool(log.peer_addresses))
+        log.add_campaign_condition(lambda: not self.disk_watch.should_leave_service)
         self.group_commit = GroupCommit(log, describe_disk_shortage=lambda: "the database has no space left")
         self.barrier = Barrier(
             files.backend, self.group_commit, clock, lambda format_version: format_version <= database.format

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from strongroom_cluster.disks.health import DiskHealth
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.disk.journal import RaftJournal
@@ -186,6 +187,7 @@ class RaftContext:
     timings: RaftTimings
     random: Callable[[], float]
     space: DiskSpace = field(default_factory=DiskSpace)
+    disk_health: DiskHealth = field(default_factory=DiskHealth)
     stats: RaftStats = field(default_factory=RaftStats)
     sync_speed: SyncSpeed = field(default_factory=SyncSpeed)
     quorum_recovery: QuorumRecovery | None = None

@@ -8,7 +8,7 @@ completion without blocking.
 from collections.abc import Callable
 from typing import assert_never
 
-from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected
+from strongroom_cluster.errors import ProposalDiskFull, ProposalDiskHung, ProposalRejected
 from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.membership import Members, encode_members, require_single_change
 from strongroom_cluster.raft import messages as wire
@@ -17,6 +17,7 @@ from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.journal import JournalWrite
 from strongroom_cluster.raft.disk.space import DiskConsumer, DiskStatus
+from strongroom_cluster.raft.disk_handover import DiskHandover
 from strongroom_cluster.raft.disk_monitor import DiskMonitor
 from strongroom_cluster.raft.elections import Elections
 from strongroom_cluster.raft.entries import EntryPipeline
@@ -43,6 +44,7 @@ class RaftCore:
         self.journal = context.journal
         self.network = context.network
         self.space = context.space
+        self.disk_health = context.disk_health
         self.events = context.events
         self.stats = context.stats
         self.wake = wake
@@ -56,6 +58,7 @@ class RaftCore:
         self.transfer = LeadershipTransfer(context, raft, configuration)
         self.elections = Elections(context, raft, configuration, self.transfer, deferred_ack)
         self.stalls = StallTolerance(context, raft, self.elections)
+        self.disk_handover = DiskHandover(context, raft, configuration, self.transfer, self.elections)
         self.catchup = SnapshotCatchup(context, raft, configuration, self)
         self.restore_coordinator = RestoreCoordinator(context, raft, configuration, self)
         self.leader_replication = LeaderReplication(
@@ -129,9 +132,16 @@ class RaftCore:
         )
         return is_low_on_space and self.raft.is_leader
 
+    @property
+    def is_waiting_for_disk(self) -> bool:
+        """Return whether commands are rejected because the disk hangs, or an entry that it delayed is not applied."""
+        return self.disk_health.is_hung or self.entries.overdue_index > self.raft.applied_index
+
     def propose(self, command: bytes, on_resolved: ProposalCallback) -> int:
-        """Append a command and return its index. Raises ProposalRejected, or ProposalDiskFull if disk space is low."""
+        """Append a command and return its index. Raises ProposalRejected, ProposalDiskFull or ProposalDiskHung."""
         self._require_proposable()
+        if self.is_waiting_for_disk:
+            raise ProposalDiskHung("the disk is not responding")
         self.stats.proposed += 1
         return self.entries.append(bytes([KIND_COMMAND]) + command, on_resolved)
 
@@ -169,10 +179,12 @@ class RaftCore:
         """Abandon a proposal that timed out.
 
         The entry may still commit, so the leader steps down; a later term commits or overwrites the entry. If the
-        cause is lack of disk space, the leader stays to serve reads and rejects proposals until the entry is applied.
+        cause is a full or hung disk, the leader stays to serve reads and rejects proposals until the entry is applied.
         """
         self.entries.pending.pop(index, None)
-        if self.lacks_space:
+        if self.disk_health.is_hung or (self.is_sole_leader and self.journal.is_writing):
+            self.entries.overdue_index = max(self.entries.overdue_index, index)
+        elif self.lacks_space:
             self.entries.abandoned_index = max(self.entries.abandoned_index, index)
         elif self.raft.is_leader:
             self.elections.step_down(f"entry {index} was not committed in time")
@@ -346,6 +358,12 @@ class RaftCore:
         if self.disks.record_free_space(free_bytes):
             self.wake()
 
+    def check_disk_health(self) -> None:
+        """Report the disk's health to the leader, or hand over because of it. Called before each tick's iteration."""
+        if self.failure is None:
+            with self._fail_stop:
+                self.disk_handover.check()
+
     def on_snapshot_installed(self, index: int, term: int) -> None:
         """Reset the log after the state machine has installed a snapshot."""
         self.journal.reset_after_snapshot(index, term)
@@ -373,6 +391,8 @@ class RaftCore:
                 )
             if self.reads.handle_fast_path(peer, message):
                 self.reads.send_requests(now())
+            elif isinstance(message, wire.DiskHealthReport):
+                self.disk_handover.on_report(peer, message)  # the next tick acts on it
             else:
                 self._dispatch_message(peer, message)
                 self.wake()
@@ -395,7 +415,7 @@ class RaftCore:
             case wire.PreVote():
                 self.elections.on_pre_vote(peer, message)
             case wire.TimeoutNow():
-                if self.configuration.is_voter and not self.space.is_full:
+                if self.configuration.is_voter and not self.space.is_full and not self.disk_health.is_hung:
                     self.raft.handle_timeout_now(peer, message.term)
             case wire.SnapshotChunk():
                 if self.follower_replication.accept_leader(peer, message.term, message.round):
@@ -406,8 +426,8 @@ class RaftCore:
                 self.configuration.record_not_member(peer)
             case wire.StagedSnapshotChunk() | wire.StageAck() | wire.StageCancel():
                 self.restore_coordinator.receive(peer, message)
-            case wire.ReadRequest() | wire.ReadReply():
-                raise AssertionError("read messages are handled on the fast path")
+            case wire.ReadRequest() | wire.ReadReply() | wire.DiskHealthReport():
+                raise AssertionError("this message is handled on arrival")
             case _:
                 assert_never(message)
 
@@ -445,7 +465,7 @@ class _CallbackDispatcher:
         core.deferred_ack.drop()
         core.transfer.clear()
         core.leader_replication.begin_term()
-        core.entries.abandoned_index = 0
+        core.entries.abandoned_index = core.entries.overdue_index = 0
         core.restore_coordinator.reset_leader_state()
         core.configuration.update_cluster_disk_status()
 

@@ -7,7 +7,7 @@ leadership transfer bypasses both checks.
 
 from typing import Final
 
-from strongroom_cluster.errors import JournalFull
+from strongroom_cluster.errors import DiskTimedOut, JournalFull
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
@@ -115,7 +115,7 @@ class Elections:
     def enter_term(self, term: int) -> bool:
         """Become a follower in a newer term and return whether the term was persisted.
 
-        If the disk is full, the term is not adopted. A leader steps down anyway, because other nodes are in that term.
+        If the disk is full or hung, the term is not adopted. A leader steps down anyway, because its term is over.
         """
         self._deferred_ack.drop()
         self._cancel_pre_vote()
@@ -124,7 +124,7 @@ class Elections:
             if now() >= self._vote_save_retry_at:
                 self._raft.become_follower(term)
                 return True
-        except JournalFull as error:
+        except (JournalFull, DiskTimedOut) as error:
             self._record_save_failure(error)
         if self._raft.is_leader:
             self._raft.step_down()
@@ -142,7 +142,7 @@ class Elections:
         self._gate_election()
         try:
             self._raft.tick()
-        except JournalFull as error:
+        except (JournalFull, DiskTimedOut) as error:
             self._raft.step_down()  # this node had become a candidate but sent no RequestVote
             self._record_save_failure(error)
         self._is_transfer = False
@@ -158,8 +158,9 @@ class Elections:
             return
         if raft.election_deadline == _NEVER:
             raft.reset_election_timer()
-        if self._context.space.is_full or self._context.journal.ack_watermark.has_missing_entries:
-            # A node that cannot write cannot commit, so a node with disk space should lead. A log that lacks
+        can_write = not self._context.space.is_full and not self._context.disk_health.is_hung
+        if not can_write or self._context.journal.ack_watermark.has_missing_entries:
+            # A node that cannot write cannot commit, so a node with a working disk should lead. A log that lacks
             # acknowledged entries must never be replicated.
             raft.is_transfer_target = False
             raft.reset_election_timer()
@@ -267,10 +268,10 @@ class Elections:
             self._step_down_reason = REASON_TRANSFERRED if message.is_transfer else REASON_NEWER_TERM
         try:
             self._raft.handle_vote_request(peer, message.term, message.last_index, message.last_term)
-        except JournalFull as error:
+        except (JournalFull, DiskTimedOut) as error:
             self._record_save_failure(error)
 
-    def _record_save_failure(self, error: JournalFull) -> None:
+    def _record_save_failure(self, error: JournalFull | DiskTimedOut) -> None:
         """Record that the term and vote could not be persisted. They do not take effect; a later attempt retries."""
         if self._vote_save_retry_at <= now():
             self._vote_save_retry_at = now() + DISK_CHECK_INTERVAL_SECONDS

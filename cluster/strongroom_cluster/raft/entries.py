@@ -30,6 +30,7 @@ class EntryPipeline:
 
     `pending` holds the unresolved proposals by index. `abandoned_index` is the index of the latest proposal that
     timed out because of a lack of disk space. The leader rejects new proposals until that entry is applied.
+    `overdue_index` is the same for a hung disk.
     """
 
     def __init__(
@@ -54,6 +55,7 @@ class EntryPipeline:
         self._wake = wake
         self.pending: dict[int, _PendingProposal] = {}
         self.abandoned_index = 0
+        self.overdue_index = 0
 
     def append(self, data: bytes, on_resolved: ProposalCallback) -> int:
         """Append an entry and return its index. This node must be a leader that may propose."""

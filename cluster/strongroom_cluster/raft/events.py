@@ -81,7 +81,7 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
     ),
     RaftEvent.VOTE_GRANTED: EventSpec("This node voted for the peer in the given term"),
     RaftEvent.VOTE_NOT_SAVED: EventSpec(
-        "The disk has no space to store the term and the vote, so no vote is cast", 0.0, "warning"
+        "The disk is full or not responding, so the term is not stored and no vote is cast", 0.0, "warning"
     ),
     RaftEvent.ELECTED: EventSpec(
         "This node won the election; the event gives the milliseconds since its last contact with a leader"

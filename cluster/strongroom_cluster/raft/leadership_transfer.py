@@ -33,9 +33,9 @@ class LeadershipTransfer:
         eligible = sorted(
             name for name, peer in voters.items() if name in connected and peer.disk_status <= worst_allowed_status
         )
-        candidates = [name for name in eligible if target in {None, name}]
+        candidates = [name for name in eligible if target in {None, name} and not voters[name].is_disk_hung]
         if not candidates:
-            raise ProposalRejected("no connected voter with free disk space can take over")
+            raise ProposalRejected("no connected voter with free disk space and a working disk can take over")
         successor = max(candidates, key=lambda name: voters[name].match_index)
         self._context.events.log(RaftEvent.TRANSFER_STARTED, peer=successor, term=self._raft.term, reason=reason)
         self.successor = successor

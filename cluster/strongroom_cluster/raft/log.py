@@ -7,7 +7,8 @@ from collections.abc import Callable
 import structlog
 
 from strongroom_cluster.autopilot import PeerStatus
-from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected, ProposalTimedOut
+from strongroom_cluster.disks.watch import DiskWatch
+from strongroom_cluster.errors import ProposalDiskHung, ProposalOutcomeUnknown, ProposalRejected, ProposalTimedOut
 from strongroom_cluster.membership import Members
 from strongroom_cluster.notifications import NotifyingLog
 from strongroom_cluster.port import LeadershipState
@@ -27,8 +28,8 @@ _log = structlog.get_logger("strongroom.raft")
 class RaftLog(NotifyingLog):
     """The Raft implementation of `OrderedLog`. `on_failure` is called once if this node must stop.
 
-    `free_bytes` returns the free disk space. Most methods only delegate to a component, so that the layers above need
-    no other interface.
+    `disk_watch` updates the context's `disk_health`, and `free_bytes` returns the free disk space. Most methods only
+    delegate to a component, so that the layers above need no other interface.
     """
 
     is_behind = False  # the leader never lags its followers: it applies an entry before they learn of the commit
@@ -36,6 +37,7 @@ class RaftLog(NotifyingLog):
     def __init__(
         self,
         context: RaftContext,
+        disk_watch: DiskWatch,
         *,
         on_failure: Callable[[BaseException], None],
         free_bytes: Callable[[], int] = lambda: sys.maxsize,
@@ -55,7 +57,10 @@ class RaftLog(NotifyingLog):
         self.core = RaftCore(context, self._wake)
         self._proposals = InFlightProposals(context, self.core)
         self._read_batcher = ReadIndexBatcher(context, self.core)
-        self._writer = JournalWriter(context, self.core)
+        self._writer = JournalWriter(context, self.core, disk_watch)
+        self.disk_watch = disk_watch
+        disk_watch.has_peers = lambda: len(self.members.addresses) > 1
+        disk_watch.on_hung.append(self._proposals.expire_all)
 
     # The `OrderedLog` interface
 
@@ -81,6 +86,11 @@ class RaftLog(NotifyingLog):
     def is_full(self) -> bool:
         """Return whether this leader rejects commands for lack of disk space, locally or on too many followers."""
         return self.core.lacks_space
+
+    @property
+    def is_waiting_for_disk(self) -> bool:
+        """Return whether this leader rejects commands until its disk responds."""
+        return self.core.is_waiting_for_disk
 
     @property
     def is_blocked_by_full_disk(self) -> bool:
@@ -185,6 +195,8 @@ class RaftLog(NotifyingLog):
             raise ProposalRejected("the log is not running")
         if self.core.is_sole_leader:
             return self.core.raft.applied_index
+        if self.core.disk_health.is_hung and not self.core.raft.is_leader:
+            raise ProposalDiskHung("this node's disk is not responding, so it cannot apply new writes")
         index = await self._read_batcher.request_read_index()
         if index is None:
             raise ProposalRejected("this node cannot get a read index: it is partitioned or not a member")
@@ -326,6 +338,7 @@ class RaftLog(NotifyingLog):
                 self._record_free_space()
                 if self.core.raft.is_leader:
                     self.core.leader_replication.record_last_contact()
+            self.core.check_disk_health()
             self._run_iteration()
             self._proposals.expire(current_time, is_disk_full=self._notifier.is_disk_full or self.core.space.is_full)
             delay = self._timings.tick_interval_seconds * (2 if self.core.elections.has_recent_leader_contact else 1)

@@ -177,6 +177,13 @@ class NotMember(_RaftMessage, frozen=True, tag=11):
     """Notice that the receiver is not in the sender's configuration. It is the last message on a connection."""
 
 
+class DiskHealthReport(_RaftMessage, frozen=True, tag=15):
+    """A follower's periodic report on its disk. It affects only which node should lead, so it needs no term."""
+
+    latency_milliseconds: Number
+    is_hung: bool
+
+
 Message = (
     AppendEntries
     | AppendResponse
@@ -193,6 +200,7 @@ Message = (
     | StagedSnapshotChunk
     | StageAck
     | StageCancel
+    | DiskHealthReport
 )
 
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Message))

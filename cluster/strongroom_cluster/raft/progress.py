@@ -7,6 +7,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
+from strongroom_cluster.disks.health import DiskReport
 from strongroom_cluster.raft.disk.space import DiskStatus
 from strongroom_cluster.snapshots.stream import SNAPSHOT_WINDOW_BYTES
 
@@ -88,6 +89,8 @@ class FollowerProgress:
     accepted_round: int = 0  # latest round that passed its consistency check
     probe_round: int = 0  # rejections from earlier rounds are already handled
     disk_status: DiskStatus = DiskStatus.SUFFICIENT  # its reported disk status
+    disk_report: DiskReport | None = None  # None until it reports its disk's health, which an older node never does
+    disk_reported_at: float = 0.0
     snapshot: OutgoingSnapshot | None = None
     _in_flight: deque[tuple[int, int]] = field(default_factory=deque)  # last index and size of each message
     _in_flight_bytes: int = 0
@@ -101,6 +104,11 @@ class FollowerProgress:
     def is_disk_full(self) -> bool:
         """Return whether the follower's disk is full, so that it accepts no entries."""
         return self.disk_status is DiskStatus.FULL
+
+    @property
+    def is_disk_hung(self) -> bool:
+        """Return whether the follower has reported that its disk hangs, so that it cannot lead."""
+        return self.disk_report is not None and self.disk_report.is_hung
 
     def record_sent(self, last_index: int, size: int) -> None:
         """Record an in-flight AppendEntries message."""

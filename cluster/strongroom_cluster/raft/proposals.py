@@ -53,6 +53,13 @@ class InFlightProposals:
         """Time out overdue proposals. The timeout is shorter with a full disk, because nothing will commit soon."""
         if is_disk_full:
             current_time += self._context.timings.commit_timeout_seconds - DISK_FULL_TIMEOUT_SECONDS
+        self._time_out_before(current_time, "timed out waiting for a quorum")
+
+    def expire_all(self) -> None:
+        """Time out all proposals, because this node's disk hangs."""
+        self._time_out_before(float("inf"), "the disk is not responding")
+
+    def _time_out_before(self, current_time: float, reason: str) -> None:
         in_flight = self._proposals
         while in_flight and (in_flight[0].future.done() or self._compute_deadline(in_flight[0]) <= current_time):
             proposal = in_flight.popleft()
@@ -60,7 +67,7 @@ class InFlightProposals:
                 # Later transactions would not see this proposal, yet it may still commit before them.
                 self._context.stats.unknown_outcomes += 1
                 self._core.abandon_proposal(proposal.log_index)
-                proposal.future.set_exception(ProposalTimedOut("timed out waiting for a quorum"))
+                proposal.future.set_exception(ProposalTimedOut(reason))
 
     def _compute_deadline(self, proposal: _Proposal) -> float:
         stall_seconds = self._core.stalls.own_stall_seconds - proposal.earlier_stall_seconds

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from shutil import disk_usage
 from typing import Final, NamedTuple
@@ -12,7 +13,8 @@ from typing import Final, NamedTuple
 import structlog
 
 from strongroom_cluster.checkpoint import JOURNAL_BYTES_MIN, Checkpointer
-from strongroom_cluster.errors import JournalCorrupt, JournalFull
+from strongroom_cluster.disks.watch import DiskThread, DiskWatch
+from strongroom_cluster.errors import DiskTimedOut, JournalCorrupt, JournalFull
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import (
     ForwardedResponse,
@@ -38,7 +40,7 @@ from strongroom_cluster.raft.disk.quorum_recovery import (
     start_quorum_recovery,
 )
 from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserved_disk_bytes, describe_disk_shortage
-from strongroom_cluster.raft.disk.vote_store import VOTE_FILE, FileVoteStore
+from strongroom_cluster.raft.disk.vote_store import VOTE_FILE, FileVoteStore, WatchedVoteStore
 from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark
 from strongroom_cluster.raft.log import RaftLog
 from strongroom_cluster.raft.restore.installation import (
@@ -110,11 +112,13 @@ class RaftStore:
 
     def __init__(
         self, settings: RaftSettings, files: StoreFiles, components: StateComponents, log: RaftLog,
-        transport: MTLSTransport, clock: Clock, handle_forwarded: ForwardHandler,
+        transport: MTLSTransport, clock: Clock, handle_forwarded: ForwardHandler, state_thread: DiskThread,
     ) -> None:  # fmt: skip
         self.settings = settings
         self.backend = files.backend
         self.log = log
+        self.disk_watch = log.disk_watch
+        self._state_thread = state_thread  # writes the vote and the commit index
         self.group_commit = GroupCommit(log, describe_disk_shortage=self._describe_disk_shortage)
         self.barrier = Barrier(files.backend, self.group_commit, clock, lambda required: required <= log.members.format)
         self._transport = transport
@@ -197,6 +201,8 @@ class RaftStore:
         self._is_closed = True
         await self.leave()
         await self.log.close()
+        await self._state_thread.wait_until_idle()
+        self._state_thread.close()
         self.log.core.journal.ack_watermark.close()
         self.barrier.seal()
         self._components.snapshots.close()
@@ -251,9 +257,11 @@ class RaftStore:
             # A removed node may still be waiting for the response to its removal request.
             asyncio.get_running_loop().call_later(_REMOVAL_GRACE_SECONDS, self.peer_connections.disconnect_non_members)
         records = [self.backend.get(key) for key in _STARTUP_KEYS]
-        if records != self._startup_records:
+        if records != self._startup_records and not self.disk_watch.health.is_hung:
             try:
-                save_commit_index(self._files.store_directory.path, index)
+                self._state_thread.run(partial(save_commit_index, self._files.store_directory.path, index))
+            except DiskTimedOut:
+                return
             except OSError as error:
                 if not is_disk_full_error(error):
                     raise
@@ -290,6 +298,8 @@ def _open_store(
 ) -> RaftStore:
     directory = StoreDirectory(path)
     stats = RaftStats()
+    disk_watch = DiskWatch()
+    state_thread = DiskThread(disk_watch, "raft state")
     transport = MTLSTransport(settings.node_id, settings.timings, stats.traffic)
     with ExitStack() as cleanup:
         cleanup.callback(directory.unlock)
@@ -312,15 +322,12 @@ def _open_store(
         _replay_committed(raft_machine, journal, load_commit_index(path))
         raft_journal = RaftJournal(
             journal,
-            FileVoteStore(path / VOTE_FILE),
+            WatchedVoteStore(FileVoteStore(path / VOTE_FILE), state_thread),
             (machine.applied_index, machine.applied_term),
             watermark_storage=watermark,
             trailing_entries=settings.trailing_entries,
         )
         quorum_recovery = _prepare_recovery(path, settings.node_id, machine, raft_journal, clock())
-        reserve = settings.reserve_bytes
-        if reserve is None:
-            reserve = compute_reserved_disk_bytes(disk_usage(path).total)
         context = RaftContext(
             name=settings.node_id,
             journal=raft_journal,
@@ -328,12 +335,13 @@ def _open_store(
             network=transport,
             timings=settings.timings,
             random=random_fraction,
-            space=DiskSpace(reserve),
+            space=DiskSpace(_choose_reserve_bytes(path, settings)),
+            disk_health=disk_watch.health,
             stats=stats,
             quorum_recovery=quorum_recovery,
             on_recovery_completed=lambda: complete_quorum_recovery(path),
         )
-        log = RaftLog(context, on_failure=on_failure, free_bytes=lambda: free_bytes(path))
+        log = RaftLog(context, disk_watch, on_failure=on_failure, free_bytes=lambda: free_bytes(path))
         cleanup.pop_all()
     checkpointer = Checkpointer(
         path, backend, journal, machine, settings.checkpoint_bytes_min, settings.checkpoint_entries_min,
@@ -344,7 +352,13 @@ def _open_store(
     log.watch_leader(lambda _leader: transport.disconnect_non_members())
     files = StoreFiles(directory, backend, journal, checkpointer)
     components = StateComponents(raft_machine, snapshots, stages, checkpointer.history)
-    return RaftStore(settings, files, components, log, transport, clock, handler)
+    return RaftStore(settings, files, components, log, transport, clock, handler, state_thread)
+
+
+def _choose_reserve_bytes(path: Path, settings: RaftSettings) -> int:
+    if settings.reserve_bytes is not None:
+        return settings.reserve_bytes
+    return compute_reserved_disk_bytes(disk_usage(path).total)
 
 
 def _prepare_recovery(

@@ -16,7 +16,7 @@ from pysyncobj import SyncObj, SyncObjConf
 from pysyncobj.node import Node
 from pysyncobj.version import VERSION
 
-from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.errors import ClusterError, DiskTimedOut
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext, SyncObjCallbacks
 from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
@@ -184,6 +184,7 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
         self._callbacks = callbacks
         self._random = context.random
         self._journal = context.journal
+        self._disk_health = context.disk_health
         self._timings = timings = context.timings
         self._nodes: dict[str, Node] = {}
         # The times of real responses. pysyncobj's own times differ, because `record_alive` updates them too.
@@ -357,10 +358,12 @@ class SyncObjRaft(SyncObj):  # type: ignore[misc]  # the library has no types
     # Overrides of private names
 
     def _SyncObj__setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:  # noqa: N802, N803
-        """Persist the term and vote before they take effect. Raises JournalFull.
+        """Persist the term and vote before they take effect. Raises JournalFull or DiskTimedOut.
 
         pysyncobj would adopt them first and keep them even if persisting failed.
         """
+        if self._disk_health.is_hung:
+            raise DiskTimedOut("the disk is not responding")
         self._journal.setCurrentTerm(term, votedForNodeId)
         self.term = term
         self._SyncObj__votedForNodeId = votedForNodeId

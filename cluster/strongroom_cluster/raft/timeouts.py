@@ -6,8 +6,8 @@ from typing import Final
 # Proposal timeout with a full disk. Nothing commits until an operator frees space, so writes should fail quickly.
 DISK_FULL_TIMEOUT_SECONDS: Final = 1.0
 
-# An fsync that follows this much idle time runs on a thread, so that other requests, mostly reads, do not wait when it
-# occasionally takes 40 ms. The thread adds 0.15 ms of CPU time per fsync, which is at most 5% of a core.
+# An fsync that follows this much idle time runs in the background, so that other requests, mostly reads, do not wait
+# when it occasionally takes 40 ms. That adds 0.15 ms of CPU time per fsync, which is at most 5% of a core.
 SYNC_IDLE_SECONDS: Final = 0.003
 
 # Vault's range for `performance_multiplier`, in which 0 selects the default.

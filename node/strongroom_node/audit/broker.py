@@ -16,8 +16,8 @@ from strongroom_node.audit.entry import EntryBuilder, SharedPart
 from strongroom_node.audit.hashing import Hasher
 from strongroom_node.audit.options import parse_entry_format
 from strongroom_node.audit.table import AuditDevice, DeviceTable
-from strongroom_node.audit.writer import AuditWriteFailed, RecordWriter
-from strongroom_node.sdk.errors import Internal, RequestError, TooManyRequests
+from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut, RecordWriter
+from strongroom_node.sdk.errors import Internal, RequestError, TooManyRequests, Unavailable
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -36,6 +36,20 @@ _DEVICES_PATH: Final = "sys/audit"
 
 class AuditFailed(Internal):
     """The request failed because its request or response entry could not be stored."""
+
+
+class RequestAuditTimedOut(Unavailable, AuditFailed):
+    """The disk did not store the request entry in time, so the request was not executed."""
+
+    def __init__(self) -> None:
+        super().__init__("this node's disk is not responding, so the request was neither audited nor executed")
+
+
+class ResponseAuditTimedOut(Unavailable, AuditFailed):
+    """The disk did not store the response entry in time, so the response is withheld."""
+
+    def __init__(self) -> None:
+        super().__init__("this node's disk is not responding, so the response is withheld and the result is unknown")
 
 
 class _RequestAuditState(msgspec.Struct):
@@ -109,6 +123,8 @@ class AuditBroker:
                 await _wait_until_durable(audit_state, future)
             except AuditWriteFailed as write_error:
                 self.request_failures += 1
+                if isinstance(write_error, AuditWriteTimedOut):
+                    raise RequestAuditTimedOut from write_error
                 raise AuditFailed(REQUEST_NOT_AUDITED) from write_error
 
     async def audit_response(self, request: Request, response: Response | None, error: BaseException | None) -> None:
@@ -131,6 +147,8 @@ class AuditBroker:
             await _wait_until_durable(audit_state, future)
         except AuditWriteFailed as write_error:
             self.response_failures += 1
+            if isinstance(write_error, AuditWriteTimedOut):
+                raise ResponseAuditTimedOut from write_error
             raise AuditFailed(RESPONSE_WITHHELD) from write_error
 
     # --- batching: building the entries of one event loop iteration together halves their cost

@@ -17,6 +17,7 @@ from typing import Any, Final
 import structlog
 from msgspec.structs import replace
 
+from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_node.audit.anchors import AnchorStore, ReportedLink
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.audit.declared import DeclaredDevices, DeviceDeclaration
@@ -83,10 +84,11 @@ class AuditManager:
         send_links: SendLinks,
         now: Callable[[], float],
         restrictions: DeviceRestrictions,
+        disk_watch: DiskWatch | None = None,
     ) -> None:
         """Create the components. `directory` is the storage directory, or None for a temporary spool.
 
-        `send_links` sends the latest link of each hash chain to the active node.
+        `send_links` sends the latest link of each hash chain to the active node. `disk_watch` is the store's.
         """
         self.restrictions = restrictions
         self.table = DeviceTable(barrier)
@@ -99,7 +101,9 @@ class AuditManager:
             self.spool = Spool(Path(tempfile.gettempdir(), f"strongroom-audit-{random_bytes(8).hex()}"), volatile=True)
         else:
             self.spool = Spool(directory / "audit")
-        self.writer = SpoolWriter(self.spool, self._wake_deliveries)
+        self.writer = SpoolWriter(
+            self.spool, self._wake_deliveries, disk_watch or DiskWatch(), is_volatile=self._is_temporary
+        )
         self.broker = AuditBroker(self.table, self.writer, headers, now)
         self._deliveries: dict[str, tuple[DeviceDelivery, asyncio.Task[None]]] = {}
         self._reconciled_devices: Mapping[str, AuditDevice] = {}

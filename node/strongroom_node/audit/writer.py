@@ -3,18 +3,17 @@
 The records of one event loop iteration share one write and one sync.
 """
 
-import asyncio
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from time import monotonic, perf_counter
+from time import monotonic
 from typing import Final, Protocol
 
 import structlog
 
+from strongroom_cluster.disks.watch import DiskThread, DiskWatch
 from strongroom_cluster.stats import ObservationRing
 from strongroom_cluster.sync_speed import SyncSpeed
-from strongroom_node.audit.spool import EncodedRecords, Spool
+from strongroom_node.audit.spool import Spool
 from strongroom_storage.write_future import WriteFuture
 
 _log = structlog.get_logger("audit")
@@ -22,9 +21,15 @@ _log = structlog.get_logger("audit")
 FAILURE_WINDOW_SECONDS: Final = 5.0
 """How long the node reports audit as failing after a failed write, unless a later write succeeds."""
 
+_DISK_HUNG_REASON: Final = "the disk is not responding"
+
 
 class AuditWriteFailed(Exception):
     """A record was not stored, so the request must not be executed, or its response must not be sent."""
+
+
+class AuditWriteTimedOut(AuditWriteFailed):
+    """The disk has missed its deadline. The record may still be stored when the disk responds."""
 
 
 class RecordWriter(Protocol):
@@ -40,17 +45,24 @@ class RecordWriter(Protocol):
 
 
 class SpoolWriter:
-    """The RecordWriter for the local spool. It runs on one event loop and calls `on_written` after each batch."""
+    """The RecordWriter for the local spool. It runs on one event loop and calls `on_written` after each batch.
 
-    def __init__(self, spool: Spool, on_written: Callable[[], None]) -> None:
+    `disk_watch` enforces the deadline of each write. `is_volatile` means that the spool does not sync.
+    """
+
+    def __init__(
+        self, spool: Spool, on_written: Callable[[], None], disk_watch: DiskWatch, *, is_volatile: bool = False
+    ) -> None:
         self.write_seconds = ObservationRing()
         self._spool = spool
         self._on_written = on_written
         self._batch: list[tuple[str, bytes]] = []
         self._future: WriteFuture | None = None
-        self._background_write: asyncio.Future[float] | None = None
+        self._in_flight_future: WriteFuture | None = None
         self._sync_speed = SyncSpeed()
-        self._executor: ThreadPoolExecutor | None = None
+        self._disk_health = disk_watch.health
+        self._thread = DiskThread(disk_watch, "audit spool", is_volatile=is_volatile)
+        disk_watch.on_hung.append(self._time_out_waiters)
         self._failed_at = self._logged_at = float("-inf")
 
     @property
@@ -60,68 +72,56 @@ class SpoolWriter:
 
     def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> WriteFuture:
         """See RecordWriter."""
+        if self._disk_health.is_hung:
+            rejected = WriteFuture()
+            rejected.fail(AuditWriteTimedOut(_DISK_HUNG_REASON))
+            return rejected
         if self._spool.is_full and not is_urgent:
             rejected = WriteFuture()
             rejected.fail(self._report_failure("the spool is full: an audit device is not accepting records"))
             return rejected
         self._batch.extend(records)
         future = self._future = self._future or WriteFuture()
-        if self._background_write is None:
+        if not self._thread.is_busy:
             self._flush_batch()
         return future
 
     async def close(self) -> None:
         """Flush pending records and close the spool."""
-        while self._background_write is not None:
-            await asyncio.wait([self._background_write])
-            await asyncio.sleep(0)
-        if self._executor is not None:
-            self._executor.shutdown(wait=True)
-            self._executor = None
+        await self._thread.wait_until_idle()
+        self._thread.close()
         self._spool.close()
 
     def _flush_batch(self) -> None:
         records, self._batch = self._batch, []
-        future, self._future = self._future, None
-        if future is None:
-            return
+        self._in_flight_future, self._future = self._future, None
         # Encode and hash on the event loop. This work holds the GIL, so moving it to the thread would gain nothing.
-        encoded = self._spool.encode_records(records)
-        if not self._sync_speed.is_slow:
-            try:
-                duration_seconds = self._write_to_spool(encoded)
-            except OSError as error:
-                future.fail(self._report_failure(str(error)))
-            else:
-                self._acknowledge_batch(future, duration_seconds)
-            return
-        if self._executor is None:
-            self._executor = ThreadPoolExecutor(1, thread_name_prefix="audit")
-        self._background_write = asyncio.get_running_loop().run_in_executor(
-            self._executor, self._write_to_spool, encoded
-        )
-        self._background_write.add_done_callback(partial(self._handle_write_result, future))
+        write = partial(self._spool.write, self._spool.encode_records(records))
+        self._thread.start(write, self._handle_write_result, should_wait=not self._sync_speed.is_slow)
 
-    def _write_to_spool(self, encoded: EncodedRecords) -> float:
-        started_at = perf_counter()
-        self._spool.write(encoded)
-        return perf_counter() - started_at
-
-    def _handle_write_result(self, future: WriteFuture, write_future: asyncio.Future[float]) -> None:
-        self._background_write = None
-        error = write_future.exception()
+    def _handle_write_result(self, duration_seconds: float, error: Exception | None) -> None:
+        future, self._in_flight_future = self._in_flight_future, None
         if error is None:
-            self._acknowledge_batch(future, write_future.result())
+            self._sync_speed.record_sync(duration_seconds)
+            self.write_seconds.observe(duration_seconds)
+            self._failed_at = float("-inf")
+            if future is not None:
+                future.resolve(0)
+            self._on_written()
         else:
-            future.fail(self._report_failure(str(error)))
-        self._flush_batch()
+            failure = self._report_failure(str(error))
+            if future is not None:
+                future.fail(failure)
+        if (self._batch or self._future is not None) and not self._thread.is_busy:
+            self._flush_batch()
 
-    def _acknowledge_batch(self, future: WriteFuture, duration_seconds: float) -> None:
-        self._sync_speed.record_sync(duration_seconds)
-        self.write_seconds.observe(duration_seconds)
-        self._failed_at = float("-inf")
-        future.resolve(0)
-        self._on_written()
+    def _time_out_waiters(self) -> None:
+        """Fail the requests that wait for a hung disk. Their records are still written when it responds."""
+        futures = (self._in_flight_future, self._future)
+        self._in_flight_future = self._future = None
+        for future in futures:
+            if future is not None:
+                future.fail(AuditWriteTimedOut(_DISK_HUNG_REASON))
 
     def _report_failure(self, reason: str) -> AuditWriteFailed:
         """Record a failure, log it at most once per `FAILURE_WINDOW_SECONDS`, and return the error."""

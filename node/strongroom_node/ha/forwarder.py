@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.errors import ProposalDiskHung, ProposalRejected
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_cluster.traces import RequestTraces
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
@@ -297,6 +297,8 @@ class RequestForwarder:
         while True:
             try:
                 return await self._log.read_index()
+            except ProposalDiskHung as error:
+                raise NoActiveNode(str(error)) from error
             except ProposalRejected as error:
                 if time.monotonic() >= deadline:
                     raise NoActiveNode(_NO_QUORUM_MESSAGE) from error

@@ -15,6 +15,9 @@ from typing import Any, Final, NamedTuple
 
 from msgspec import DecodeError, Struct, msgpack, to_builtins
 
+from strongroom_cluster.disks.handover import PeerDisk
+from strongroom_cluster.disks.health import DiskReport
+
 DISK_STATUSES: Final = ("ok", "low", "full")
 """The name of each `DiskStatus` value.
 
@@ -35,6 +38,8 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     applied_index: int | None = None
     disk_status: str | None = None
     disk_free_bytes: int | None = None
+    disk_latency_seconds: float | None = None  # only with a database storage; Raft has its own message
+    is_disk_hung: bool | None = None
 
 
 class _Report(NamedTuple):
@@ -81,6 +86,16 @@ class StatusTracker:
         except DecodeError:
             status = NodeStatus()
         self._reports[node_id] = _Report(status, self._monotonic(), self.read_status().applied_index or 0)
+
+    def list_peer_disks(self) -> dict[str, PeerDisk]:
+        """Return the disk health in the latest echo of each other node."""
+        disks = {}
+        for node_id, (status, reported_at, _) in self._reports.items():
+            latency_seconds = status.disk_latency_seconds
+            report = None if latency_seconds is None else DiskReport(latency_seconds, bool(status.is_disk_hung))
+            if node_id != self._node_id:
+                disks[node_id] = PeerDisk(report, self._monotonic() - reported_at)
+        return disks
 
     def describe(self, node_id: str, replicated_index: int = 0) -> dict[str, Any]:
         """Return a node's disk status and lag, with None for what is unknown.

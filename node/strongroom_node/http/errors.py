@@ -6,6 +6,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from strongroom_client.retry import OUTCOME_HEADER
+from strongroom_node.audit.broker import RequestAuditTimedOut
 from strongroom_node.sdk import errors as sdk
 from strongroom_storage import errors as storage
 
@@ -31,6 +32,7 @@ _STORAGE_RESPONSES: Final[dict[type[BaseException], tuple[int, str]]] = {
     storage.BarrierUninitialized: (503, "Vault is sealed"),
     storage.NotActive: (503, "node is not active"),
     storage.LogFull: (503, "no space left on the cluster's disks for writes; nothing was written"),
+    storage.DiskHung: (503, "this node's disk is not responding; nothing was written"),
     storage.LogBusy: (503, "too many writes are queued; nothing was written"),
     storage.LogFailed: (503, "this node can no longer write; nothing was written"),
     storage.WriteFenced: (503, "this site is installing a snapshot from its primary; nothing was written"),
@@ -38,6 +40,7 @@ _STORAGE_RESPONSES: Final[dict[type[BaseException], tuple[int, str]]] = {
 }
 
 _REJECTIONS: Final = (
+    RequestAuditTimedOut,
     sdk.BadRequestAs500,
     sdk.ClusterOnHold,
     sdk.NamespaceLocked,

@@ -54,7 +54,7 @@ def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedRespons
         status = codes["uninitcode"]
     elif state["sealed"]:
         status = codes["sealedcode"]
-    elif state.get("audit_failing") or state.get("reads_failing"):
+    elif state.get("disk_hung") or state.get("audit_failing") or state.get("reads_failing"):
         status = codes["sealedcode"]  # to clients, this node is as unusable as a sealed node
     elif state.get("replication_dr_mode") == "secondary":
         status = codes["performancestandbycode" if state["performance_standby"] else "drsecondarycode"]

@@ -87,6 +87,7 @@ class Core:
             self._send_audit_links,
             now,
             host.audit_restrictions,
+            store.disk_watch,
         )
         self.namespaces = NamespaceTree(self._create_services(settings, monotonic))
         root = self.namespaces.root
@@ -442,6 +443,7 @@ class Core:
             self.components,
             self.audit_manager,
             self.replication.gate,
+            self.store.disk_watch.health,
             is_initialized=self.seal_manager.is_initialized,
             is_active=self.is_active,
             are_reads_failing=self.cluster.are_reads_failing,

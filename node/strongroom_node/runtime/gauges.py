@@ -38,6 +38,7 @@ def collect_readings_without_scan(core: "Core") -> Iterable[MetricReading]:
     is_sealed = core.components.barrier.is_sealed
     yield MetricReading("core.unsealed", 0.0 if is_sealed else 1.0)
     yield MetricReading("core.active", 1.0 if core.is_active else 0.0)
+    yield MetricReading("disk.hung", 1.0 if core.store.disk_watch.health.is_hung else 0.0)
     yield MetricReading("core.in_flight_requests", len(core.dispatcher.list_in_flight()))
     yield MetricReading("core.locked_users", core.components.node.lockouts.count_locked(core.now()))
     yield MetricReading("core.open_namespaces", core.namespaces.open_count)

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from strongroom_cluster.disks.health import DiskHealth
 from strongroom_node.audit.manager import AuditManager
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies import NodeInfo, SealManager
@@ -39,6 +40,7 @@ def build_health_status(
     components: Components,
     audit_manager: AuditManager,
     site_gate: CoreSiteGate,
+    disk_health: DiskHealth,
     *,
     is_initialized: bool,
     is_active: bool,
@@ -65,6 +67,8 @@ def build_health_status(
         state |= site_gate.describe_health()
     if info.is_on_hold:
         state["on_hold"] = True
+    if disk_health.is_hung:
+        state |= {"disk_hung": True, "disk_hung_operation": disk_health.hung_operation}
     if audit_manager.writer.is_failing:
         state["audit_failing"] = True
     if are_reads_failing and not is_sealed:

@@ -144,6 +144,8 @@ class ServerNode:
 
     def _register_metrics(self) -> None:
         self.metrics.component_series.append(("log.lines.lost", CallbackCounter(lambda: self._log.lines_lost)))
+        disk_health = self.core.store.disk_watch.health
+        self.metrics.component_series.append(("disk.timeouts", CallbackCounter(lambda: disk_health.timeout_count)))
         self.metrics.collectors += [
             lambda: collect_readings_without_scan(self.core),
             self._runtime_metrics.readings,

@@ -134,6 +134,8 @@ DECLARED: Final = (
     MetricDeclaration("core.replication.dr.secondary", "gauge", "1 on a DR secondary"),
     MetricDeclaration("core.step_down", "summary", "Milliseconds to transfer leadership"),
     MetricDeclaration("core.unsealed", "gauge", "1 while the node is unsealed", ("cluster",)),
+    MetricDeclaration("disk.hung", "gauge", "1 while the disk is not responding"),
+    MetricDeclaration("disk.timeouts", "counter", "Times that the disk stopped responding"),
     MetricDeclaration("expire.leases.by_expiration", "gauge", "Leases by hour of expiry", ("expiring",)),
     MetricDeclaration(
         "expire.num_irrevocable_leases", "gauge", "Irrevocable leases, whose revocation has failed repeatedly"

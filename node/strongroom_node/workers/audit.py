@@ -8,7 +8,7 @@ import structlog
 from msgspec import msgpack
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_node.audit.writer import AuditWriteFailed
+from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut
 from strongroom_storage.write_future import WriteFuture
 
 _log = structlog.get_logger("audit")
@@ -47,6 +47,8 @@ class AuditForwarder:
             try:
                 for batch in _split_into_messages(records):
                     await self._send(msgpack.encode(batch))
+            except AuditWriteTimedOut as error:
+                future.fail(error)
             except (AuditWriteFailed, ClusterError) as error:
                 future.fail(AuditWriteFailed(str(error)))
             except Exception as error:  # noqa: BLE001  -- if this task ended, every request would wait forever

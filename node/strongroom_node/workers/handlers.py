@@ -9,7 +9,7 @@ from multidict import CIMultiDict, CIMultiDictProxy
 
 from strongroom_cluster.forwarding.frames import truncate_reason
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
-from strongroom_node.audit.writer import AuditWriteFailed
+from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut
 from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD, REDIRECT_FIELD
 from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
@@ -27,6 +27,7 @@ from strongroom_node.workers.messages import (
     LOG_MESSAGE,
     NEXT_ROOT_KEY_REQUEST,
     RECORDS_LOST_FIELD,
+    RECORDS_TIMED_OUT_FIELD,
     REPORT,
     SETTINGS_REQUEST,
     STARTUP_REQUEST,
@@ -150,6 +151,8 @@ class WorkerHandlers:
         """Store a worker's audit records in the spool, the node's durable queue of audit records."""
         try:
             await self._core.components.audit.writer.record(msgpack.decode(payload, type=list[tuple[str, bytes]]))
+        except AuditWriteTimedOut as error:
+            return ForwardedResponse({RECORDS_TIMED_OUT_FIELD: str(error)}, b"")
         except AuditWriteFailed as error:
             return ForwardedResponse({RECORDS_LOST_FIELD: truncate_reason(str(error))}, b"")
         return _EMPTY_RESPONSE

@@ -34,6 +34,9 @@ AUDIT_RECORDS: Final = {KIND_FIELD: "records"}
 If they could not be stored, the response has `RECORDS_LOST_FIELD`.
 """
 
+RECORDS_TIMED_OUT_FIELD: Final = "timed-out"
+"""The response header field that reports that the disk did not store the audit records in time."""
+
 RECORDS_LOST_FIELD: Final = "lost"
 
 LOCAL_ENDPOINT_REQUEST: Final = {KIND_FIELD: "tell"}

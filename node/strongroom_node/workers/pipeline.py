@@ -13,7 +13,7 @@ from strongroom_cluster.forwarding.sender import LocalProcessSender
 from strongroom_cluster.read_only import ReadOnlyStore
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.audit.table import DeviceTable
-from strongroom_node.audit.writer import AuditWriteFailed
+from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut
 from strongroom_node.core.components import Components
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.dispatcher import RequestDispatcher
@@ -47,7 +47,13 @@ from strongroom_node.system.paths import PATHS, TENANT_PATHS, declare_system_typ
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.workers.audit import AuditForwarder
 from strongroom_node.workers.channel import create_socket_pair
-from strongroom_node.workers.messages import AUDIT_RECORDS, LOCAL_ENDPOINT_REQUEST, RECORDS_LOST_FIELD, WorkerReport
+from strongroom_node.workers.messages import (
+    AUDIT_RECORDS,
+    LOCAL_ENDPOINT_REQUEST,
+    RECORDS_LOST_FIELD,
+    RECORDS_TIMED_OUT_FIELD,
+    WorkerReport,
+)
 from strongroom_storage.errors import NotActive, StorageError
 
 _STREAMING_TARGETS: Final = frozenset(f"{API_PREFIX}sys/{path.pattern}" for path in PATHS if path.streams)
@@ -143,6 +149,8 @@ def build_pipeline(
 
     async def send_audit_records(records: bytes) -> None:
         response = await sender.forward("", "", AUDIT_RECORDS, records, AUDIT_TIMEOUT_SECONDS)
+        if RECORDS_TIMED_OUT_FIELD in response.header:
+            raise AuditWriteTimedOut(response.header[RECORDS_TIMED_OUT_FIELD])
         if response.header:
             raise AuditWriteFailed(response.header.get(RECORDS_LOST_FIELD, ""))
 

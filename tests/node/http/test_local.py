@@ -37,7 +37,7 @@ def test_client_is_local_only_at_the_listeners_own_or_a_loopback_address(caller,
     assert is_local_client(caller, ("192.0.2.1", 8200)) is is_local
 
 
-@pytest.mark.parametrize("fault", ["sealed", "audit_failing", "reads_failing"])
+@pytest.mark.parametrize("fault", ["sealed", "audit_failing", "reads_failing", "disk_hung"])
 def test_health_of_a_standby_that_cannot_serve_is_503_despite_standbyok(fault):
     core = FakeCore()
     core.state |= {"standby": True, fault: True}

@@ -6,7 +6,7 @@ import pytest
 from msgspec import msgpack
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown
-from strongroom_node.audit.writer import AuditWriteFailed
+from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut
 from strongroom_node.workers.audit import MESSAGE_BYTES_MAX, AuditForwarder
 
 
@@ -64,3 +64,11 @@ async def test_unexpected_exception_fails_its_batch_and_later_records_are_still_
         await later[0]
         await forwarder.record([("c", b"{}")])
     assert "hunter2" not in str(raised.value)
+
+
+async def test_timeout_of_the_disk_reaches_the_request_as_a_timeout() -> None:
+    async def send(_message: bytes) -> None:
+        raise AuditWriteTimedOut("the disk is not responding")
+
+    with pytest.raises(AuditWriteTimedOut):
+        await AuditForwarder(send).record([("a", b"{}")])

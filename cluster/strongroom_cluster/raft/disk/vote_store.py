@@ -2,10 +2,12 @@
 
 import os
 import stat
+from functools import partial
 from pathlib import Path
 from typing import Final, Protocol
 from zlib import crc32
 
+from strongroom_cluster.disks.watch import DiskThread
 from strongroom_cluster.errors import JournalCorrupt, JournalFull
 from strongroom_storage import codec
 from strongroom_storage.errors import StorageError
@@ -29,7 +31,11 @@ class VoteStore(Protocol):
         ...
 
     def save(self, term: int, vote: str | None) -> None:
-        """Persist the term and vote. Raises JournalFull if the disk is full; the previous ones then stay valid."""
+        """Persist the term and vote.
+
+        Raises JournalFull or DiskTimedOut, and the caller then keeps the previous ones. A restart may load either pair,
+        which is safe: no message has depended on the new one.
+        """
         ...
 
 
@@ -101,6 +107,22 @@ class FileVoteStore:
         except OSError as error:
             if not is_disk_full_error(error):
                 raise
+
+
+class WatchedVoteStore:
+    """A vote store whose saves have the deadline of a `DiskThread`, so that a hung disk cannot block the event loop."""
+
+    def __init__(self, store: VoteStore, thread: DiskThread) -> None:
+        self._store = store
+        self._thread = thread
+
+    def load(self) -> tuple[int, str | None]:
+        """Return the last saved term and vote."""
+        return self._store.load()
+
+    def save(self, term: int, vote: str | None) -> None:
+        """Persist the term and vote. Raises JournalFull or DiskTimedOut."""
+        self._thread.run(partial(self._store.save, term, vote))
 
 
 def _is_preallocated(path: Path) -> bool:

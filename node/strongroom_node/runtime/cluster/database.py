@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 import structlog
 
 from strongroom_cluster.database.store import DatabaseStore
+from strongroom_cluster.disks.probe import DiskProbe
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
@@ -21,6 +22,7 @@ from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.address_change import ADDRESS_QUERY, is_address_change_valid
 from strongroom_node.ha.cluster import ECHO_HEADER, ECHO_INTERVAL_SECONDS
 from strongroom_node.ha.components import ClusterComponents
+from strongroom_node.ha.disk_handover import DatabaseDiskHandover
 from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.forwarder import KIND_FIELD, ForwarderHooks
 from strongroom_node.ha.node_records import NodeRecord, decode_echo, format_leader, format_node
@@ -79,6 +81,8 @@ class DatabaseBackend(ClusterComponents):
         self.peer_handlers = self.snapshot_services = self.drill_cluster = self
         self._core = core
         self._readiness = ReadinessProbe(store.log)
+        self._disk_probe = DiskProbe(store.disk_watch, store.directory)
+        self._disk_handover = DatabaseDiskHandover(store.log, store.disk_watch.health, self.statuses.list_peer_disks)
         self._bootstrap_timer: asyncio.TimerHandle | None = None
         self._lock = lock
         if lock is not None:
@@ -195,6 +199,8 @@ class DatabaseBackend(ClusterComponents):
             "cluster": self._run_member_maintenance,
             "root key distribution": self.root_key_distributor.run,
             "readiness": self._readiness.run,
+            "disk probe": self._disk_probe.run,
+            "disk handover": self._disk_handover.run,
         }
 
     def get_loops_while_active(self) -> Mapping[str, Loop]:
@@ -316,7 +322,7 @@ class DatabaseBackend(ClusterComponents):
     @property
     def are_reads_failing(self) -> bool:
         """Return whether this node is unable to confirm that its state is current."""
-        return self._readiness.is_failing
+        return self._readiness.is_failing or self.store.disk_watch.should_leave_service
 
     def get_active_address(self) -> str:
         """Return the active node's API address, or "" if it is unknown or this node is partitioned."""
@@ -343,10 +349,13 @@ class DatabaseBackend(ClusterComponents):
 
     def _read_status(self) -> NodeStatus:
         """Return this node's status. The disk fields describe the local store's disk; no space is reserved on it."""
+        disk_report = self.store.disk_watch.health.report
         return NodeStatus(
             applied_index=self.log.applied_index,
             disk_status="full" if self.log.is_blocked_by_full_disk else "ok",
             disk_free_bytes=measure_free_bytes(self.store.directory),
+            disk_latency_seconds=disk_report.latency_seconds,
+            is_disk_hung=disk_report.is_hung,
         )
 
     def add_change_listener(self, listener: Callable[[], None]) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
+from strongroom_cluster.disks.probe import DiskProbe
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.cluster import RaftCluster
@@ -34,6 +35,7 @@ class RaftBackend(RaftCluster):
         )
         self._core = core
         self._readiness = ReadinessProbe(store.log)
+        self._disk_probe = DiskProbe(store.disk_watch, store.directory)
         # This object also handles peer requests, provides snapshots, and is the cluster for failover drills.
         self.peer_handlers = self.snapshot_services = self.drill_cluster = self
         self.joiner = ClusterJoiner(store, core.seal_manager, lambda: self.is_removed)
@@ -50,7 +52,7 @@ class RaftBackend(RaftCluster):
     @property
     def are_reads_failing(self) -> bool:
         """Return whether this node is unable to confirm that its state is current."""
-        return self._readiness.is_failing
+        return self._readiness.is_failing or self.store.disk_watch.should_leave_service
 
     def get_active_address(self) -> str:
         """Return the active node's API address, or "" if it is unknown or this node is partitioned."""
@@ -66,7 +68,7 @@ class RaftBackend(RaftCluster):
 
     def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return the loops that stay in contact with the other nodes and check whether reads can be served."""
-        return {"cluster": self.run_maintenance, "readiness": self._readiness.run}
+        return {"cluster": self.run_maintenance, "readiness": self._readiness.run, "disk probe": self._disk_probe.run}
 
     def get_loops_while_active(self) -> Mapping[str, Loop]:
         """Return the loops that run autopilot and take automated snapshots."""

@@ -1,0 +1,145 @@
+"""Hung and slow disks in the simulator: which of them move the leadership, and how soon."""
+
+import pytest
+from sim.fault_free import build_fault_free_world, leader, wait_for_leader
+from sim.slow_disk import HUNG
+
+from strongroom_cluster.disks.handover import SLOW_PERIOD_SECONDS
+from strongroom_cluster.errors import ProposalDiskHung, ProposalRejected
+from strongroom_cluster.raft import messages as wire
+
+COMMAND = b"\x92\xa1r\x01"
+
+
+def start_cluster(nodes=3, sync_seconds=0.0, *, has_load=True):
+    """Return a cluster whose disks have taken `sync_seconds` for a while, its leader and its followers."""
+    world = build_fault_free_world(nodes)
+    name = wait_for_leader(world).name
+    for node in world.nodes.values():
+        node.slow_disk.sync_seconds = sync_seconds
+    if has_load:
+        world._every(0.2, world.write)
+    world.run_for(1 + 4 * sync_seconds)
+    return world, world.nodes[name], [node for node in world.nodes.values() if node.name != name]
+
+
+def has_leader(nodes):
+    return any(node.core.raft.is_leader for node in nodes)
+
+
+def drop_messages(node, kind):
+    send = node.send
+    node.send = lambda peer, message: None if isinstance(message, kind) else send(peer, message)
+
+
+def list_terms(world):
+    return {node.core.raft.term for node in world.nodes.values()}
+
+
+@pytest.mark.parametrize(
+    ("nodes", "sync_seconds", "has_load"), [(3, 0.01, True), (3, 0.5, True), (3, 0.0, False), (5, 0.01, True)]
+)
+def test_leader_whose_disk_hangs_is_replaced_within_ten_seconds_and_recovers(nodes, sync_seconds, has_load):
+    world, leader_node, followers = start_cluster(nodes, sync_seconds, has_load=has_load)
+    term = leader_node.core.raft.term
+    leader_node.slow_disk.sync_seconds = HUNG
+    assert world.run_for(8, lambda: leader(world, [node.name for node in followers]) is not None)
+    world.run_for(1)
+    assert not leader_node.core.raft.is_leader
+    world.heal()
+    world.check()
+    assert list_terms(world) == {term + 1}
+    assert world.run_for(2, lambda: not leader_node.core.disk_health.is_hung)
+
+
+def test_hung_leader_steps_down_if_the_transfer_fails():
+    world, leader_node, followers = start_cluster()
+    drop_messages(leader_node, wire.TimeoutNow)
+    leader_node.slow_disk.sync_seconds = HUNG
+    assert world.run_for(9.5, lambda: has_leader(followers))
+
+
+@pytest.mark.parametrize(("sync_seconds", "is_replaced"), [(HUNG, True), (3.0, False)])
+def test_only_a_hung_leader_hands_over_to_older_nodes_that_send_no_reports(sync_seconds, is_replaced):
+    world, leader_node, followers = start_cluster()
+    for node in followers:
+        drop_messages(node, wire.DiskHealthReport)
+    world.run_for(0.1)
+    for progress in leader_node.core.configuration.progress.values():
+        progress.disk_report = None
+    leader_node.slow_disk.sync_seconds = sync_seconds
+    assert world.run_for(25, lambda: has_leader(followers)) is is_replaced
+
+
+def test_leader_with_three_second_syncs_hands_over_once():
+    world, leader_node, followers = start_cluster()
+    term = leader_node.core.raft.term
+    leader_node.slow_disk.sync_seconds = 3.0
+    assert not world.run_for(SLOW_PERIOD_SECONDS, lambda: has_leader(followers))
+    assert world.run_for(12, lambda: has_leader(followers))
+    world.run_for(20)
+    assert list_terms(world) == {term + 1}
+
+
+@pytest.mark.parametrize("has_load", [True, False])
+@pytest.mark.parametrize("sync_seconds", [3.0, HUNG])
+def test_equally_bad_disks_keep_their_leader(sync_seconds, has_load):
+    world, leader_node, _ = start_cluster(has_load=has_load)
+    term = leader_node.core.raft.term
+    for node in world.nodes.values():
+        node.slow_disk.sync_seconds = sync_seconds
+    assert not world.run_for(40, lambda: not leader_node.core.may_propose)
+    assert list_terms(world) == {term}
+
+
+@pytest.mark.parametrize("fault", ["slow", "down", "low on space"])
+def test_slow_leader_stays_unless_the_faster_voters_form_a_quorum(fault):
+    world, leader_node, (follower, _) = start_cluster(has_load=False)
+    leader_node.slow_disk.sync_seconds = 3.0
+    if fault == "slow":
+        follower.slow_disk.sync_seconds = 3.0
+    elif fault == "down":
+        follower.crash(is_power_cut=False)
+    else:
+        follower.full = {"low": 1.0}
+    assert not world.run_for(30, lambda: not leader_node.core.may_propose)
+
+
+def test_follower_whose_disk_hangs_neither_receives_a_transfer_nor_campaigns():
+    world, leader_node, (hung, _) = start_cluster()
+    hung.slow_disk.sync_seconds = HUNG
+    world.run_for(7)
+    with pytest.raises(ProposalRejected, match="a working disk"):
+        leader_node.core.start_leadership_transfer(hung.name)
+    hung.core.receive(leader_node.name, wire.TimeoutNow(hung.core.raft.term))  # from an older leader
+    assert not hung.core.raft.is_transfer_target
+    leader_node.crash(is_power_cut=False)
+    pre_votes = hung.core.stats.heartbeats_missed
+    world.run_for(3)
+    assert hung.core.stats.heartbeats_missed == pre_votes
+    hung.slow_disk.repair()
+    wait_for_leader(world)
+
+
+def test_paused_leader_does_not_blame_its_disk():
+    world, leader_node, _ = start_cluster(has_load=False)
+    leader_node.slow_disk.sync("audit spool", 0.1)
+    leader_node.stall(30, is_paused=True)
+    world.run_for(31)
+    assert not leader_node.core.disk_health.timeout_count
+
+
+def test_single_node_stays_leader_and_rejects_writes_until_the_overdue_entry_is_applied():
+    world, node, _ = start_cluster(1, has_load=False)
+    term = node.core.raft.term
+    node.slow_disk.sync_seconds = HUNG
+    index = node.core.propose(COMMAND, lambda _index: None)
+    world.run_for(1)
+    node.core.abandon_proposal(index)
+    assert node.core.is_waiting_for_disk
+    world.run_for(20)
+    with pytest.raises(ProposalDiskHung):
+        node.core.propose(COMMAND, lambda _index: None)
+    node.slow_disk.repair()
+    assert world.run_for(1, lambda: not node.core.is_waiting_for_disk)
+    assert (node.core.raft.term, node.core.raft.applied_index) == (term, index)
