@@ -1,30 +1,23 @@
 """Clock drills: a node's wall clock jumps under load."""
 
 import asyncio
-import shutil
 import struct
-import subprocess
 import time
-from pathlib import Path
 
 from drills.history import Outcome
 from drills.load import Connection, running_load
-from drills.stage import REST_SECONDS, Drill, Skipped
+from drills.preload import compile_library
+from drills.stage import REST_SECONDS, Drill
 from support.harness.clusters.cluster import PATIENT, Node
 
 HOUR = 3600
 OFFSETS = (HOUR, -HOUR, 0)  # seconds off the machine's clock
-SOURCE = Path(__file__).with_name("clock.c")
 CLOCK_FILE = "clock"
 
 
 def prepare(drill: Drill) -> None:
     """Give every node a wall clock whose offset is read from a file."""
-    compiler = shutil.which("cc")
-    if compiler is None:
-        raise Skipped("needs a C compiler")
-    library = drill.cluster.folder / "clock.so"
-    subprocess.run([compiler, "-shared", "-fPIC", "-O2", "-o", library, SOURCE, "-ldl"], check=True, timeout=60)
+    library = compile_library("clock", drill.cluster.folder)
     for node in drill.cluster:
         clock = node.folder / CLOCK_FILE
         clock.write_bytes(struct.pack("=q", 0))

@@ -38,8 +38,11 @@ class Connection:
 
     async def request(self, method: str, path: str, body: object = None) -> tuple[int, object]:
         if self._writer is None:
+            port, context = self._node.tls or (self._node.port, None)
             try:
-                self._reader, self._writer = await asyncio.open_connection(self._node.host, self._node.port)
+                self._reader, self._writer = await asyncio.open_connection(
+                    self._node.host, port, ssl=context, server_hostname=context and "localhost"
+                )
             except OSError as error:
                 raise ConnectionRefusedError(str(error)) from error
         content = b"" if body is None else json.dumps(body).encode()

@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import signal
+import ssl
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -81,6 +82,7 @@ class Node:
     host: str = "127.0.0.1"
     prefix: tuple[str, ...] = ()  # a command prefix, such as `ip netns exec`
     extra: str = ""  # configuration that only this node has
+    tls: tuple[int, ssl.SSLContext] | None = None  # the port and client context of a TLS listener, for a drill's load
 
     @property
     def address(self) -> str:
