@@ -1,0 +1,34 @@
+"""Which key of a token is used, and how. `tests/interop/test_external_keys.py` has a real token."""
+
+from types import SimpleNamespace
+
+import pkcs11
+import pytest
+from pkcs11 import Mechanism
+
+from strongroom_node.external_keys.providers.pkcs11 import _find_key, _run_operation
+from strongroom_node.sdk.errors import BadRequest
+
+
+@pytest.mark.parametrize(("label", "message"), [("", "must set one of"), ("ca", "more than one key")])
+def test_key_that_its_settings_do_not_identify_is_not_used(label, message):
+    session = SimpleNamespace(get_objects=lambda _query: [object()])
+    with pytest.raises(BadRequest, match=message):
+        _find_key(session, {"label": label, "id": ""})
+
+
+def test_key_is_used_only_with_its_configured_mechanism():
+    key = SimpleNamespace(sign=lambda *_arguments, **_options: b"signature")
+    settings = {"mechanism": "CKM_RSA_PKCS_PSS"}
+    assert _run_operation(key, "sign", settings, b"", Mechanism.RSA_PKCS_PSS, None) == b"signature"
+    with pytest.raises(BadRequest, match="restricted to another mechanism"):
+        _run_operation(key, "sign", settings, b"", Mechanism.RSA_PKCS, None)
+
+
+@pytest.mark.parametrize("error", [pkcs11.EncryptedDataInvalid, pkcs11.EncryptedDataLenRange])
+def test_decryption_errors_are_indistinguishable(error):
+    def decrypt(*_arguments, **_options):
+        raise error
+
+    with pytest.raises(BadRequest, match=r"^the ciphertext was not encrypted with this key, or was modified$"):
+        _run_operation(SimpleNamespace(decrypt=decrypt), "decrypt", {"mechanism": ""}, b"", Mechanism.AES_GCM, None)
