@@ -16,6 +16,7 @@ from strongroom_node.plugin_host.errors import PluginUnavailable
 from strongroom_node.plugin_host.messages import NumberMessage, TextMessage
 from strongroom_node.sdk.errors import ClusterOnHold, Unavailable
 from strongroom_node.sdk.request import Operation, Request
+from strongroom_storage.errors import NotActive
 
 LEASE = messages.LeaseOptions(ttl=3600 * messages.NANOSECONDS_PER_SECOND, renewable=True)
 CALLBACK_ARGUMENTS = {
@@ -138,6 +139,13 @@ async def test_no_process_remains_if_the_node_changes_while_it_starts(plugin, ho
     with pytest.raises(PluginUnavailable):
         await opening
     assert not any(started.is_running for started in plugin.processes)
+
+
+async def test_node_that_is_not_active_starts_no_process(plugin, host, binaries):
+    plugin.term = None
+    with pytest.raises(NotActive):
+        await host.open(binaries["secret"], "owner")
+    assert not plugin.processes
 
 
 async def test_failed_setup_is_not_repeated_for_each_request(node, plugin, monkeypatch):
