@@ -156,6 +156,11 @@ class Authorizer:
 
     # --- the shape of the rules, for scans and overviews ---------------------------------------------
 
+    @property
+    def has_denials(self) -> bool:
+        """Return whether any rule is a `deny`. Most callers have none, so a search for one can be skipped."""
+        return self._acl.has_denials
+
     def has_mount_access(self, prefix: str) -> bool:
         """Return whether anything is permitted at or below a mount path, given with its trailing slash."""
         return self._acl.has_mount_access(prefix)

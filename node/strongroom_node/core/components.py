@@ -127,10 +127,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     """Construct a namespace's components without reading or starting anything."""
     namespace, scope, config, now = deps.namespace, deps.scope, node.config, node.now
     mounts = MountTable(scope, TTLLimits(config.default_lease_ttl, config.max_lease_ttl), deps.child_namespace_names)
-    tenant = namespace.tenant
-    offload = PoolShare(node.policy_pool, tenant).run
-    policies = PolicyStore(scope, now, node.policy_budgets, has_root=namespace.is_root, offload=offload, tenant=tenant)
-    identity = IdentityStore(scope, now, node.entity_budget, deps.list_ancestor_views("identity/"), tenant)
+    policies, identity = _build_policy_stores(node, deps)
     index = LeaseIndex(scope, node.lease_rate_limiter)
     tokens = deps.create_token_store(index)
     acl_resolver = deps.create_acl_resolver(policies, identity, tokens)
@@ -186,6 +183,14 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
         takeover_hold=node.takeover_hold,
         _node=node if namespace.is_root else None,
     )
+
+
+def _build_policy_stores(node: NodeServices, deps: NamespaceDependencies) -> tuple[PolicyStore, IdentityStore]:
+    """Construct the stores from which a caller's policies are resolved. Their caches use the tenant's share."""
+    scope, tenant, is_root = deps.scope, deps.namespace.tenant, deps.namespace.is_root
+    offload = PoolShare(node.policy_pool, tenant).run
+    policies = PolicyStore(scope, node.now, node.policy_budgets, has_root=is_root, offload=offload, tenant=tenant)
+    return policies, IdentityStore(scope, node.now, node.entity_budget, deps.list_ancestor_views("identity/"), tenant)
 
 
 def _build_wrapping(

@@ -67,6 +67,11 @@ class NestedACL(ACL):
         """Return whether any rule has a control group or MFA methods."""
         return self._has_conditions
 
+    @property
+    def has_denials(self) -> bool:
+        """Return whether any rule is a `deny`."""
+        return any(layer.acl.has_denials for layer in self.layers)
+
     def with_canonical_names(self, canonicalizer: PathCanonicalizer) -> ACL:
         """Return an ACL whose rules have canonical names. Check it with the full canonical path."""
         return NestedACL(

@@ -140,6 +140,11 @@ class ACL:
         return bool(self._conditional_acls)
 
     @property
+    def has_denials(self) -> bool:
+        """Return whether any rule is a `deny`."""
+        return bool(self._denials) or self._shared.has_denials or self._own.has_denials
+
+    @property
     def size_bytes(self) -> int:
         """Return the estimated memory of all rules."""
         return self._shared.size_bytes + self.own_bytes

@@ -41,6 +41,7 @@ class RuleTable:
         "expires_at",
         "has_binding_denials",
         "has_conditions",
+        "has_denials",
         "rules",
         "size_bytes",
     )
@@ -71,6 +72,7 @@ class RuleTable:
         """A table for each policy that requires a control group or MFA, and then one for `default`."""
         self.has_conditions = any(rule.has_conditions for _, _, rule in self.rules)
         self.has_binding_denials = self.has_conditions and any(rule.is_binding_denial for _, _, rule in self.rules)
+        self.has_denials = any(rule.capabilities & capability.DENY for _, _, rule in self.rules)
         self.exact: dict[str, Permission] = {}
         prefixes: dict[str, Permission] = {}
         segments: dict[str, Permission] = {}

@@ -10,10 +10,10 @@ from strongroom_node.core.approvals.redaction import select_kv_content, select_s
 from strongroom_node.core.approvals.step import REASON_CHARACTERS_MAX, require_printable_reason
 from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.components import Components
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Field, Text
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request

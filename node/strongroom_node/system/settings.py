@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from strongroom_node.core.mounts.router import Route, Router
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.concurrency.pacing import Pacer
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.fields import PAGE_FIELDS, Map, Text
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

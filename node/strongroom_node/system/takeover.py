@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 import structlog
 
 from strongroom_node.expiration.tasks import HOLD_RECHECK_SECONDS
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import NotFound
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request

@@ -24,7 +24,7 @@ SOURCE = pathlib.Path(strongroom_node.__file__).parent
 EVALUATORS = ("policy/", "namespaces/acl.py", "namespaces/guests.py", "core/acl_resolver.py", "core/authorizer.py")
 ACL_USE = re.compile(
     r"acl\w*\.check\(|\.(get_acl|load_acl|capabilities|with_canonical_names|canonicalize_acl|find_permission"
-    r"|find_conditions|find_conditional_permissions)\(|\bSecretFilter\(|\.bound_cidrs\b.*get_identity_policies"
+    r"|find_conditions|find_conditional_permissions)\(|\bSecretFilter\("
 )
 
 CAPABILITIES = ("create", "read", "update", "patch", "delete", "list", "scan", "sudo")

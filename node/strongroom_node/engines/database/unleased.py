@@ -8,10 +8,10 @@ from strongroom_node.engines.database.engine import DatabaseEngine
 from strongroom_node.engines.database.plugins.port import UserChange, UserRemoval
 from strongroom_node.engines.database.records import build_user_key, delete_user_entries
 from strongroom_node.engines.database.usernames import generate_username
-from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.connections import OPERATION_REVOKE
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Text
+from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing

@@ -8,10 +8,11 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.audit.search import Access, matches_any
+from strongroom_node.core.denied_objects import find_denied_paths
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME, get_folder
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.request import Request
-from strongroom_node.system.usage.query import find_denied_paths, iter_cooperatively
+from strongroom_node.system.usage.query import iter_cooperatively
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -79,7 +80,9 @@ class AuditFilter:
     async def _find_denied(self, paths: Iterable[str]) -> set[str]:
         """Return the paths that are denied, or that embed a denied path."""
         embedded_paths = {path: self._get_embedded_path(path) async for path in iter_cooperatively(self._engine, paths)}
-        denied_paths = await find_denied_paths(self._engine, self._request, {*embedded_paths, *embedded_paths.values()})
+        denied_paths = await find_denied_paths(
+            self._engine.components.descendants, self._request, {*embedded_paths, *embedded_paths.values()}
+        )
         return {
             path
             for path, embedded_path in embedded_paths.items()

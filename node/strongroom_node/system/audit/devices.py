@@ -3,9 +3,9 @@
 from typing import TYPE_CHECKING, Any
 
 from strongroom_node.audit.table import PATH_CHARACTERS_MAX, AuditDevice, create_device
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request

@@ -17,9 +17,9 @@ from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
 from strongroom_node.expiration.owners import Owner
 from strongroom_node.ha.forwarder import KIND_FIELD
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
 from strongroom_node.sdk.fields import AnyValue, Int, Text
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response

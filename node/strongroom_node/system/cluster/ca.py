@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.ha.cluster_ca import find_signing_ca
-from strongroom_node.sdk._reach import Equivalent
+from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request

@@ -16,9 +16,9 @@ from strongroom_node.ha.drill_record import (
     DrillKind,
     DrillRecord,
 )
-from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, Text
+from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request

@@ -6,9 +6,9 @@ from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.network.join import JoinCandidate
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.components import ClusterComponents
-from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
+from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request

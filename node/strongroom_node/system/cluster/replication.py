@@ -9,9 +9,10 @@ from msgspec.structs import asdict, replace
 
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.access import CeremonyFamily
-from strongroom_node.sdk._reach import Reach
+from strongroom_node.core.denied_objects import find_denied_paths
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Request
@@ -29,7 +30,6 @@ from strongroom_node.system.seal.ceremonies import (
     SHARE_FIELDS,
     authorize_ceremony_request,
 )
-from strongroom_node.system.usage.query import find_denied_paths
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -142,7 +142,9 @@ async def read_lost_writes(engine: "SystemEngine", request: Request) -> Response
     data = _format_report(loss_report.read(engine.core.components.barrier))
     if (await engine.components.authorizers.load(request)).is_root:
         return Response(data=data)
-    denied = await find_denied_paths(engine, request, [change["path"] for change in data["changes"]])
+    denied = await find_denied_paths(
+        engine.components.descendants, request, [change["path"] for change in data["changes"]]
+    )
     if not denied:
         return Response(data=data)
     changes = [change for change in data["changes"] if change["path"] not in denied]

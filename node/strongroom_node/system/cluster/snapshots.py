@@ -6,8 +6,8 @@ import msgspec
 import structlog
 
 from strongroom_node.ha.snapshots.services import SnapshotServices
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Stream, build_warning_response

@@ -6,13 +6,13 @@ from functools import partial
 
 from strongroom_node.core.approvals.audience import EVENT_PATH
 from strongroom_node.core.authorizer import Authorizer
+from strongroom_node.core.denied_objects import is_object_denied
 from strongroom_node.core.dependencies import DescendantAccess
 from strongroom_node.events.event import Event
 from strongroom_node.policy.visibility import get_folder
 from strongroom_node.sdk.errors import NamespaceLocked, NotFound, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.control_groups import may_see_event
-from strongroom_node.system.usage.path_filter import is_object_denied
 
 
 class TokenEventAccess:

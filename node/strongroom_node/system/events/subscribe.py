@@ -7,9 +7,9 @@ from strongroom_node.events.event import is_event_id
 from strongroom_node.events.feed import EventFeed
 from strongroom_node.events.log import RING_SLOTS, EventsLost
 from strongroom_node.events.selector import EventSelector
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.fields import Bool, Int, StringList, Text
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import WEBSOCKET, Response, Stream

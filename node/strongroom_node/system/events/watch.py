@@ -17,11 +17,11 @@ from strongroom_node.core.components import Components
 from strongroom_node.core.dependencies import DescendantAccess
 from strongroom_node.namespaces.names import parse_namespace_suffix
 from strongroom_node.policy.store import PolicyNotCompiled
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Map, Text
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import JSON, Response, Stream

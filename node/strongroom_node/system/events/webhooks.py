@@ -10,9 +10,9 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
-from strongroom_node.sdk._reach import Equivalent, Reach
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Int, StringList, Text
+from strongroom_node.sdk.names._equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import apply_request_fields

@@ -16,9 +16,9 @@ from strongroom_node.engines.kv.catalog import is_versioned_mount
 from strongroom_node.engines.kv.history import parse_history, replace_history
 from strongroom_node.engines.registry import LEGACY_TYPES
 from strongroom_node.policy.builtin import DEFAULT_TEXT
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Ignored, KeyValue, Map, MountPath, StringList, Text
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

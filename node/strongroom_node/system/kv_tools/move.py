@@ -15,9 +15,9 @@ from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.move import MountTransaction, SecretMover, is_copy_of
 from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.engines.kv.store import load_config
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response

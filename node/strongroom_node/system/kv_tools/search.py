@@ -14,10 +14,10 @@ import msgspec
 from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount, list_secret_names, read_secret_metadata
 from strongroom_node.policy.visibility import SecretFilter, Visibility
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Int, KeyValue, Text
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request

@@ -8,9 +8,9 @@ import structlog
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, normalize_mount_path
 from strongroom_node.core.mounts.trash import TrashedMount
 from strongroom_node.core.task_backup import delete_scheduled_task_backup, restore_scheduled_tasks
-from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, MountPath, Text
+from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request

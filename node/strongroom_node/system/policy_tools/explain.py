@@ -23,9 +23,9 @@ from strongroom_node.policy.query import Query, find_blocking_equivalent, is_all
 from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
 from strongroom_node.policy.summary import describe_explanation
 from strongroom_node.policy.template import IdentityContext
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Bool, Duration, Map, StringList, Text
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request

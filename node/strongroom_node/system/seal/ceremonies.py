@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Final
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.access import CeremonyFamily
 from strongroom_node.core.ceremonies.bodies import RekeyBody, parse_body
-from strongroom_node.sdk._reach import declare_alias
 from strongroom_node.sdk.errors import InvalidToken, PermissionDenied, PolicyDenied
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
+from strongroom_node.sdk.names._equivalents import declare_alias
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_top_level_response

@@ -9,13 +9,14 @@ from msgspec.structs import replace
 
 from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.components import Components
+from strongroom_node.core.denied_objects import is_object_denied
 from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount
 from strongroom_node.engines.kv.engine import METADATA, KVEngine
 from strongroom_node.engines.kv.store import enable_sync_for_path
 from strongroom_node.engines.kv.upgrade import finish_upgrade
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest, NotFound, TooManyRequests
 from strongroom_node.sdk.fields import AnyValue, Text
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
@@ -30,7 +31,6 @@ from strongroom_node.system.sync.config import require_upgraded_cluster
 from strongroom_node.system.sync.delivery import read_current_version
 from strongroom_node.system.sync.destinations import NAME_FIELD, require_destination, require_not_being_deleted
 from strongroom_node.system.sync.task import wait_for_sync_task
-from strongroom_node.system.usage.path_filter import is_object_denied
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine

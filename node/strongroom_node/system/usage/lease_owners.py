@@ -19,9 +19,9 @@ from strongroom_node.expiration.key_scan import count_keys
 from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals
 from strongroom_node.policy.visibility import get_folder
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request

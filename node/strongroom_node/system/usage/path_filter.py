@@ -3,9 +3,9 @@
 from typing import Final, NamedTuple
 
 from strongroom_node.core.authorizer import Authorizer
-from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_kv_mount, is_versioned_mount
-from strongroom_node.policy.visibility import SecretFilter, Visibility, get_folder
-from strongroom_node.sdk.mount import Mount
+from strongroom_node.core.denied_objects import is_object_denied, locate_secret
+from strongroom_node.engines.kv.catalog import is_kv_mount
+from strongroom_node.policy.visibility import Visibility, get_folder
 from strongroom_node.sdk.request import Operation
 
 CACHED_PATHS_MAX: Final = 50_000
@@ -73,7 +73,7 @@ class PathFilter:
             return _DENIED
         target = authorizer.route(Operation.HELP, path.removesuffix("/"))
         if (route := target.route) is not None and is_kv_mount(route.mount):
-            secret_filter, name = _locate_secret(authorizer, route.mount, path)
+            secret_filter, name = locate_secret(authorizer, route.mount, path)
             return _PathAccess(
                 is_discoverable=secret_filter.check(name) is not Visibility.HIDDEN,
                 is_readable=secret_filter.check_requested_secret(name) is Visibility.METADATA,
@@ -86,39 +86,3 @@ class PathFilter:
             is_discoverable=is_known or authorizer.decide(Operation.LIST, get_folder(path)).allowed,
             is_readable=is_readable,
         )
-
-
-def is_object_denied(authorizer: Authorizer, path: str) -> bool:
-    """Return whether a `deny` applies to a path, the listing of its folder, or the KV secret that it names."""
-    if authorizer.is_root:
-        return False
-    operation = Operation.LIST if path.endswith("/") else Operation.READ
-    if authorizer.is_denied(operation, path):
-        return True
-    target = authorizer.route(Operation.HELP, path.removesuffix("/"))
-    if target.route is None:
-        if _is_denied_as_unmounted_kv_secret(authorizer, path):
-            return True
-    elif is_kv_mount(target.route.mount):
-        secret_filter, name = _locate_secret(authorizer, target.route.mount, path)
-        return secret_filter.is_denied(name)
-    elif target.declaration is not None and not target.declaration.captures:
-        return False  # the path has no name that a listing could reveal
-    return authorizer.is_denied(Operation.LIST, get_folder(path))
-
-
-def _is_denied_as_unmounted_kv_secret(authorizer: Authorizer, path: str) -> bool:
-    """Return whether a path outside of all mounts would be denied if it belonged to a disabled KV v2 mount."""
-    for prefix in VERSIONED_PREFIXES:
-        mount, separator, name = path.partition(f"/{prefix}/")
-        if separator and authorizer.create_secret_filter(mount + "/", is_versioned=True).is_denied(name):
-            return True
-    return False
-
-
-def _locate_secret(authorizer: Authorizer, mount: Mount, path: str) -> tuple[SecretFilter, str]:
-    """Return the filter of a KV mount, and the name of the secret in one of its API paths."""
-    relative, is_versioned = path[len(mount.path) :], is_versioned_mount(mount)
-    prefix, _, remainder = relative.partition("/")
-    name = remainder if is_versioned and prefix in VERSIONED_PREFIXES else relative
-    return authorizer.create_secret_filter(mount.path, is_versioned=is_versioned), name

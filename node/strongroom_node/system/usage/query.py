@@ -5,18 +5,16 @@ It selects the period, warns if some of its requests were not counted, and decid
 
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from strongroom_node.core.authorizer import Authorizer
-from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
-from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.scans import SLICE_SECONDS
 from strongroom_node.system.usage.lease_owners import describe_owner
-from strongroom_node.system.usage.path_filter import PathFilter, is_object_denied
+from strongroom_node.system.usage.path_filter import PathFilter
 from strongroom_node.usage.rollup import RETENTION_SECONDS
 from strongroom_node.usage.totals import ANONYMOUS, Caller, Counter, CounterKey, PathKind, Total
 
@@ -50,28 +48,6 @@ async def iter_cooperatively(engine: "SystemEngine", items: Iterable[T]) -> Asyn
         if time.perf_counter() >= deadline:
             await engine.scans.yield_to_others()
             deadline = time.perf_counter() + SLICE_SECONDS
-
-
-async def find_denied_paths(engine: "SystemEngine", request: Request, paths: Iterable[str]) -> set[str]:
-    """Return the paths that a `deny` of the caller covers. They may lead into descendant namespaces.
-
-    Each is checked in its namespace, where a group may add policies to the caller's.
-    """
-    descendants = engine.components.descendants
-    by_namespace: dict[str, dict[str, str]] = {}
-    async for path in iter_cooperatively(engine, paths):
-        namespace_id, relative = descendants.locate(path)
-        by_namespace.setdefault(namespace_id, {})[path] = relative
-    denied_paths: set[str] = set()
-    for namespace_id, relative_paths in by_namespace.items():
-        denied_paths.update(relative_paths)  # fail closed if the namespace is deleted during the request
-        with suppress(NotFound), descendants.keep_open(namespace_id) as components:
-            authorizer = await components.authorizers.load(request)
-            async for path, relative in iter_cooperatively(engine, relative_paths.items()):
-                if not is_object_denied(authorizer, relative):
-                    denied_paths.remove(path)
-        await engine.scans.yield_to_others()
-    return denied_paths
 
 
 class UsageQuery:

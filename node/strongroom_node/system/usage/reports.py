@@ -12,10 +12,10 @@ from strongroom_node.engines.kv.catalog import read_secret_metadata
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR
 from strongroom_node.expiration.owners import OwnedLease, Owner
 from strongroom_node.policy.visibility import Visibility
-from strongroom_node.sdk._reach import Reach
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request

@@ -7,11 +7,11 @@ from strongroom_node.identity.mfa.records import MFAMethod, TOTPSettings
 from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.identity.mfa.validator import check_passcode
 from strongroom_node.identity.records import Entity
-from strongroom_node.sdk._reach import Equivalent, Reach
 from strongroom_node.sdk.crypto.qr import QRCapacityExceeded, render_png
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Field, Text
+from strongroom_node.sdk.names._equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request

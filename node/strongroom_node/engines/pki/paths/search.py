@@ -18,10 +18,10 @@ from strongroom_node.engines.pki.x509.serials import (
     parse_serial,
 )
 from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
-from strongroom_node.sdk._reach import Equivalent
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
+from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
