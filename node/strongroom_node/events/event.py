@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_storage.crypto.entropy import random_uuid
+from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 
 _ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _SEQUENCE_DIGITS: Final = 12
@@ -74,7 +74,7 @@ def generate_run() -> str:
 
 def generate_event_id(sequence: int, run: str = "") -> str:
     """Generate a UUID that ends with the event's run, by default a new one, and its sequence number."""
-    return f"{random_uuid()[: _RUN.start]}{run or generate_run()}-{sequence:0{_SEQUENCE_DIGITS}x}"
+    return f"{random_bytes(4).hex()}-{run or generate_run()}-{sequence:0{_SEQUENCE_DIGITS}x}"
 
 
 def parse_run(event_id: str) -> str:

@@ -1,6 +1,7 @@
 """The senders through which a namespace's components and mounts append to the event log."""
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from typing import Any, Final
 from urllib.parse import unquote
 
@@ -24,6 +25,10 @@ class ScopedEventSender:
         self._log = log
         self._namespace = namespace
         self._mount = mount
+
+    @cached_property
+    def _plugin(self) -> PluginInfo | None:
+        return None if self._mount is None else _describe_mount(self._mount)
 
     def for_mount(self, mount: Mount) -> "ScopedEventSender":
         """Return the sender of one of the namespace's mounts."""
@@ -64,9 +69,10 @@ class ScopedEventSender:
         if mount is not None:
             if mount.type != "kv" or mount.is_external:  # KV's types are fixed, and its paths are those of requests
                 _validate_mount_event(event_type, metadata)
-            metadata |= {name: f"{mount.path}{metadata[name]}" for name in _PATH_FIELDS if name in metadata}
-        plugin = None if mount is None else _describe_mount(mount)
-        self._log.append(tx, self._namespace, event_type, metadata, plugin, entity_ids, note)
+            for name in _PATH_FIELDS:
+                if name in metadata:
+                    metadata[name] = mount.path + metadata[name]
+        self._log.append(tx, self._namespace, event_type, metadata, self._plugin, entity_ids, note)
 
 
 def _validate_mount_event(event_type: str, metadata: Mapping[str, Any]) -> None:
