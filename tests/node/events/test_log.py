@@ -81,3 +81,9 @@ async def test_event_recording_enabled_elsewhere_takes_effect_after_a_restore_or
     getattr(node.core, hook)()
     await node.put("after")
     assert read_types(node, position) == ["kv-v2/data-write"]
+
+
+async def test_event_without_a_type_is_rejected(node):
+    await node.log.start_recording()
+    with pytest.raises(BadRequest, match="must have a type"):
+        await node.events.send("", {})

@@ -4,6 +4,7 @@ import asyncio
 import random
 
 import aiohttp
+import msgspec
 import pytest
 from support.harness.polling import wait_until
 from support.samples.event_rings import RING_SLOTS, TENANT_EVENTS, emit_events, shrink_event_log
@@ -200,3 +201,27 @@ async def test_writes_of_moves_and_undos_are_charged_to_the_namespaces_rate(node
     await node.request("update", f"{namespace}sys/move", **back)
     node.step_clock(-3600)
     await node.request("update", f"{namespace}sys/move", **move)
+
+
+@pytest.mark.parametrize("is_stopped", [False, True], ids=["advanced", "stopped"])
+async def test_copying_does_not_overwrite_a_state_that_is_in_flight(node, is_stopped):
+    await flood(node)
+    with node.log.view.transaction() as tx:
+        for _ in range(RING_SLOTS // 4):
+            node.events.emit(tx, "a", {})
+    await tx.commit()
+    state = retention.RetentionState(position=node.log.get_position(), floor=0)
+    packed = None if is_stopped else msgspec.msgpack.encode(state)
+    with node.log.view.transaction() as tx:
+        tx.delete("retention") if packed is None else tx.put("retention", packed)
+    async with node.core.components.event_feed.retention.reserve_room():
+        await tx.commit()
+    assert node.log.view.get("retention") == packed
+
+
+async def test_sequence_number_that_the_ring_lacks_has_no_position(node):
+    with pytest.raises(EventsLost):
+        node.log.get_position_at(1)
+    await flood(node)
+    with pytest.raises(EventsLost):
+        node.log.get_position_at(1)

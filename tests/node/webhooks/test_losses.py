@@ -1,6 +1,7 @@
 """One tenant cannot make a webhook lose the events of others, and a receiver learns of discarded history."""
 
 import pytest
+from msgspec.structs import replace
 from support.harness.raft_node import Body, running_raft_node
 from support.samples.event_rings import emit_events, shrink_event_log
 from support.servers.webhook_receiver import WebhookReceiver
@@ -121,3 +122,22 @@ async def test_receiver_gets_a_notice_after_a_snapshot_restore(hook, tmp_path, h
         await node.request("update", "hooked/later", k="v")
         await hook.wait_for_status(gaps=1, delivered=2)
         assert receiver.list_subjects() == ["discarded", LOST, "later"]
+
+
+@pytest.mark.parametrize("is_deleted", [False, True], ids=["advanced", "deleted"])
+async def test_collector_does_not_queue_events_over_a_write_that_is_in_flight(hook, is_deleted):
+    await hook.create()
+    core = hook.node.core
+    await core.active_duties.stop()
+    await hook.write_secrets("a")
+    webhooks, log = core.webhooks.store, core.components.node.event_log
+    webhook_id, state = webhooks.list_ids()["chat"], get_state(hook)
+    event_collector = collector.EventCollector(core.components.node, webhooks, "chat", webhook_id, lambda: None)
+    event_collector._position, event_collector._stored_position = log.get_position(), state.position
+    with webhooks.view.transaction() as tx:
+        store.WEBHOOK_STATES.put(
+            tx, webhook_id, state, None if is_deleted else replace(state, position=log.get_position())
+        )
+    await event_collector._store_progress(log.read_after(state.position, 1))
+    await tx.commit()
+    assert webhooks.view.walk("queue/") == []

@@ -116,3 +116,10 @@ async def test_receiver_has_the_time_that_the_specification_recommends(hook, mon
     await hook.write_secrets("a")
     await hook.wait_for_status(delivered=1)
     assert 15 <= timeouts[0] <= 30
+
+
+async def test_outage_after_several_rejections_does_not_drop_the_event(hook):
+    hook.receiver.respond_with(*[respond(400)] * 3, respond(503), respond(200))
+    await queue_events(hook, "a")
+    await hook.wait_for_status(queued=0)
+    await hook.wait_for_status(delivered=1, dropped=0)
