@@ -110,10 +110,11 @@ full-python: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on cond
 	@trap '$(MAKE) stop-demo' EXIT; $(CONDA_VENV)/bin/python demo/demo.py
 
 # The environment is created again for each run. The second installation lifts the limits that only a test tool sets.
-# Two tests and AWS's `pkcs7` signature need DSA, for as long as `cryptography` has it.
+# Two tests and AWS's `pkcs7` signature need DSA, for as long as `cryptography` has it. Only tests use Authlib.
 NEWEST := $(VENV)/newest
 NEWEST_INSTALL := $(NEWEST)/bin/python -m pip install --quiet --root-user-action=ignore --no-compile
-NEWEST_PYTEST := PYTHONWARNINGS=error::DeprecationWarning $(NEWEST)/bin/pytest -n 2 --dist worksteal -W "ignore:DSA is deprecated"
+NEWEST_PYTEST := PYTHONWARNINGS=error::DeprecationWarning $(NEWEST)/bin/pytest -n 2 --dist worksteal \
+  -W "ignore:DSA is deprecated" -W ignore::authlib.deprecate.AuthlibDeprecationWarning
 
 .PHONY: full-newest
 full-newest: ## Test the newest allowed libraries on the newest Python, with deprecation warnings as errors (needs micromamba)

@@ -173,7 +173,7 @@ def test_request_with_wrong_field_types_is_rejected() -> None:
 
 def test_unencodable_or_oversized_request_is_rejected(monkeypatch) -> None:
     deep: list = []
-    for _ in range(5000):
+    for _ in range(500_000):  # since Python 3.14, only the size of the stack limits the depth
         deep = [deep]
     for value in ("\ud800", 1 << 70, deep):
         with pytest.raises(ForwardedMessageInvalid):

@@ -20,6 +20,7 @@ from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
 from strongroom_node.sdk.fields import AnyValue, Int, Text
 from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.parsing.encoding import decode_base64url
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -152,7 +153,7 @@ def _describe_caller(engine: "SystemEngine", access: Access) -> str:
 
 def _decode_cursor(cursor: str) -> _Positions:
     try:
-        return msgspec.msgpack.decode(base64.urlsafe_b64decode(cursor), type=_Positions)
+        return msgspec.msgpack.decode(decode_base64url(cursor.rstrip("=")), type=_Positions)
     except (ValueError, msgspec.DecodeError):
         raise BadRequest('"after" is not a valid sys/audit-find cursor') from None
 

@@ -6,13 +6,13 @@ that query. Otherwise a caller could reuse the cursor with other folders, and di
 """
 
 import base64
-import binascii
 from typing import Final, NamedTuple
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.parsing.encoding import decode_base64url
 
 KEY_PURPOSE: Final = b"strongroom search cursor 1"
 
@@ -45,8 +45,8 @@ def encrypt_cursor(key: bytes, associated_data: bytes, position: ScanPosition) -
 def decrypt_cursor(key: bytes, associated_data: bytes, cursor: str) -> ScanPosition:
     """Return a cursor's position. Raises BadRequest."""
     try:
-        plaintext = AESSIV(key).decrypt(base64.urlsafe_b64decode(cursor), [associated_data])
-    except (InvalidTag, binascii.Error, ValueError):
+        plaintext = AESSIV(key).decrypt(decode_base64url(cursor.rstrip("=")), [associated_data])
+    except (InvalidTag, ValueError):
         raise BadRequest('"after" is not a valid cursor for this query and token; restart without it') from None
     mount, *counts = plaintext[_PADDED_NAME_BYTES:].decode().split("\0")
     return ScanPosition(mount, plaintext[:_PADDED_NAME_BYTES].rstrip(b"\0").decode(), tuple(map(int, counts)))

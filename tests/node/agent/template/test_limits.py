@@ -51,7 +51,11 @@ YAML_BOMB = "a0: &a0 [x]\\n" + "".join(f"a{n + 1}: &a{n + 1} [{f'*a{n}, ' * 30}]
         (CYCLE + "{{ $d }}", "nested more than 100"),
         (CYCLE + "{{ toYAML $d }}", "nested more than 100"),
         (f'{{{{ parseYAML "{YAML_BOMB}" }}}}', "larger than 16 MiB"),
-        ('{{ parseYAML (sprig_repeat 100000 "[") }}', "nested more than 100"),
+        ('{{ parseYAML (sprig_repeat 200 "[") }}', "nested more than 100"),
+        (
+            '{{ parseYAML (sprig_repeat 100000 "[") }}',
+            "nested more than 100|invalid syntax",
+        ),  # newer LibYAML's own limit
         ('{{ parseJSON (sprig_repeat 100000 "[") }}', "nested too deeply"),
         ('{{ sprig_dict (sprig_repeat 100000 "a/") 1 | explodeMap }}', "nested more than 100"),
         ('{{ define "a" }}{{ template "a" }}{{ end }}{{ template "a" }}', r"maximum template depth \(100\)"),
