@@ -3,6 +3,7 @@
 The loss report lists the writes that a former primary acknowledged and that the promoted site lacks.
 """
 
+import re
 from typing import Final
 
 from strongroom_node.core.approvals.records import PendingRequest
@@ -40,6 +41,8 @@ _PATHS: Final = {
 
 _ASSOCIATIONS: Final = "sync/associations/"
 
+_REQUEST_PREFIX: Final = re.compile(r"(?:^|(?<=/))sys/control-group/(?:request|deny)/[^/]+/")
+
 _EXTERNAL_KEYS: Final = "external-keys/keys/"
 
 _EVENT_LOG_HEAD_KEY: Final = "events/head"
@@ -72,6 +75,11 @@ def split_namespace(key: str) -> tuple[str, str]:
         return ROOT_ID, key
     namespace_id, _, relative_key = key.removeprefix(NAMESPACE_PREFIX).partition("/")
     return namespace_id, relative_key
+
+
+def list_named_paths(path: str) -> set[str]:
+    """Return the API paths that a change names: its own and, for a request that needs approval, that request's."""
+    return {path, _REQUEST_PREFIX.sub("", path, count=1)}
 
 
 class APIPathResolver:

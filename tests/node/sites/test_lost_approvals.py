@@ -86,6 +86,10 @@ async def test_lost_denial_is_repeated_and_every_lost_request_is_reported_by_acc
         **{team.format_path(name): "written" for name in ("approved", "created")},
         **{team.format_path(name): "deleted" for name in ("withdrawn", "executed", "revoked", "created and executed")},
     }
+    rules = f'path "sys/*" {{ capabilities = ["read"] }}\npath "{prefix}kv/*" {{ capabilities = ["deny"] }}'
+    await west.request("update", "sys/policies/acl/operator", policy=rules)
+    operator = (await west.request("update", "auth/token/create", policies=["operator"])).auth.client_token
+    assert (await west.read("sys/replication/dr/lost", token=operator))["changes"] == []
     # An older new primary ignores the denials, and revokes their wrapping tokens instead.
     (revocations,) = loss_report.read(east.store.barrier).revocations.values()
     assert [key in revocations.tokens for key, _ in revocations.denials] == [True]

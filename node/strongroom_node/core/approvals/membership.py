@@ -1,4 +1,4 @@
-"""Find the groups of many entities at once. A set of entities is an integer, in which bit N stands for entity N.
+"""Find the groups of many entities at once. A set of entities is an integer, in which bit N represents entity N.
 
 Resolving each entity separately would read their common ancestor groups again for each of them: up to 4,096 groups for
 each of 128 approvers. Here every membership is read once.

@@ -10,6 +10,7 @@ from msgspec.structs import asdict, replace
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.access import CeremonyFamily
 from strongroom_node.core.denied_objects import find_denied_paths
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.names._equivalents import Reach
@@ -24,6 +25,7 @@ from strongroom_node.sites.activation import PeerConnectionSettings
 from strongroom_node.sites.admission import OPERATION_TOKEN_FIELD, require_secondary
 from strongroom_node.sites.loss_report import LossReport
 from strongroom_node.sites.messages import TOKEN_CHARACTERS_MAX
+from strongroom_node.sites.object_names import list_named_paths
 from strongroom_node.system.seal.ceremonies import (
     GENERATE_ROOT_FIELDS,
     SECRET_FIELDS,
@@ -142,13 +144,18 @@ async def read_lost_writes(engine: "SystemEngine", request: Request) -> Response
     data = _format_report(loss_report.read(engine.core.components.barrier))
     if (await engine.components.authorizers.load(request)).is_root:
         return Response(data=data)
-    denied = await find_denied_paths(
-        engine.components.descendants, request, [change["path"] for change in data["changes"]]
-    )
+    paths = (path for change in data["changes"] for path in list_named_paths(change["path"]))
+    denied = await find_denied_paths(engine.components.descendants, request, paths)
     if not denied:
         return Response(data=data)
-    changes = [change for change in data["changes"] if change["path"] not in denied]
-    warning = f"{len(denied)} change(s) are omitted, because the token's policies deny their paths"
+    changes = [
+        change
+        async for change in iter_time_sliced(data["changes"])
+        if denied.isdisjoint(list_named_paths(change["path"]))
+    ]
+    warning = (
+        f"{len(data['changes']) - len(changes)} change(s) are omitted, because the token's policies deny their paths"
+    )
     return Response(data=data | {"changes": changes, "exact": False}, warnings=[warning])
 
 

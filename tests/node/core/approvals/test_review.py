@@ -1,8 +1,10 @@
 """What requesters and approvers see of a pending request, and what they may do with it."""
 
+import msgspec
 import pytest
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system import control_groups
 
 DENY = "sys/control-group/deny"
@@ -241,3 +243,38 @@ async def test_every_control_group_step_emits_an_event_without_secret_values(tea
         ("withdraw", "alice", "false"),
     ]
     assert "s3cret" not in repr([event.metadata for event in events])
+
+
+async def test_record_that_a_caller_writes_to_its_own_cubbyhole_is_not_a_request(team):
+    store = team.node.core.components.approvals.store
+    forged = msgspec.to_builtins(store.find_by_accessor((await team.defer()).accessor))
+    await team.node.request("update", "cubbyhole/approval", team.tokens["eve"], forged)
+    assert store.find_by_token(team.tokens["eve"]) is None
+
+
+async def test_only_approval_of_a_request_stops_counting_when_its_approver_is_disabled(team):
+    await team.policy("gated", team.build_rule(approvals=1))
+    pending = await team.defer()
+    assert await team.approve(pending, "bob")
+    await team.root("identity/entity/name/bob", disabled=True)
+    with pytest.raises(BadRequest, match="needs further approval"):
+        await team.unwrap(pending)
+
+
+async def test_member_of_a_tenants_group_with_the_id_of_an_ancestors_approver_group_is_no_approver(team, tenant):
+    await team.policy("gated", team.build_rule("a/kv/data/prod/*", approvals=1, group="owners"))
+    group_id = (await tenant.send("root", "read", "identity/group/name/security")).data["id"]
+    await team.root(f"sys/import/group/{group_id}", name="owners")
+    pending = await tenant.defer(team.tokens["alice"])
+    assert (await tenant.approve(pending, "bob"), await tenant.list_pending("bob")) == (False, [])
+
+
+async def test_request_that_was_denied_or_withdrawn_after_its_lookup_cannot_be_read_or_run(team):
+    approvals, wrap_info = team.node.core.components.approvals, await team.defer()
+    pending = approvals.store.find_by_token(wrap_info.token)
+    await team.send("bob", "update", DENY, accessor=wrap_info.accessor)
+    with pytest.raises(BadRequest, match="not valid"):
+        approvals.store.read_request(pending, wrap_info.token)
+    await team.send("alice", "update", DENY, accessor=wrap_info.accessor)
+    with pytest.raises(BadRequest, match="not valid"):
+        await approvals.execute(Request(Operation.UPDATE, "sys/wrapping/unwrap"), wrap_info.token)
