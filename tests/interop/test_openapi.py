@@ -1,6 +1,9 @@
 """Compare our routes and fields with those in Vault's OpenAPI document."""
 
 import re
+import sys
+from contextlib import suppress
+from pathlib import Path
 
 import hvac
 import pytest
@@ -29,13 +32,16 @@ UNLISTED_VAULT_PATHS = re.compile(
 """Paths that Vault has, but that a dev server's document omits or spells differently."""
 
 
-def read_operations(server):
+def read_operations(server, *, ignore_missing_types=False):
     """Mount every engine and auth method that we have, and return the field names by path and verb."""
     client = hvac.Client(server.address, server.token)
+    ignored = [hvac.exceptions.InvalidRequest] if ignore_missing_types else []
     for name in engine_registry.BUILTIN.keys() - {"cubbyhole"}:
-        client.sys.enable_secrets_engine(name)
+        with suppress(*ignored):
+            client.sys.enable_secrets_engine(name)
     for name in auth_registry.BUILTIN.keys() - {"token"}:
-        client.sys.enable_auth_method(name)
+        with suppress(*ignored):
+            client.sys.enable_auth_method(name)
     document = client.adapter.get("/v1/sys/internal/specs/openapi")
     client.adapter.close()
     operations = {}
@@ -93,3 +99,27 @@ def test_every_request_field_in_vaults_openapi_is_declared_or_a_listed_exception
                 missing.setdefault(path, set()).update(undeclared)
     assert compared > 700
     assert missing == {path: fields for path, (fields, _reason) in EXCEPTIONS.items()}
+
+
+OPENBAO_EXCEPTIONS = {
+    "permits more than our behavior": {
+        *("allow_commas_in_identity_templates", "allow_slashes_in_identity_templates", "skip_jwks_validation"),
+        *("allow_wildcards_in_identity_templates", "client_credentials", "scope"),
+    },
+    "belongs to another operation, whose schema has the same name": {"cel_program", "message"},
+    "is part of the URL or of the response": {
+        *("path", "scan", "urlalgorithm", "urlbytes", "expire_time", "generated", "period"),
+    },
+    "neither restricts access nor guards a write": {"error_description", "error_uri", "issuer_name", "oci", "limit"},
+}
+"""The fields of OpenBao that we do not declare, by reason. Declare any other one, if only as `Unsupported`."""
+
+
+def test_every_request_field_in_openbaos_openapi_is_declared_or_restricts_nothing():
+    with running_dev(binary=Path(sys.executable).with_name("bao")) as openbao, running_dev() as strongroom:
+        theirs, ours = read_operations(openbao, ignore_missing_types=True), read_operations(strongroom)
+    exceptions = set().union(*OPENBAO_EXCEPTIONS.values())
+    shared = {key: operation for key in theirs if (operation := find_operation(ours, *key))}
+    missing = {key: theirs[key][0] - fields - captures - exceptions for key, (fields, captures) in shared.items()}
+    assert len(shared) > 400
+    assert {key: fields for key, fields in missing.items() if fields} == {}

@@ -369,8 +369,10 @@ class Placeholder(Field):
     def is_set(self, value: Any) -> bool:
         """Return whether a value would have an effect in Vault.
 
-        Terraform sends empty and default values for omitted settings.
+        Terraform sends empty and default values for omitted settings. With a default of true or -1, false and 0 count.
         """
+        if self.default in (True, -1):
+            return value not in (None, "", self.default, str(self.default).lower())
         return bool(value) and value not in ("0", "0s", "false", self.default)
 
 

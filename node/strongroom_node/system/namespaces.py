@@ -11,7 +11,7 @@ from strongroom_node.namespaces.names import validate_name
 from strongroom_node.namespaces.store import NamespaceRecord
 from strongroom_node.namespaces.visibility import list_accessible_paths
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
-from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Int, Map, MountPath, StringList, Text
+from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Int, Map, MountPath, StringList, Text, Unsupported
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -211,6 +211,8 @@ PATHS: Final = allow_in_namespaces(
         fields={
             "path": MountPath("Name of the child namespace."),
             "custom_metadata": Map("Metadata of the namespace, as string key-value pairs."),
+            "seal": Unsupported("a namespace has no seal of its own; lock its API instead"),
+            "pgp_keys": Unsupported("a namespace has no unseal keys"),
             "force": Bool("For a deletion: abandon the leases that cannot be revoked. Needs sudo.", query=True),
         },
         read=read_namespace,

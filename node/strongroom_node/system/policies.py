@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.rules import Policy
 from strongroom_node.sdk.errors import NotFound, format_multierror
-from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, CasePreservingName, Text
+from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, CasePreservingName, Text, Unsupported
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_top_level_response, listing
@@ -130,13 +130,21 @@ def _get_policy_index(engine: "SystemEngine", captures: Mapping[str, str]) -> in
 
 _NAME = {"name": Text("Name of the policy.")}
 _CASE_INSENSITIVE_NAME = {"name": CasePreservingName("Name of the policy.")}
-_TEXT = {"policy": Text("The policy in HCL or JSON, optionally base64-encoded.", max_length=BASE64_LENGTH_MAX)}
+_NO_EXPIRY = "a policy cannot expire; set expiration in its rules instead"
+_NO_CHECK_AND_SET = "policies have no versions for check-and-set"
+_POLICY_FIELDS = {
+    "policy": Text("The policy in HCL or JSON, optionally base64-encoded.", max_length=BASE64_LENGTH_MAX),
+    "ttl": Unsupported(_NO_EXPIRY),
+    "expiration": Unsupported(_NO_EXPIRY),
+    "cas": Unsupported(_NO_CHECK_AND_SET),
+    "cas_required": Unsupported(_NO_CHECK_AND_SET),
+}
 
 PATHS = allow_in_namespaces(
     Path("policies/acl", list=list_policies, help="List the policies."),
     Path(
         "policies/acl/{name+}",
-        fields={**_CASE_INSENSITIVE_NAME, **_TEXT},
+        fields={**_CASE_INSENSITIVE_NAME, **_POLICY_FIELDS},
         read=read_policy,
         update=write_policy,
         delete=delete_policy,
@@ -150,7 +158,7 @@ PATHS = allow_in_namespaces(
         "policy/{name+}",
         fields={
             **_CASE_INSENSITIVE_NAME,
-            **_TEXT,
+            **_POLICY_FIELDS,
             "rules": Text("Deprecated alias of policy.", deprecated=True, max_length=BASE64_LENGTH_MAX),
         },
         read=read_policy_legacy,

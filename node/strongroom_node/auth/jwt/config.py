@@ -11,7 +11,17 @@ from strongroom_node.auth.jwt.google import GoogleSettings, require_key_access, 
 from strongroom_node.auth.jwt.provider import ProviderClient
 from strongroom_node.auth.jwt.record import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Field, FieldInvalid, Ignored, Map, StringList, Text, coerce_fields
+from strongroom_node.sdk.fields import (
+    Bool,
+    Field,
+    FieldInvalid,
+    Ignored,
+    Map,
+    StringList,
+    Text,
+    Unsupported,
+    coerce_fields,
+)
 from strongroom_node.sdk.jwt.jws import ALGORITHMS, load_pem_key
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.records import apply_request_fields
@@ -185,7 +195,10 @@ _FIELDS: Final[dict[str, Field]] = {
 
 PATHS = CONFIG.paths(
     "config",
-    fields=_FIELDS,
+    fields={
+        **_FIELDS,
+        "override_allowed_server_names": Unsupported("the provider's certificate must name the host of its URL"),
+    },
     describe=_describe_config,
     write=write,
     response_fields={"unsupported_critical_cert_extensions": StringList("Always empty.")},

@@ -10,7 +10,7 @@ from strongroom_node.engines.kv.events import emit_change
 from strongroom_node.engines.kv.metadata import parse_max_versions
 from strongroom_node.engines.kv.store import load_config
 from strongroom_node.engines.kv.upgrade import require_upgraded
-from strongroom_node.sdk.fields import Bool, Int, SignedDuration
+from strongroom_node.sdk.fields import Bool, Int, SignedDuration, Unsupported
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
 from strongroom_node.sdk.path import Path
@@ -76,6 +76,7 @@ PATHS = (
         fields={
             "max_versions": Int("Number of versions to keep per secret; 0 for 10."),
             "cas_required": Bool("Whether every write must use check-and-set."),
+            "metadata_cas_required": Unsupported("check-and-set applies only to a secret's data"),
             "delete_version_after": SignedDuration(
                 "Time after which a new version is deleted; 0 for never, negative to disable it for all secrets."
             ),

@@ -24,7 +24,7 @@ from strongroom_node.engines.kv.store import load_config, load_secret, store_sec
 from strongroom_node.engines.kv.trash import remove_secret
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
-from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Int, Map
+from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Int, Map, Unsupported
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -199,6 +199,8 @@ PATHS = (
             "exclude_deleted": _EXCLUDE_DELETED,
             "max_versions": Int("Number of versions to keep; 0 for the mount's setting."),
             "cas_required": Bool("Whether every write must use check-and-set."),
+            "metadata_cas": Unsupported("check-and-set applies only to a secret's data", default=-1),
+            "metadata_cas_required": Unsupported("check-and-set applies only to a secret's data"),
             "delete_version_after": Duration("Time after which a new version is deleted; 0 for never."),
             "custom_metadata": Map("Custom metadata: at most 64 string pairs."),
         },
