@@ -97,21 +97,25 @@ class EventFeed:
         Raises SubscriptionTerminated if the subscriptions of `generation` have been terminated.
         """
         self._require_not_terminated(generation)
-        waiter: asyncio.Future[float] = asyncio.get_running_loop().create_future()
-        request = TimeSliceRequest(waiter, position, tenant, previous_slice_seconds)
-        if position == self.log.get_position():
-            self._idle_waiters[waiter] = request
-        else:
-            self._time_slice_queue.add(request)
-            self._wakeup.set()
-        self._waiters.add(waiter)
-        try:
-            slice_seconds = await waiter
-        finally:
-            self._waiters.remove(waiter)
-            self._idle_waiters.pop(waiter, None)
-        self._require_not_terminated(generation)
-        return slice_seconds
+        is_idle = position == self.log.get_position()
+        while True:
+            waiter: asyncio.Future[float] = asyncio.get_running_loop().create_future()
+            request = TimeSliceRequest(waiter, position, tenant, previous_slice_seconds)
+            if is_idle:
+                self._idle_waiters[waiter] = request
+            else:
+                self._time_slice_queue.add(request)
+                self._wakeup.set()
+            self._waiters.add(waiter)
+            try:
+                slice_seconds = await waiter
+            finally:
+                self._waiters.remove(waiter)
+                self._idle_waiters.pop(waiter, None)
+            self._require_not_terminated(generation)
+            if self._time_slice_queue.may_start_slice(time.perf_counter()):
+                return slice_seconds
+            is_idle = False
 
     def _require_not_terminated(self, generation: int) -> None:
         if generation != self.generation or self._start_recording is None:

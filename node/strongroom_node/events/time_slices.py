@@ -14,6 +14,9 @@ ITERATION_SHARE: Final = 1 / 3
 SLICE_SECONDS_MIN: Final = 0.00025
 """The shortest slice. A shorter one would mostly be spent on looking up the token and writing to the socket."""
 
+OVERRUN_SECONDS: Final = 2 * BUDGET_SECONDS_MAX
+"""No slice starts this long after an iteration's first one. A subscription's previous slice only estimates its next."""
+
 
 class TimeSliceRequest(NamedTuple):
     """A waiting subscription. The result of `waiter` is the length of its slice in seconds."""
@@ -32,6 +35,7 @@ class TimeSliceQueue:
     def __init__(self) -> None:
         self._requests_by_tenant: dict[str, deque[TimeSliceRequest]] = {}
         self._count = 0
+        self._first_slice_started_at: float | None = None
 
     def __len__(self) -> int:
         """Return the number of requests."""
@@ -42,8 +46,15 @@ class TimeSliceQueue:
         self._requests_by_tenant.setdefault(request.tenant, deque()).append(request)
         self._count += 1
 
+    def may_start_slice(self, now: float) -> bool:
+        """Return whether a granted slice may start, or must wait because those before it took far too long."""
+        if self._first_slice_started_at is None:
+            self._first_slice_started_at = now
+        return now - self._first_slice_started_at < OVERRUN_SECONDS
+
     def grant_slices(self, previous_iteration_seconds: float) -> None:
         """Grant the slices of one iteration. The fewer subscriptions wait, the longer their slices are."""
+        self._first_slice_started_at = None
         budget_seconds = min(max(previous_iteration_seconds * ITERATION_SHARE, BUDGET_SECONDS_MIN), BUDGET_SECONDS_MAX)
         remaining_slices: float = min(self._count, round(budget_seconds / SLICE_SECONDS_MIN))
         slice_seconds = budget_seconds / max(1, remaining_slices)

@@ -1,10 +1,19 @@
 """Time slices keep up with a busy node, and one tenant's subscriptions do not hold up another's."""
 
 import asyncio
+from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 
-from strongroom_node.events.time_slices import BUDGET_SECONDS_MAX, BUDGET_SECONDS_MIN, TimeSliceQueue, TimeSliceRequest
+from strongroom_node.events import feed
+from strongroom_node.events.time_slices import (
+    BUDGET_SECONDS_MAX,
+    BUDGET_SECONDS_MIN,
+    OVERRUN_SECONDS,
+    TimeSliceQueue,
+    TimeSliceRequest,
+)
 
 
 def add_requests(queue, count, tenant="", previous_slice_seconds=0.0):
@@ -44,3 +53,21 @@ async def test_cancelled_requests_consume_no_time_slice():
         future.cancel()
     queue.grant_slices(0)
     assert (last.done(), len(queue)) == (True, 0)
+
+
+async def test_granted_slice_waits_for_a_later_iteration_if_those_before_it_overran(node, monkeypatch):
+    clock = SimpleNamespace(seconds=0.0)
+    monkeypatch.setattr(feed, "time", SimpleNamespace(perf_counter=lambda: clock.seconds))
+    event_feed, iterations = node.core.components.event_feed, []
+    await event_feed.prepare_subscription()
+    queue = event_feed._time_slice_queue
+    grants, grant_slices = [], queue.grant_slices
+    monkeypatch.setattr(queue, "grant_slices", lambda seconds: grants.append(grant_slices(seconds)))
+
+    async def run_slow_slice():
+        await event_feed.wait_for_slice("behind", event_feed.generation, "tenant", 0.0)
+        iterations.append(len(grants))
+        clock.seconds += 0.6 * OVERRUN_SECONDS
+
+    await asyncio.gather(*(run_slow_slice() for _ in range(6)))
+    assert list(Counter(iterations).values()) == [2, 2, 2]
