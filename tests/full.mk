@@ -153,3 +153,7 @@ full-webhooks: $(READY) ## Deliver 300 events through an outage and a failover, 
 .PHONY: full-initialize
 full-initialize: $(READY) ## Start clusters from `initialize` stanzas, with kills at each step, simulated and real (needs micromamba)
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/sim/test_self_init.py tests/faults/test_self_init.py tests/compat/test_self_init_peer.py
+
+.PHONY: full-tenant
+full-tenant: $(READY) ## Count the work and memory of requests in a tenant that has reached all limits on policies
+	@$(BIN)/pytest -m slow $(ARGS) tests/node/policy/test_full_tenant.py

@@ -258,11 +258,16 @@ def _is_unprefixed(acl: ACL, path: str, full_path: str) -> bool:
     return acl.is_root or (permission is not None and bool(permission.bits))
 
 
-def require_layers_within_limits(acls_by_path: Mapping[str, ACL]) -> None:
-    """Raise PolicyLimitExceeded if a guest's ACLs, given by their namespaces' paths, exceed a limit together."""
+def describe_layer_excess(acls_by_path: Mapping[str, ACL]) -> str:
+    """Return the limit that a guest's ACLs, given by their namespaces' paths, exceed together, or ""."""
     tenant_bytes = sum(acl.size_bytes for path, acl in acls_by_path.items() if path != ROOT_NAMESPACE.path)
     counts = add_counts(acl.counts for acl in acls_by_path.values())
-    if reason := describe_excess(counts) or describe_memory_excess(tenant_bytes, TENANT_BYTES_MAX):
+    return describe_excess(counts) or describe_memory_excess(tenant_bytes, TENANT_BYTES_MAX)
+
+
+def require_layers_within_limits(acls_by_path: Mapping[str, ACL]) -> None:
+    """Raise PolicyLimitExceeded if a guest's ACLs exceed a limit together."""
+    if reason := describe_layer_excess(acls_by_path):
         raise PolicyLimitExceeded(reason)
 
 

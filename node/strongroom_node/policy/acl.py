@@ -46,12 +46,16 @@ ROOT_POLICY: Final = "root"
 INLINE_COMPILE_BYTES_MAX: Final = 400 << 10
 """Larger rule tables are compiled on a thread. This is about 300 rules, which take up to 4 ms."""
 
-_ACL_BYTES: Final = 500
+_ACL_BYTES: Final = 650
 _DENIAL_BYTES: Final = 1200
 _DENIAL_BYTES_PER_CHARACTER: Final = 50
 _PARSED_BYTES_PER_CHARACTER: Final = 12
 _PARSED_RULE_BYTES: Final = 300
 """Measured memory sizes: an ACL, a `WildcardDenial` with its regular expression, and a parsed policy with its text."""
+
+_RECENT_CONDITIONS_POLICIES_MIN: Final = 16
+_RECENT_CONDITIONS_MAX: Final = 8
+"""An ACL with that many conditional policies caches its latest lookups, which all subscriptions repeat."""
 
 _COPIES: Final = 2
 """One request may compile the rules twice: as they are written, and with canonical names."""
@@ -86,6 +90,7 @@ class ACL:
         "_own",
         "_own_exact",
         "_own_wildcards",
+        "_recent_conditions",
         "_shared",
         "counts",
         "expires_at",
@@ -116,6 +121,7 @@ class ACL:
         self._shared, self._own, self._denials = shared, own, denials
         self._conditional_acls = conditional
         self._exemptions = exemptions
+        self._recent_conditions: dict[tuple[Operation, str], list[tuple[str, Permission]]] = {}
         self._binding_acls = {policy: acl for policy, acl in conditional.items() if acl._has_binding_denials()}  # noqa: SLF001
         self._can_use_fast_path = not (denials or conditional)
         self._own_wildcards = own if own.has_wildcards else None
@@ -249,11 +255,18 @@ class ACL:
         """Return each policy whose own deciding rule has conditions for an operation, with that rule."""
         if operation is Operation.HELP or not self._conditional_acls:
             return []
-        return [
-            (policy, permission)
-            for policy, permission in self._find_policy_permissions(self._conditional_acls, operation, path)
-            if permission.mfa_methods or (permission.control_groups and permission.select_control_groups(operation))
-        ]
+        permissions = self._recent_conditions.get((operation, path))
+        if permissions is None:
+            permissions = [
+                (policy, permission)
+                for policy, permission in self._find_policy_permissions(self._conditional_acls, operation, path)
+                if permission.mfa_methods or (permission.control_groups and permission.select_control_groups(operation))
+            ]
+            if len(self._conditional_acls) >= _RECENT_CONDITIONS_POLICIES_MIN:
+                if len(self._recent_conditions) >= _RECENT_CONDITIONS_MAX:
+                    self._recent_conditions.clear()
+                self._recent_conditions[operation, path] = permissions
+        return list(permissions)
 
     def _find_policy_permissions(
         self, acls: Mapping[str, "ACL"], operation: Operation, path: str
@@ -367,7 +380,7 @@ def _build_acl(shared: RuleTable, own: RuleTable = _EMPTY_TABLE, denials: tuple[
     return ACL(shared, own, denials, conditional=conditional, exemptions=exemptions)
 
 
-def _build_rejecting_acl(reason: str) -> ACL:
+def build_rejecting_acl(reason: str) -> ACL:
     """Build the ACL of policies that exceed a limit. Keeping only some of their rules could drop a deny rule."""
     acl = ACL(_EMPTY_TABLE, denials=(WildcardDenial("*"),))
     acl.limit_violation = reason
@@ -464,7 +477,7 @@ class PolicySet:
         if self.is_root:
             return ROOT
         if self.limit_violation:
-            return _build_rejecting_acl(self.limit_violation)
+            return build_rejecting_acl(self.limit_violation)
         shared = self._shared
         if shared is None or (shared.expires_at and now >= shared.expires_at):
             shared = RuleTable(self._untemplated, now).compile_conditional_tables(self._conditional_policies)
@@ -477,7 +490,7 @@ class PolicySet:
         rendered, denied = render_rules(self.templated, identity)
         size_bytes = self._shared_bytes + _COPIES * self._estimate_own_bytes(rendered, denied)
         if reason := describe_memory_excess(size_bytes, self.bytes_max):
-            return _build_rejecting_acl(reason)
+            return build_rejecting_acl(reason)
         denials = (WildcardDenial(path, rule.expires_at) for _, path, rule in denied if not 0 < rule.expires_at <= now)
         own = RuleTable(rendered, now, shared).compile_conditional_tables(self._conditional_policies, shared)
         return _build_acl(shared, own, tuple(denials))

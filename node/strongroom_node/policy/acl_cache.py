@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 from strongroom_node.policy.acl import ACL, PolicySet, estimate_parsed_bytes
-from strongroom_node.policy.limits import POLICIES, POLICY_SETS_BYTES_MAX, TENANT_BYTES_MAX, describe_memory_excess
+from strongroom_node.policy.limits import POLICIES, POLICY_SETS_BYTES_MAX, describe_memory_excess, get_bytes_max
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.template import IdentityContext
@@ -116,7 +116,7 @@ class ACLCache:
         self._budgets = budgets
         self._offload = offload
         self._tenant = tenant
-        self.bytes_max = TENANT_BYTES_MAX if tenant else POLICY_SETS_BYTES_MAX
+        self.bytes_max = get_bytes_max(tenant)
         """The limit on the estimated memory of one token's policies."""
         self._sets: dict[tuple[str, ...], _CachedSet] = {}
         self._existing_names: dict[tuple[str, ...], tuple[int, tuple[str, ...]]] = {}

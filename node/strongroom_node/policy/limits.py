@@ -142,6 +142,11 @@ def describe_excess(counts: Counts) -> str:
     return next(filter(None, map(Limit.describe_excess, LIMITS, counts)), "")
 
 
+def get_bytes_max(tenant: str) -> int:
+    """Return the limit on the estimated memory of one token's policies. `tenant` is "" for the root namespace."""
+    return TENANT_BYTES_MAX if tenant else POLICY_SETS_BYTES_MAX
+
+
 def describe_memory_excess(size_bytes: int, bytes_max: int) -> str:
     """Return the reason to reject policies with this estimated size, or "" if they fit."""
     return f"the compiled rules exceed the memory limit of {bytes_max >> 20} MiB" if size_bytes > bytes_max else ""

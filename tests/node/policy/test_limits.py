@@ -1,6 +1,7 @@
 """Every list in a policy has a limit, which applies when a policy is written and to all policies of a token."""
 
 import json
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -8,7 +9,7 @@ from support.harness.namespaces import create_namespaces
 from support.harness.node import running_node
 
 from strongroom_node.namespaces.acl import require_layers_within_limits
-from strongroom_node.policy import acl, acl_cache, conditions, event_types, limits, parse
+from strongroom_node.policy import acl, conditions, event_types, limits, parse
 from strongroom_node.policy.acl import PolicySet, compile_policies
 from strongroom_node.policy.acl_cache import (
     ACLCache,
@@ -197,6 +198,10 @@ async def test_guest_whose_policies_in_two_namespaces_exceed_a_limit_together_is
         assert await node.request("list", "a/sys/policies/acl", auth.client_token)
         await node.request("update", "a/identity/group", member_entity_ids=[auth.entity_id], policies=["p"])
         assert isinstance(await node.expect_error("list", "a/sys/policies/acl", auth.client_token), PolicyLimitExceeded)
+        query = {"path": "a/sys/policies/acl", "operation": "list", "token": auth.client_token}
+        assert (
+            "600 control group factors" in (await node.request("update", "sys/explain", "root", query)).data["summary"]
+        )
 
 
 def test_default_policy_is_compiled_twice_however_many_policies_have_conditions(monkeypatch):
@@ -226,7 +231,7 @@ def test_estimate_before_compiling_is_close_to_the_compiled_size_and_not_below_i
 
 
 async def test_policies_above_the_memory_limit_are_rejected_before_they_are_compiled(monkeypatch):
-    monkeypatch.setattr(acl_cache, "TENANT_BYTES_MAX", 100_000)
+    monkeypatch.setattr(limits, "TENANT_BYTES_MAX", 100_000)
     texts = {name: "".join(format_rule(f"{name}/{number}") for number in range(20)) for name in "abcdefghijk"}
     assert create_cache(texts, tenant="")[0].get_acl(tuple(texts)).check(Operation.READ, "a/1").allowed
     cache, records = create_cache(texts)
@@ -241,12 +246,25 @@ async def test_policies_above_the_memory_limit_are_rejected_before_they_are_comp
 
 
 async def test_tenant_cannot_write_a_policy_above_its_memory_limit(monkeypatch):
-    monkeypatch.setattr(acl_cache, "TENANT_BYTES_MAX", 100_000)
+    monkeypatch.setattr(limits, "TENANT_BYTES_MAX", 100_000)
     text = "".join(format_rule(str(number)) for number in range(50))
     async with running_node() as node:
         await create_namespaces(node, "a")
         await node.policy("p", text)
         assert "memory limit" in (await node.expect_error("update", "a/sys/policies/acl/p", policy=text)).messages[0]
+
+
+@pytest.mark.integration
+def test_many_policies_with_conditions_beside_a_large_default_policy_take_little_memory():
+    texts = {f"p{number}": format_rule(extra='mfa_methods = ["m"]') for number in range(150)}
+    texts["default"] = "".join(format_rule(f"d/{number}") for number in range(1000))
+    cache, _ = create_cache(texts)
+    tracemalloc.start()
+    try:
+        assert cache.get_acl(tuple(texts)).check(Operation.READ, "kv/x").mfa_methods == ("m",)
+        assert tracemalloc.get_traced_memory()[1] < 5 << 20
+    finally:
+        tracemalloc.stop()
 
 
 def test_rendered_templates_count_towards_the_memory_limit():
@@ -256,7 +274,7 @@ def test_rendered_templates_count_towards_the_memory_limit():
 
 
 def test_cached_identity_counts_towards_the_memory_limit(monkeypatch):
-    monkeypatch.setattr(acl_cache, "TENANT_BYTES_MAX", 100_000)
+    monkeypatch.setattr(limits, "TENANT_BYTES_MAX", 100_000)
     cache, _ = create_cache({"p": format_rule("{{identity.entity.id}}")})
     with pytest.raises(PolicyLimitExceeded, match="memory limit"):
         cache.get_acl(("p",), IdentityContext("id", "x", {"key": "x" * 100_000}))
@@ -272,6 +290,19 @@ def test_short_policy_that_is_slow_to_render_is_not_compiled_on_the_event_loop(i
     assert cache.get_acl(("p",), IdentityContext("other", "x"), inline=False).check(Operation.READ, "x" * 100).allowed
     with pytest.raises(PolicyNotCompiled):
         cache.get_acl(("p",), identity, inline=False)
+
+
+def test_acl_with_many_conditional_policies_caches_its_latest_lookups(monkeypatch):
+    text = format_rule(extra=format_factors([0]).replace("identity", 'controlled_capabilities = ["read"]\n identity'))
+    compiled = compile_policies([parse_policy(f"p{number}", text + format_rule("kv/open")) for number in range(16)])
+    lookups, find = [], acl.ACL._find_policy_permissions
+    monkeypatch.setattr(acl.ACL, "_find_policy_permissions", lambda *args: lookups.append(args[3]) or find(*args))
+    requests = [(Operation.READ, "kv/x"), (Operation.LIST, "kv/x"), (Operation.READ, "kv/open")]
+    assert [compiled.check(*request).allowed for request in requests * 2] == [False, True, True] * 2
+    assert len(lookups) == 3
+    for path in (*(f"kv/{number}" for number in range(8)), "kv/x"):
+        compiled.check(Operation.READ, path)
+    assert lookups[-1] == "kv/x"
 
 
 def test_event_type_is_matched_once_for_all_checks_of_a_rule(monkeypatch):

@@ -4,11 +4,8 @@ Work is counted in calls of Python functions, so the result does not depend on t
 measures the time.
 """
 
-import asyncio
-import gc
-import sys
-
 import pytest
+from support.harness.faults.pauses import count_most_calls
 from support.harness.node import running_node
 from support.samples.crowds import CROWDS, send
 
@@ -23,30 +20,6 @@ RECORDS = 300
 
 CALLS_PER_RECORD_MAX = 2.5
 """A list may pass over its names in one iteration. Reading each record takes at least five calls."""
-
-
-async def count_most_calls(request):
-    """Await a request, and return the most function calls in one event loop iteration."""
-    loop, calls = asyncio.get_running_loop(), [0]
-
-    def count_call(_frame, event, _argument):
-        calls[-1] += event == "call"
-
-    def start_iteration():
-        nonlocal handle
-        calls.append(0)
-        handle = loop.call_soon(start_iteration)
-
-    handle = loop.call_soon(start_iteration)
-    gc.disable()  # the finalizers of earlier tests' objects would count as calls
-    sys.setprofile(count_call)
-    try:
-        await request
-    finally:
-        sys.setprofile(None)
-        gc.enable()
-        handle.cancel()
-    return max(calls)
 
 
 async def measure(kind, count):

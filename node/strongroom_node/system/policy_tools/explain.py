@@ -14,10 +14,11 @@ from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.query_routing import RoutedQuery, find_route, has_existence_check, route_query
 from strongroom_node.core.mounts.router import Route
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
-from strongroom_node.namespaces.acl import ACLLayer, NestedACL
-from strongroom_node.policy.acl import ACL, compile_policies
+from strongroom_node.namespaces.acl import ACLLayer, NestedACL, describe_layer_excess
+from strongroom_node.policy.acl import ACL, build_rejecting_acl, compile_policies
 from strongroom_node.policy.builtin import IMMUTABLE_POLICIES
 from strongroom_node.policy.explain import Explanation, Reason, explain, update_reason_if_granted
+from strongroom_node.policy.limits import get_bytes_max
 from strongroom_node.policy.parse import PolicyInvalid, decode_policy_text
 from strongroom_node.policy.query import Query, find_blocking_equivalent, is_allowed
 from strongroom_node.policy.store import INLINE_CHARACTERS_MAX, StoredPolicy
@@ -226,14 +227,18 @@ def _explain_layers(
 ) -> tuple[ACL, Explanation, Namespace]:
     """Return the subject's ACL, the explanation, and the namespace whose policies decide the request."""
     parsed = [[stored.parse() for stored in layer.policies.values()] for layer in subject.layers]
+    acls = {
+        layer.namespace.path: compile_policies(policies, now, layer.identity, get_bytes_max(layer.namespace.tenant))
+        for layer, policies in zip(subject.layers, parsed, strict=True)
+    }
+    if reason := describe_layer_excess(acls):
+        acls = dict.fromkeys(acls, build_rejecting_acl(reason))
     nested = NestedACL(
         tuple(
             ACLLayer(
-                layer.namespace,
-                subject.namespace.path.removeprefix(layer.namespace.path),
-                compile_policies(policies, now, layer.identity),
+                layer.namespace, subject.namespace.path.removeprefix(layer.namespace.path), acls[layer.namespace.path]
             )
-            for layer, policies in zip(subject.layers, parsed, strict=True)
+            for layer in subject.layers
         ),
         caller_info_paths,
     )

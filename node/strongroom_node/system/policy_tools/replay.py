@@ -127,7 +127,10 @@ class _PolicyCompiler:
             stored |= {name: self._proposed[name] for name in names if name in self._proposed}
             if len(self._policy_sets) >= POLICY_SETS_MAX:
                 self._policy_sets.clear()
-            policy_set = self._policy_sets[names] = PolicySet(await parse_policies(self._engine, list(stored.values())))
+            policies = await parse_policies(self._engine, list(stored.values()))
+            policy_set = self._policy_sets[names] = await run_in_thread_if_large(
+                self._engine, policies, PolicySet, policies, components.policies.bytes_max
+            )
             acl = await run_in_thread_if_large(
                 self._engine, policy_set.policies, policy_set.compile_acl, identity, components.now()
             )

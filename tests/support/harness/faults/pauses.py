@@ -1,6 +1,8 @@
 """Measure how long the event loop is blocked, in CPU time of its thread, which other load does not affect."""
 
 import asyncio
+import gc
+import sys
 import time
 from contextlib import contextmanager
 
@@ -30,3 +32,27 @@ def pauses():
     finally:
         is_finished = True
         measured.longest = max(measured.longest, time.thread_time() - last)
+
+
+async def count_most_calls(request):
+    """Await a request, and return the most function calls in one event loop iteration."""
+    loop, calls = asyncio.get_running_loop(), [0]
+
+    def count_call(_frame, event, _argument):
+        calls[-1] += event == "call"
+
+    def start_iteration():
+        nonlocal handle
+        calls.append(0)
+        handle = loop.call_soon(start_iteration)
+
+    handle = loop.call_soon(start_iteration)
+    gc.disable()  # the finalizers of earlier tests' objects would count as calls
+    sys.setprofile(count_call)
+    try:
+        await request
+    finally:
+        sys.setprofile(None)
+        gc.enable()
+        handle.cancel()
+    return max(calls)
