@@ -11,10 +11,13 @@ import msgspec
 from strongroom_node.http.errors import encode_error_body
 from strongroom_node.http.static_headers import DEFAULT_HEADERS, StaticHeaders, format_header_line
 from strongroom_node.sdk.errors import Internal
+from strongroom_node.sdk.internal._sandbox import CSP_HEADER, SANDBOX, SANDBOX_WITH_FORMS
 from strongroom_node.sdk.internal.envelope import build_envelope, build_envelope_dict
-from strongroom_node.sdk.response import EncodedResponse, Response
+from strongroom_node.sdk.response import JSON, EncodedResponse, Response
 
 _BODILESS_STATUSES: Final = frozenset({204, 304})
+_CSP_NAME: Final = CSP_HEADER.lower()
+_SNIFF_HEADER: Final = "X-Content-Type-Options"
 _ENCODER: Final = msgspec.json.Encoder()
 
 
@@ -27,12 +30,29 @@ def encode_response(request_id: str, response: Response | None) -> EncodedRespon
     headers = response.headers or None
     raw = response.raw
     if raw is not None:
-        return raw if headers is None else raw.with_headers(headers)
+        is_relayed = not response.mount_type  # the pipeline of another node or process has built it
+        if is_relayed and raw.content_type == JSON and headers is None:
+            return raw
+        return _add_sandbox(raw if headers is None else raw.with_headers(headers), is_relayed=is_relayed)
     status = response.status or (404 if response.missing else 200)
     if status == 202 and response.data is None and not response.warnings:
         return EncodedResponse(202, headers=headers)
     body = build_envelope_dict(request_id, response) if response.flat else build_envelope(request_id, response)
     return EncodedResponse(status, _ENCODER.encode(body), headers=headers)
+
+
+def _add_sandbox(raw: EncodedResponse, *, is_relayed: bool) -> EncodedResponse:
+    """Give a raw body an opaque origin. A plugin's page could otherwise take the token of the web UI.
+
+    Browsers enforce every policy in a list, so the response's own policies can only restrict it further.
+    """
+    headers = raw.headers or {}
+    policies = [value for name, value in headers.items() if name.lower() == _CSP_NAME]
+    if not policies or policies[0].partition(",")[0] not in {SANDBOX, SANDBOX_WITH_FORMS}:
+        # An older active node declares no policy for the form that confirms an OIDC login.
+        policies.insert(0, SANDBOX_WITH_FORMS if is_relayed else SANDBOX)
+    others = {name: value for name, value in headers.items() if name.lower() not in {_CSP_NAME, _SNIFF_HEADER.lower()}}
+    return msgspec.structs.replace(raw, headers={**others, CSP_HEADER: ", ".join(policies), _SNIFF_HEADER: "nosniff"})
 
 
 def build_json_response(value: object, status: int = 200) -> EncodedResponse:
@@ -91,7 +111,7 @@ def serialize_head(
 
 def _is_sandbox_policy(name: str, value: str) -> bool:
     """Return whether a header sandboxes a page. If a custom header replaced it, the page could read the UI's token."""
-    return name == "Content-Security-Policy" and value.startswith("sandbox ")
+    return name == CSP_HEADER and value.startswith(SANDBOX)
 
 
 def serialize_response(

@@ -1,4 +1,5 @@
 // Who is logged in. Tabs share the token over a BroadcastChannel, and each keeps it for a reload (ADR 0065).
+// A root token is neither shared nor kept: every script of the origin can listen on the channel.
 
 import { events, getToken, read, send, setToken } from "./api.js";
 import { redraw } from "./render.js";
@@ -20,7 +21,8 @@ let wasActive = false;
 export const isSealed = () => Boolean(session.seal?.sealed);
 const notify = () => sessionEvents.dispatchEvent(new Event("change"));
 const writeSelf = (verb) => send({ method: "POST", path: `auth/token/${verb}-self`, namespace: "" });
-const share = () => channel.postMessage({ type: "login", token: getToken(), isOwned: session.isOwned });
+const isRoot = () => session.token.policies.includes("root");
+const share = () => isRoot() || channel.postMessage({ type: "login", token: getToken(), isOwned: session.isOwned });
 
 async function lookUp(token) {
 	const { data } = await send({ method: "GET", path: "auth/token/lookup-self", token });
@@ -31,8 +33,7 @@ async function lookUp(token) {
 async function adopt(token, isOwned) {
 	Object.assign(session, await lookUp(token), { isOwned, notice: "" });
 	setToken(token);
-	const isRoot = session.token.policies.includes("root");
-	tabState.save("login", isRoot ? null : { token, isOwned, logoutCount: preferences.load("logoutCount") });
+	tabState.save("login", isRoot() ? null : { token, isOwned, logoutCount: preferences.load("logoutCount") });
 	const home = session.token.namespace_path ?? ""; // a token is valid only there and below
 	if (!`${currentNamespace()}/`.startsWith(home)) setNamespace(home.slice(0, -1));
 	notify();
@@ -58,7 +59,7 @@ function clear(notice) {
 	notify();
 }
 
-/** Log in all tabs. `isOwned` means that the UI created the token, and therefore renews and revokes it. */
+/** Log in all tabs, or only this one with a root token. `isOwned` means that the UI created the token, and therefore renews and revokes it. */
 export async function logIn(token, { isOwned }) {
 	await adopt(token, isOwned);
 	share();
@@ -78,7 +79,7 @@ export async function logOut() {
 export async function renew() {
 	const { auth } = await writeSelf("renew");
 	session.expiresAt = Date.now() + auth.lease_duration * 1000;
-	channel.postMessage({ type: "renewed", expiresAt: session.expiresAt });
+	channel.postMessage({ type: "renewed", accessor: session.token.accessor, expiresAt: session.expiresAt });
 }
 
 /** Read the seal status, and switch to or from the unseal page if it changed. */
@@ -106,7 +107,8 @@ export function startSession() {
 	channel.onmessage = ({ data }) => {
 		if (data.type === "hello" && session.token) share();
 		if (data.type === "login" && data.token !== getToken()) adopt(data.token, data.isOwned).catch(() => {});
-		if (data.type === "renewed" && session.token) session.expiresAt = data.expiresAt;
+		if (data.type === "renewed" && session.token && data.accessor === session.token.accessor)
+			session.expiresAt = data.expiresAt;
 		if (data.type === "logout") clear("");
 	};
 	channel.postMessage({ type: "hello" });

@@ -4,13 +4,14 @@ from collections.abc import Mapping
 from html import escape
 from typing import Final
 
+from strongroom_node.sdk.internal._sandbox import CSP_HEADER, SANDBOX_WITH_FORMS
 from strongroom_node.sdk.response import EncodedResponse, Response
 
 _HEAD: Final = (
     '<!doctype html><html lang="en"><meta charset="utf-8"><meta name="referrer" content="no-referrer">'
     '<meta name="viewport" content="width=device-width"><title>Login</title>'
 )
-HEADERS: Final = {"X-Frame-Options": "DENY"}
+HEADERS: Final = {"X-Frame-Options": "DENY", CSP_HEADER: SANDBOX_WITH_FORMS}
 """Response headers of every page. They forbid framing, to prevent clickjacking of the confirmation button."""
 
 

@@ -3,6 +3,7 @@
 from typing import Final
 
 from strongroom_node.core.mounts.router import Route
+from strongroom_node.sdk.internal._sandbox import CSP_HEADER, SANDBOX
 from strongroom_node.sdk.response import APPROVAL_HEADER, WARNING_HEADER, EncodedResponse, Response
 
 _ALWAYS_ALLOWED: Final = (WARNING_HEADER, APPROVAL_HEADER, "Last-Modified")
@@ -17,3 +18,7 @@ def filter_response_headers(response: Response, route: Route) -> None:
         headers = {**raw.headers, **headers}
         response.raw = EncodedResponse(raw.status, raw.body, raw.content_type)
     response.headers = {name: value for name, value in headers.items() if name.lower() in allowed_names}
+    if raw is not None and route.mount.is_external:  # a plugin's policy may add to the sandbox, but not relax it
+        for name, value in response.headers.items():
+            if name.lower() == CSP_HEADER.lower():
+                response.headers[name] = f"{SANDBOX}, {value}"

@@ -115,7 +115,8 @@ def _refuse_external_connections(patch: pytest.MonkeyPatch) -> None:
 
 
 @contextmanager
-def running_threaded_node(**config: Any) -> Iterator[ThreadedNode]:
+def running_threaded_node(node: Any = None) -> Iterator[ThreadedNode]:
+    """Enter the asynchronous context manager `node`, by default `running_node()`, and serve its node."""
     loop, stack = asyncio.new_event_loop(), AsyncExitStack()
     thread = threading.Thread(target=loop.run_forever)
     threaded = ThreadedNode(loop)
@@ -123,7 +124,7 @@ def running_threaded_node(**config: Any) -> Iterator[ThreadedNode]:
         _refuse_external_connections(patch)
         thread.start()
         try:
-            threaded.node = threaded.run(stack.enter_async_context(running_node(**config)))
+            threaded.node = threaded.run(stack.enter_async_context(node or running_node()))
             listener = threaded.run(stack.enter_async_context(edge(threaded.node.core, ui=True))).listener
             threaded.address = f"http://127.0.0.1:{listener.port}"
             yield threaded
