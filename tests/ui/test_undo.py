@@ -111,31 +111,58 @@ def test_one_keystroke_undoes_a_change(tab, api, name):
     assert read() == before
 
 
-def test_undo_shortcut_writes_nothing_from_another_page_or_from_a_form(tab, api):
+def test_undo_shortcut_writes_nothing_from_a_form(tab, api):
     path, read, before = apply_change(tab, api, CHANGES["new version"])
     mount, changed, status = path.partition("/")[0], read(), tab.page.get_by_role("status")
-    api.write(f"{mount}/data/b", data={"x": "1", "y": "2"})
-
-    def press_shortcut():
-        tab.page.keyboard.press("Control+z")
-        assert status.inner_text().startswith("Saved version 2")
-        assert status.locator("kbd").count() == 0
-
-    for route in (f"{mount}/b", f"{mount}/a?view=edit", f"{mount}/b?view=edit"):
-        tab.go(route)
-        press_shortcut()
-    tab.click("Remove row 1")
-    press_shortcut()
-    assert [tab.page.get_by_label(f"Key {number}").input_value() for number in (1, 2)] == ["x", "y"]
     tab.go(f"{mount}/a?view=metadata")
     tab.fill("Custom metadata", "unsaved=1")
     tab.page.locator("h1").focus()
-    press_shortcut()  # the browser undoes the typing
-    press_shortcut()
+    for _ in range(2):  # the browser undoes the typing first
+        tab.page.keyboard.press("Control+z")
+        assert status.inner_text().startswith("Saved version 2")
+        assert status.locator("kbd").count() == 0
     assert read() == changed
     status.get_by_role("button", name="Undo").click()
     tab.expect_status("Undone.")
     assert read() == before
+
+
+@pytest.mark.parametrize(
+    ("name", "route"),
+    [("new version", "@/b"), ("new version", "@/"), ("new version", "@/a?view=edit"), ("deleted role", "@/roles/b")],
+)
+def test_offer_to_undo_ends_when_its_page_closes(tab, api, name, route):
+    path, read, _ = apply_change(tab, api, CHANGES[name])
+    changed = read()
+    tab.go(route.replace("@", path.partition("/")[0]))
+    assert not tab.page.get_by_role("status").inner_text()
+    tab.page.keyboard.press("Control+z")
+    assert read() == changed
+
+
+def test_undo_shortcut_in_the_editor_of_a_secret_restores_a_removed_row(tab, api):
+    mount = api.mount("kv-v2")
+    api.write(f"{mount}/data/b", data={"x": "1", "y": "2"})
+    tab.go(f"{mount}/b?view=edit")
+    tab.click("Remove row 1")
+    tab.page.keyboard.press("Control+z")
+    assert [tab.page.get_by_label(f"Key {number}").input_value() for number in (1, 2)] == ["x", "y"]
+
+
+def test_warning_and_an_offer_that_arrives_elsewhere_expire(open_tab, server):
+    tab = open_tab()
+    tab.page.clock.install()
+    tab.log_in(server.token, "sys/policies/acl/root")
+    status, show = tab.page.get_by_role("status"), "async () => {{ (await import('/ui/components/status.js')).{}; }}"
+    tab.page.evaluate(show.format("announce('Failed.', 'danger')"))
+    tab.page.clock.fast_forward(11_000)
+    assert status.inner_text() == "Failed."
+    tab.go("sys/policies/acl/default")
+    tab.page.clock.fast_forward(11_000)
+    assert not status.inner_text()
+    tab.page.evaluate(show.format("offerUndo({ path: 'secret/a', text: 'Saved.', undo() {} })"))
+    tab.page.clock.fast_forward(11_000)
+    assert not status.inner_text()
 
 
 @pytest.mark.parametrize("name", limit_cases((name for name in CHANGES if CHANGES[name].concurrent), 2))

@@ -8,7 +8,15 @@ import { Empty, Failure, Page, Placeholder } from "./components/page.js";
 import { focusSearch } from "./components/search_box.js";
 import { maskAll } from "./components/secret_value.js";
 import { Sidebar } from "./components/sidebar.js";
-import { announce, clearStatus, isUndoKey, isUndoOnPage, StatusRegion, undoLast } from "./components/status.js";
+import {
+	announce,
+	clearStatus,
+	isUndoKey,
+	isUndoOnPage,
+	leaveStatus,
+	StatusRegion,
+	undoLast,
+} from "./components/status.js";
 import { TopBar } from "./components/topbar.js";
 import { hasJobs, waitForJobs } from "./jobs.js";
 import { ManualLink } from "./manual.js";
@@ -153,6 +161,7 @@ async function openPage(state) {
 		redraw();
 	};
 	Object.assign(state, { isLoading: true, page: null });
+	leaveStatus();
 	closeDialog();
 	maskAll();
 	const timer = setTimeout(show, PLACEHOLDER_DELAY_MS, Placeholder);

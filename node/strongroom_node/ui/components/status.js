@@ -5,6 +5,7 @@ import { currentRoute, reload } from "../router.js";
 import { Button, Icon } from "./basics.js";
 
 const MESSAGE_MS = 4000;
+const AWAY_MS = 10_000; // long enough to read a message that arrives on, or is carried to, another page
 let current = null;
 
 function show(message) {
@@ -16,23 +17,57 @@ const findOffer = () => (current?.undo ? current : current?.pending);
 
 /** Show a short message; a success disappears by itself. It ends the offer to undo, unless that is passed as `pending`. */
 export function announce(text, tone = "ok", pending = null) {
-	const message = { text, tone, pending };
+	const message = { text, tone, pending, home: identifyPage() };
 	show(message);
-	if (tone === "ok") setTimeout(() => current === message && show(pending), MESSAGE_MS);
+	if (tone === "ok") setTimeout(() => remove(message), MESSAGE_MS);
+}
+
+function identifyPage() {
+	const { path, query } = currentRoute();
+	return `${path}?${query.view ?? ""}&${query.edit ?? ""}`;
+}
+
+function remove(message) {
+	if (current === message) show(message.pending ?? null);
+	else if (current?.pending === message) current.pending = null;
+}
+
+/** Remove the messages of the page that has closed. The shell calls this whenever it opens a route. */
+export function leaveStatus() {
+	for (const message of [current?.pending, current]) {
+		if (!message || message.home === identifyPage()) continue;
+		// A change may open one other page: its result, or the folder or list of a deleted item.
+		if (message.undo && (isItemPage(message) || (!message.hasMoved && isListOf(message)))) message.home = identifyPage();
+		else if (message.undo || message.hasMoved) remove(message);
+		else setTimeout(() => remove(message), AWAY_MS);
+		message.hasMoved = true;
+	}
 }
 
 /**
  * Report a change and offer to undo it. `effect` says what undoing does. `undo` throws if the data has changed again;
  * after it succeeds, `afterUndo` runs. `path`, and `view` if only one shows it, are the route of the changed item.
+ * The offer ends when the user leaves that item, or with `staysOnPage` the page from which it was changed.
  */
-export const offerUndo = (offer) => show({ tone: "ok", afterUndo: reload, ...offer });
+export function offerUndo(offer) {
+	const message = { tone: "ok", afterUndo: reload, home: identifyPage(), ...offer };
+	show(message);
+	// The change may have finished after the user left.
+	setTimeout(() => offer.staysOnPage || isItemPage(offer) || isListOf(offer) || remove(message), AWAY_MS);
+}
 
-/** Return whether the current page shows the item that undoing would change, and is not its editor. */
-export function isUndoOnPage() {
-	const offer = findOffer();
+function isListOf(offer) {
+	const { path } = currentRoute();
+	return path.endsWith("/") && offer.path?.startsWith(path);
+}
+
+function isItemPage(offer) {
 	const { path, query } = currentRoute();
 	return path === offer?.path && (offer.view ? query.view === offer.view : query.view !== "edit" && !query.edit);
 }
+
+/** Return whether the current page shows the item that undoing would change, and is not its editor. */
+export const isUndoOnPage = () => isItemPage(findOffer());
 
 export const isUndoKey = (event) =>
 	event.key === "z" && (event.ctrlKey || event.metaKey) && !event.shiftKey && !event.altKey;

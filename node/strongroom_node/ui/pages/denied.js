@@ -102,6 +102,7 @@ async function preview(state) {
 		await offerRevert({
 			name,
 			path: POLICIES + name,
+			staysOnPage: true,
 			text: `Saved policy ${name}.`,
 			effect: "Undo restores the previous text.",
 			read: readText,
