@@ -41,6 +41,18 @@ class EntryFormat(NamedTuple):
     elide_list_responses: bool = False
 
 
+class ShareEvent(msgspec.Struct, frozen=True):
+    """An operation on a link that shares the secret at `path`, which starts at the root namespace.
+
+    As the `source` of a response without data, it becomes the entry's `response.share`.
+    """
+
+    operation: str
+    path: str
+    shared_by: str
+    shared_at: str
+
+
 class _CallerMountPart(msgspec.Struct, frozen=True, array_like=True):
     """The part of an entry that all requests from one caller to one mount share.
 
@@ -236,8 +248,11 @@ class EntryBuilder:
         members: dict[str, Any] = {}
         if response.data is not None:
             members["data"] = self._hash_response_data(request, response.data, response.source)
-        elif response.raw is not None:
-            members["data"] = self._format_raw_response(response.raw)
+        else:
+            if response.raw is not None:
+                members["data"] = self._format_raw_response(response.raw)
+            if isinstance(response.source, ShareEvent):
+                members["share"] = response.source
         if response.auth is not None:
             members["auth"] = self._format_issued_token(response.auth)
         if response.secret is not None and response.secret.lease_id:

@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.audit.devices.file import AllowedDirectories, get_file_path
+from strongroom_node.audit.entry import ShareEvent
 from strongroom_node.audit.table import AuditDevice
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
@@ -44,7 +45,10 @@ class SearchQuery(msgspec.Struct, frozen=True):
 
 
 class Access(msgspec.Struct, frozen=True):
-    """One audited request. `path` starts at the root namespace; `namespace` ends with a slash, or is empty."""
+    """One audited request. `path` starts at the root namespace; `namespace` ends with a slash, or is empty.
+
+    An operation on a share link has the path of the shared secret, and the link's `shared_by` and `shared_at`.
+    """
 
     time: str
     request_id: str
@@ -58,6 +62,8 @@ class Access(msgspec.Struct, frozen=True):
     role: str
     policies: tuple[str, ...]
     namespace: str = ""
+    shared_by: str = ""
+    shared_at: str = ""
 
 
 class SearchResult(msgspec.Struct, frozen=True):
@@ -99,6 +105,10 @@ class _Request(msgspec.Struct):
         return self.namespace.path + self.path
 
 
+class _Response(msgspec.Struct, frozen=True):
+    share: ShareEvent | None = None
+
+
 class _Record(msgspec.Struct):
     """The fields of an audit record that a search reads. The decoder skips all others."""
 
@@ -107,6 +117,7 @@ class _Record(msgspec.Struct):
     auth: _Auth
     request: _Request
     error: str = ""
+    response: _Response = _Response()
 
 
 _DECODER: Final = msgspec.json.Decoder(_Record)
@@ -149,8 +160,8 @@ def _search_file(file: int, prefix: bytes, query: SearchQuery) -> SearchResult:
     for offset, block in _read_blocks_backwards(file, end):
         for line_start, line in _select_lines(block, needles):
             record = _decode_record(line, prefix)
-            if record is not None and _is_match(record, query):
-                accesses.append(_build_access(record))
+            if record is not None and (access := _match_record(record, query)) is not None:
+                accesses.append(access)
                 if len(accesses) == query.limit:
                     position = (inode, offset + line_start) if offset + line_start else None
                     return SearchResult(tuple(accesses), accesses[-1].time, position)
@@ -213,12 +224,15 @@ def _decode_record(line: bytes, prefix: bytes) -> _Record | None:
         return None
 
 
-def _is_match(record: _Record, query: SearchQuery) -> bool:
-    """Return whether a record matches. Only response records can, because they hold both request and outcome."""
+def _match_record(record: _Record, query: SearchQuery) -> Access | None:
+    """Return a record's entry if it matches. Only response records can, because they hold both request and outcome."""
     time = record.time.timestamp()
     if record.type != "response" or time < query.start_time or 0 < query.end_time < time:
-        return False
-    return matches_any(record.request.full_path, query.paths)
+        return None
+    # A search for `sys/wrapping/` does not reveal the secret: the caller's policies may deny its path.
+    if (share := record.response.share) is not None and matches_any(share.path, query.paths):
+        return msgspec.structs.replace(_build_access(record), **msgspec.structs.asdict(share))
+    return _build_access(record) if matches_any(record.request.full_path, query.paths) else None
 
 
 def matches_any(path: str, patterns: tuple[str, ...]) -> bool:

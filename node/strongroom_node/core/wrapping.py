@@ -4,6 +4,9 @@ The wrapping token's cubbyhole holds `response`, the encoded envelope, and `wrap
 returns. Both are deleted with the token, which has one use and only the policy `response-wrapping`. Older clients read
 `cubbyhole/response` with the wrapping token instead of unwrapping, which also works. The token of a request that waits
 for approval has the policy `control-group` and no `response`; see `approvals/`.
+
+A share link has `shared-response` instead of `response`. Only unwrapping returns it, so every opening is audited with
+the secret's path.
 """
 
 import base64
@@ -23,6 +26,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_der_private_key,
 )
 
+from strongroom_node.core.shares import OPEN_SHARES_MAX, Share, ShareIndex
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
@@ -45,6 +49,7 @@ NO_ADDRESS_WARNING: Final = (
     "address when unwrapping the token."
 )
 
+WRAP_PATH: Final = "sys/wrapping/wrap"
 SIGNING_KEY_PATH: Final = "wrapping-key"
 _COORDINATE_BYTES: Final = 66
 _JWT_HEADER: Final = base64.urlsafe_b64encode(b'{"alg":"ES512","typ":"JWT"}').rstrip(b"=").decode()
@@ -59,6 +64,7 @@ class WrapRecord(msgspec.Struct, frozen=True):
     creation_ttl: float
     creation_path: str
     wrapped_accessor: str = ""
+    share: Share | None = None
 
 
 class _StoredResponse(msgspec.Struct, frozen=True):
@@ -103,6 +109,7 @@ class ResponseWrapper:
         self._now = now
         self._api_address = api_address
         self._cubbyholes = scope.view("cubbyhole/")
+        self._shares = ShareIndex(scope.view("shares/"))
         self._key_view = key_view
 
     def build_rekey_records(self) -> dict[str, None]:
@@ -149,7 +156,7 @@ class ResponseWrapper:
         ttl = request.wrap_ttl or response.wrap_ttl
         accessor = response.auth.accessor if response.auth is not None else response.accessor
         record = WrapRecord(now, ttl, request.path, accessor)
-        is_jwt = request.wrap_format == "jwt" and request.path != "sys/wrapping/wrap"
+        is_jwt = request.wrap_format == "jwt" and request.path != WRAP_PATH
         key = await self._ensure_signing_key() if is_jwt else None
         with self._tokens.view.transaction() as tx:
             info, entry = self._store_response(tx, record, body)
@@ -162,7 +169,11 @@ class ResponseWrapper:
 
     def _store_response(self, tx: Transaction, record: WrapRecord, body: bytes) -> tuple[WrapInfo, TokenEntry]:
         info, entry = self.create_token_in_transaction(tx, record, RESPONSE_WRAPPING_POLICY)
-        tx.for_view(self._cubbyholes).put(f"{entry.key}/response", msgspec.json.encode(_StoredResponse(body.decode())))
+        tx.for_view(self._cubbyholes).put(
+            _locate_response(entry, record), msgspec.json.encode(_StoredResponse(body.decode()))
+        )
+        if record.share is not None:
+            self._shares.add(tx, record.share.sender, entry)
         return info, entry
 
     def create_token_in_transaction(
@@ -182,10 +193,45 @@ class ResponseWrapper:
         tx.for_view(self._cubbyholes).put(f"{entry.key}/wrapinfo", msgspec.json.encode(record))
         return _build_wrap_info(token, entry, record), entry
 
+    # --- share links
+
+    async def create_share(self, request: Request, response: Response, share: Share, ttl: float) -> WrapInfo:
+        """Store a link's response, and return its token. Raises BadRequest if the sender has too many open links."""
+        body = msgspec.json.encode(build_envelope_dict(request.id, response))
+        with self._tokens.view.transaction() as tx:
+            keys = self._shares.list_token_keys(share.sender)
+            closed_keys = [key for key in keys if self._tokens.lookup_key(key) is None]
+            if len(keys) - len(closed_keys) >= OPEN_SHARES_MAX:
+                raise BadRequest(f"you have {OPEN_SHARES_MAX} open links: withdraw one, or wait until one expires")
+            for key in closed_keys:
+                self._shares.remove(tx, share.sender, key)
+            # The holder can look up the creation path, so it must not be the secret's.
+            info, _ = self._store_response(tx, WrapRecord(share.shared_at, ttl, WRAP_PATH, share=share), body)
+        await tx.commit()
+        return info
+
+    def list_shares(self, sender: str) -> list[tuple[TokenEntry, Share]]:
+        """Return a sender's links that can still be opened, oldest first."""
+        entries = filter(None, map(self._tokens.lookup_key, self._shares.list_token_keys(sender)))
+        records = [(entry, self._cubbyholes.get_cached(f"{entry.key}/wrapinfo", decode_record)) for entry in entries]
+        shares = [(entry, record.share) for entry, record in records if record and record.share]
+        return sorted(shares, key=lambda pair: pair[1].shared_at)
+
+    async def withdraw_share(self, sender: str, accessor: str) -> Share:
+        """Revoke one of a sender's open links. Raises BadRequest, with the same message for another sender's link."""
+        with self._tokens.view.transaction() as tx:
+            link = next((pair for pair in self.list_shares(sender) if pair[0].accessor == accessor), None)
+            if link is None or not self._tokens.is_usable(tx, link[0].key):
+                raise BadRequest("you have no open link with this accessor: it may have been opened, or have expired")
+            entry, share = link
+            self._tokens.remove_in_transaction(tx, entry.key)
+        await tx.commit()
+        return share
+
     # --- unwrapping
 
-    async def unwrap(self, request: Request, token: str) -> bytes:
-        """Return the encoded envelope that was wrapped; empty if it had no content.
+    async def unwrap(self, request: Request, token: str) -> tuple[bytes, Share | None]:
+        """Return the encoded envelope that was wrapped, empty if it had no content, and the origin of a share link.
 
         If `token` is empty or the request's own, the request has already consumed it. Any other token is deleted in the
         transaction that reads the response, so exactly one of two concurrent callers succeeds. Raises BadRequest.
@@ -193,15 +239,16 @@ class ResponseWrapper:
         own_entry = self._get_callers_wrapping_entry(request, token)
         if own_entry is not None:
             stored_response = self._cubbyholes.get(f"{own_entry.key}/response")
-            if stored_response is None:
-                raise BadRequest(NO_WRAP_INFO_MESSAGE)
-            return _STORED_RESPONSE_DECODER.decode(stored_response).response.encode()
+            if stored_response is not None:
+                return _STORED_RESPONSE_DECODER.decode(stored_response).response.encode(), None
+            record, body = _load_response(self._cubbyholes, own_entry)
+            return body, record.share
         if (other_wrapper := self._find_namespace_wrapper(token)) is not None:
             return await other_wrapper.unwrap(request, token)
         with self._tokens.view.transaction() as tx:
-            _, body = self._consume_token(tx, token)
+            record, body = self._consume_token(tx, token)
         await tx.commit()
-        return body
+        return body, record.share
 
     async def rewrap(self, token: str) -> Response:
         """Replace a wrapping token with a new one that has the same TTL and creation path. Raises BadRequest."""
@@ -212,7 +259,7 @@ class ResponseWrapper:
             renewed_record = msgspec.structs.replace(record, creation_time=self._now())
             info, _ = self._store_response(tx, renewed_record, body)
         await tx.commit()
-        return Response(wrap_info=info)
+        return Response(wrap_info=info, source=record.share and record.share.build_event("rewrap-share"))
 
     def lookup(self, token: str) -> WrapRecord:
         """Return a wrapping token's creation time, path and TTL, without consuming it. Raises BadRequest.
@@ -248,13 +295,9 @@ class ResponseWrapper:
             raise BadRequest(INVALID_TOKEN)
         if entry.policies != (RESPONSE_WRAPPING_POLICY,):
             raise BadRequest("the token of a request that needs approval cannot be rewrapped")
-        cubbyhole_tx = tx.for_view(self._cubbyholes)
-        stored_response = cubbyhole_tx.get(f"{entry.key}/response")
-        record = cubbyhole_tx.get(f"{entry.key}/wrapinfo")
-        if stored_response is None or record is None:
-            raise BadRequest(NO_WRAP_INFO_MESSAGE)
+        record, body = _load_response(tx.for_view(self._cubbyholes), entry)
         self._tokens.remove_in_transaction(tx, entry.key)
-        return decode_record(record), _STORED_RESPONSE_DECODER.decode(stored_response).response.encode()
+        return record, body
 
     # --- JWT format
 
@@ -314,6 +357,19 @@ class ResponseWrapper:
         except (*JSON_ERRORS, ValueError, InvalidSignature):
             return token
         return str(claims["jti"]) if claims.get("type") == "wrapping" and isinstance(claims.get("jti"), str) else token
+
+
+def _locate_response(entry: TokenEntry, record: WrapRecord) -> str:
+    return f"{entry.key}/response" if record.share is None else f"{entry.key}/shared-response"
+
+
+def _load_response(cubbyholes: StorageView | Transaction, entry: TokenEntry) -> tuple[WrapRecord, bytes]:
+    """Return a wrapping token's record and encoded response. Raises BadRequest."""
+    record = cubbyholes.get_cached(f"{entry.key}/wrapinfo", decode_record)
+    stored_response = None if record is None else cubbyholes.get(_locate_response(entry, record))
+    if record is None or stored_response is None:
+        raise BadRequest(NO_WRAP_INFO_MESSAGE)
+    return record, _STORED_RESPONSE_DECODER.decode(stored_response).response.encode()
 
 
 def encode_key(key: ec.EllipticCurvePrivateKey) -> bytes:

@@ -52,7 +52,7 @@ _USAGE_START_TIME_KEY: Final = "core/usage-began"
 """The storage key of the time at which usage counting started."""
 
 _OMITTED_PREFIXES: Final = (
-    *("token/", "lease/", "cubbyhole/", "core/wrapping-key"),
+    *("token/", "lease/", "cubbyhole/", "shares/", "core/wrapping-key"),
     *("counters/", _USAGE_START_TIME_KEY, CHANGE_MARKER_PREFIX),
     *(NAMESPACES_PREFIX + index for index in ("name/", "ledger/", "due/", CHANGE_MARKER_PREFIX)),
     *(f"identity/entity/{index}/" for index in ("name", "merged", "group", "joined")),

@@ -35,7 +35,7 @@ from strongroom_node.system.cluster import ca as cluster_ca
 from strongroom_node.system.engine import SharedSystemState, SystemEngine
 from strongroom_node.system.events import subscribe as events
 from strongroom_node.system.events import watch, webhooks
-from strongroom_node.system.kv_tools import imports, move, search, trash, undo, undo_snapshot
+from strongroom_node.system.kv_tools import imports, move, search, shares, trash, undo, undo_snapshot
 from strongroom_node.system.mounts import auth, plugin_pins, plugin_reload, plugins
 from strongroom_node.system.mounts import engines as mounts
 from strongroom_node.system.policy_tools import explain, policy_tests, replay, who
@@ -72,6 +72,7 @@ PATHS: tuple[Path, ...] = (
     *leases.PATHS,
     *lease_owners.PATHS,
     *wrapping.PATHS,
+    *shares.PATHS,
     *control_groups.PATHS,
     *tools.PATHS,
     *watch.PATHS,

@@ -31,8 +31,8 @@ async def unwrap_response(engine: "SystemEngine", request: Request) -> Response 
     token = request.get("token", "") or request.token
     if engine.components.approvals.is_pending(token):
         return await engine.components.approvals.execute(request, token)
-    body = await engine.components.wrapping.unwrap(request, request.get("token", ""))
-    return Response(raw=EncodedResponse(200, body)) if body else None
+    body, share = await engine.components.wrapping.unwrap(request, request.get("token", ""))
+    return Response(raw=EncodedResponse(200, body), source=share and share.build_event("open-share")) if body else None
 
 
 async def rewrap_response(engine: "SystemEngine", request: Request) -> Response:

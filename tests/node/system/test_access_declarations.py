@@ -20,6 +20,7 @@ UNAUTHENTICATED = """
 ANY_TOKEN = """
     control-group/deny:update control-group/pending:read
     explain:update internal/ui/mounts/{path+}:read internal/ui/namespaces:read search:update watch:update
+    wrapping/share:read,update wrapping/share/withdraw:update
 """
 SUDO = """
     audit-find:update audit/{path+}:update,delete audit:read auth/{path+}/tune:read,update

@@ -128,6 +128,15 @@ def test_audit_find_reports_each_request_once_from_any_node(cluster, strongroom)
     assert strongroom("audit", "find", "secret/hr/api", token=token)[0] == 2
 
 
+def test_audit_find_names_the_sender_of_a_link_that_was_opened_on_another_node(cluster, strongroom):
+    body = {"path": "secret/data/shared", "data": {"k": "v"}}
+    first, second = cluster
+    link = cluster.root(first, "POST", "sys/wrapping/share", body).body["wrap_info"]["token"]
+    assert second.request("POST", "sys/wrapping/unwrap", token=link).data == {"k": "v"}
+    opened = "link holder (shared by root at "
+    cluster.wait(lambda: opened in strongroom("audit", "find", "secret/shared")[1], "the entry is delivered")
+
+
 def test_operator_members_reports_disk_status_and_replication_lag(cluster, strongroom):
     def is_reported():
         nodes = json.loads(strongroom("operator", "members", "-format=json")[1])["nodes"]

@@ -109,6 +109,8 @@ def _print_entries(context: Context, entries: list[dict[str, Any]], nodes: list[
 
 def _format_entry(entry: dict[str, Any]) -> list[str]:
     caller = entry.get("caller", entry["display_name"])  # an older server has no `caller`
+    if entry.get("shared_at") and entry["operation"] != "share":
+        caller += f" (shared by {entry['shared_by']} at {entry['shared_at'][:19]}Z)"
     result = "denied" if not entry["allowed"] else "failed" if entry["error"] else "ok"
     return [f"{entry['time'][:19]}Z", entry["operation"], entry["path"], caller, entry["remote_address"], result]
 

@@ -113,7 +113,7 @@ async def _merge_results(
         {
             **msgspec.structs.asdict(access),
             "error": audit_filter.redact_error(access),
-            "caller": _describe_caller(engine, access),
+            "caller": _describe_caller(engine, access) or ("link holder" if access.shared_at else ""),
             "node_id": node_ids_by_access[access],
         }
         async for access in iter_cooperatively(engine, accesses)

@@ -1,1 +1,1 @@
-"""The operator tools for KV secrets and mounts: search, move, undo, the trash and import."""
+"""The operator tools for KV secrets and mounts: search, move, share, undo, the trash and import."""

@@ -37,7 +37,8 @@ export function leaveStatus() {
 	for (const message of [current?.pending, current]) {
 		if (!message || message.home === identifyPage()) continue;
 		// A change may open one other page: its result, or the folder or list of a deleted item.
-		if (message.undo && (isItemPage(message) || (!message.hasMoved && isListOf(message)))) message.home = identifyPage();
+		if (message.undo && (isItemPage(message) || (!message.hasMoved && isListOf(message))))
+			message.home = identifyPage();
 		else if (message.undo || message.hasMoved) remove(message);
 		else setTimeout(() => remove(message), AWAY_MS);
 		message.hasMoved = true;

@@ -8,6 +8,7 @@ import { Table } from "../../components/table.js";
 import { formatTime, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
+import { describeShare } from "../share/links.js";
 
 /** @typedef {{path: string, from?: string, caller: string, result: string}} Search */
 
@@ -28,6 +29,8 @@ const CSV_FIELDS = [
 	"policies",
 	"node_id",
 	"request_id",
+	"shared_by",
+	"shared_at",
 ];
 
 const classify = ({ allowed, error }) => (!allowed ? "Denied" : error ? "Failed" : "Allowed");
@@ -94,6 +97,7 @@ const COLUMNS = [
 		title: "Request",
 		cell: (row) => [
 			h("span", null, row.operation, " ", h("code", { class: "muted" }, row.path)),
+			row.shared_at && h("p", { class: "help" }, describeShare(row)),
 			row.result === "Failed" && h("p", { class: "help" }, row.error),
 		],
 	},

@@ -18,7 +18,8 @@ const PERIODS = [
 	["all", "Whole log"],
 ];
 
-const lacksFileDevice = async (can) =>
+/** Return whether it is known that no audit device writes a file. */
+export const lacksFileDevice = async (can) =>
 	can(DEVICES, "read", "sudo") && !Object.values(await read(DEVICES)).some((device) => device.type === "file");
 
 // An empty result is evidence only for the nodes and the period that were searched.

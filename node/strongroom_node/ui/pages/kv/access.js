@@ -1,15 +1,19 @@
 // Who may read or change a secret, and who did.
 
-import { send } from "../../api.js";
+import { loadCapabilities, send } from "../../api.js";
+import { catalog } from "../../catalog.js";
 import { Badge, Field, Muted, Notice, Options } from "../../components/basics.js";
 import { Page, Section, Time } from "../../components/page.js";
 import { Table } from "../../components/table.js";
 import { formatLabel, formatTimesIn, pluralize } from "../../format.js";
 import { h } from "../../render.js";
-import { link, navigate } from "../../router.js";
+import { currentNamespace, link, navigate, reload } from "../../router.js";
+import { FIND } from "../audit/entries.js";
+import { describeShare, loadOpenLinks } from "../share/links.js";
 import { describeHeader } from "./secret.js";
 import { loadPermissions } from "./store.js";
 
+const AUDIT_ENTRIES_MAX = 1000; // the server's limit for each node
 const OPERATIONS = { read: "Read", write: "Change", delete: "Delete" };
 
 const Access = ({ access }) => Badge(access === "allowed" ? "ok" : "", formatLabel(access));
@@ -39,6 +43,38 @@ const List = ({ title, columns, rows, total = rows.length, empty }) =>
 		total === 0 && h("p", { class: "muted" }, empty),
 	);
 
+const SHARE_COLUMNS = [
+	{ title: "Link", cell: describeShare },
+	{ title: "Caller", cell: (row) => row.caller },
+	{ title: "Time", class: "kv-detail", cell: (row) => Time(row.time) },
+];
+
+/** Return the operations on the secret's links among its latest audit entries, or null if they cannot be searched. */
+async function findShares(secret, signal) {
+	if (currentNamespace() || !catalog.can(FIND, "update", "sudo")) return null;
+	const { lacksFileDevice } = await import("../audit/search.js");
+	if (await lacksFileDevice(await loadCapabilities(["sys/audit"]))) return null;
+	const body = { path: secret.api.data, limit: AUDIT_ENTRIES_MAX };
+	const response = await send({ method: "POST", path: FIND, body, signal, isPreview: true }).catch(() => null);
+	if (!response) return null;
+	const { entries, next, nodes } = response.data;
+	return { rows: entries.filter((entry) => entry.shared_at), isPartial: next || nodes.some((node) => node.error) };
+}
+
+function Shares(secret, shares, OpenLinks) {
+	const Audit = () => h("a", { href: link(FIND, { path: secret.path, hours: "all" }) }, "the audit log");
+	const Note = (...text) => h("p", { class: "muted" }, text);
+	return Section(
+		{ title: "Shared links" },
+		OpenLinks(),
+		shares?.rows.length > 0 && Table({ label: "Shared links", columns: SHARE_COLUMNS, rows: shares.rows }),
+		!shares &&
+			Note("Who shared this secret is in a file audit device, which an operator searches from the root namespace."),
+		shares?.isPartial && Note("Only a part of ", Audit(), " was searched."),
+		shares && !shares.isPartial && !shares.rows.length && Note("The current files of ", Audit(), " have no share."),
+	);
+}
+
 export async function openAccess({ query, signal }, secret) {
 	const operation = Object.hasOwn(OPERATIONS, query.operation) ? query.operation : "read";
 	const body = { path: secret.api.data, operation };
@@ -50,7 +86,12 @@ export async function openAccess({ query, signal }, secret) {
 		sudo: true,
 		cli: ["policy", "who", operation, body.path],
 	};
-	const [may, { data, warnings }] = await Promise.all([loadPermissions(secret), send({ ...request, signal })]);
+	const [may, { data, warnings }, shares, OpenLinks] = await Promise.all([
+		loadPermissions(secret),
+		send({ ...request, signal }),
+		findShares(secret, signal),
+		loadOpenLinks(secret.api.data, reload),
+	]);
 	const onchange = (event) => navigate(secret.path, { view: "access", operation: event.target.value });
 	return () =>
 		Page(
@@ -80,5 +121,6 @@ export async function openAccess({ query, signal }, secret) {
 					total: data.totals.callers,
 					empty: "No request has been counted.",
 				}),
+			Shares(secret, shares, OpenLinks),
 		);
 }

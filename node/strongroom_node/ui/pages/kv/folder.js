@@ -160,9 +160,10 @@ function createColumns(folder, can, signal) {
 		);
 	const Changed = ({ version, state }) => Time(state === "deleted" ? version.deletion_time : version.created_time);
 	async function share(name) {
-		const data = (await readSecret(locate(folder.mount, folder.path + name)))?.data;
+		const secret = locate(folder.mount, folder.path + name);
+		const data = (await readSecret(secret))?.data;
 		if (!data) throw new Error(`${name} was deleted in the meantime.`);
-		await openShareDialog(name, data);
+		await openShareDialog(name, data, secret);
 	}
 	function Actions(name) {
 		const { canRead, state } = details.get(name) ?? {};

@@ -65,7 +65,9 @@ export async function openSecret({ query }, secret) {
 			? buildSnippets({ secret, keys: Object.keys(shown.data), origin: location.origin, namespace: currentNamespace() })
 			: [];
 	const actions = [
-		shown?.data && may.share && Button({ icon: "link", onclick: () => openShareDialog(name, shown.data) }, "Share"),
+		shown?.data &&
+			may.share &&
+			Button({ icon: "link", onclick: reportErrors(() => openShareDialog(name, shown.data, secret)) }, "Share"),
 		canDelete &&
 			Button(
 				{ kind: "danger", icon: "trash", onclick: reportErrors(() => requestDeletion(secret, may, version)) },

@@ -5,17 +5,30 @@ import { Button, Field, Notice, Options } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { Page, Time, WhyDenied } from "../../components/page.js";
 import { SecretValue } from "../../components/secret_value.js";
-import { copyText } from "../../components/status.js";
+import { copyText, reportErrors } from "../../components/status.js";
 import { formatValue } from "../../format.js";
 import { h } from "../../render.js";
 import { link, reload } from "../../router.js";
+import { loadOpenLinks, SHARE_PATH, withdrawLink } from "./links.js";
 
 export const WRAP_PATH = "sys/wrapping/wrap";
 const TTLS = { "10m": "10 minutes", "1h": "1 hour", "24h": "1 day", "168h": "7 days" };
 const SUMMARY =
 	"The link works once, and needs no login. It has a copy of the values, so later changes do not affect it.";
 
-const createState = () => ({ ttl: "1h", url: "", expiresAt: 0, error: null, isBusy: false });
+const UNRECORDED =
+	"The server did not accept the secret as this link's source. The secret's audit view will not show the link, and you cannot withdraw it.";
+
+/** `source` is the API path of the shared secret, if there is one. */
+const createState = (source = "") => ({
+	source,
+	accessor: "",
+	ttl: "1h",
+	url: "",
+	expiresAt: 0,
+	error: null,
+	isBusy: false,
+});
 
 const buildWrap = (body, ttl) => ({
 	label: "Wrap",
@@ -28,12 +41,24 @@ const buildWrap = (body, ttl) => ({
 	cli: ["write", `-wrap-ttl=${ttl}`, WRAP_PATH],
 });
 
+/** Wrap `data`. An older node cannot record the source, and no node does for a secret whose read needs approval or MFA. */
+async function wrap(state, data) {
+	const body = { path: state.source, data, ttl: state.ttl };
+	const shared =
+		state.source &&
+		(await send({ method: "POST", path: SHARE_PATH, body }).catch((error) => {
+			if (![403, 404, 405].includes(error.status)) throw error;
+		}));
+	state.accessor = shared ? shared.wrap_info.accessor : "";
+	return (shared || (await send(buildWrap(data, state.ttl)))).wrap_info;
+}
+
 async function createLink(state, data) {
 	if (state.isBusy) return;
 	Object.assign(state, { isBusy: true, error: null });
 	try {
 		if (!Object.keys(data).length) throw new Error("Choose at least one key.");
-		const { wrap_info: wrapped } = await send(buildWrap(data, state.ttl));
+		const wrapped = await wrap(state, data);
 		state.url = `${location.origin}/ui/vault/share${link("", { token: wrapped.token })}`;
 		state.expiresAt = Date.now() + wrapped.ttl * 1000;
 		state.isCopied = await copyText(state.url, "the link");
@@ -77,6 +102,7 @@ const ShareLink = (state, action) =>
 			Time(state.expiresAt),
 			".",
 		),
+		state.source && !state.accessor && Notice("warning", UNRECORDED),
 		h("div", { class: "card" }, SecretValue("link", state.url, state)),
 		h(
 			"p",
@@ -90,9 +116,11 @@ const ShareLink = (state, action) =>
  * Let the user share some or all keys of a secret.
  * @param {string} name
  * @param {Record<string, unknown>} data
+ * @param {{mount: {type: string}, api: {data?: string}}} secret
  */
-export function openShareDialog(name, data) {
-	const state = createState();
+export async function openShareDialog(name, data, { mount, api }) {
+	const state = createState(mount.type === "cubbyhole" ? "" : api.data); // a cubbyhole has no audit view
+	const OpenLinks = state.source ? await loadOpenLinks(state.source) : () => null;
 	const keys = Object.keys(data);
 	const chosen = new Set(keys);
 	// As text, a number such as 1.10 arrives unchanged.
@@ -114,8 +142,17 @@ export function openShareDialog(name, data) {
 		);
 	return openDialog(`Share ${name}`, (close) =>
 		state.url
-			? ShareLink(state, Button({ oncreate: (button) => button.focus(), onclick: () => close() }, "Done"))
-			: ShareForm(state, readData, h("p", { class: "muted" }, SUMMARY), Keys()),
+			? ShareLink(state, [
+					Button({ oncreate: (button) => button.focus(), onclick: () => close() }, "Done"),
+					state.accessor &&
+						Button({ onclick: reportErrors(() => withdrawLink(state.accessor).then(close)) }, "Withdraw"),
+				])
+			: h(
+					"div",
+					{ class: "stack" },
+					ShareForm(state, readData, h("p", { class: "muted" }, SUMMARY), Keys()),
+					OpenLinks(),
+				),
 	);
 }
 

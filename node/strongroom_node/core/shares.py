@@ -1,0 +1,60 @@
+"""Share links: wrapped copies of a secret's values, which record the secret and their sender. See ADR 0075."""
+
+from typing import Final
+
+import msgspec
+
+from strongroom_node.audit.entry import ShareEvent
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.token import TokenEntry
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+OPEN_SHARES_MAX: Final = 200
+"""Maximum number of one sender's open links in a namespace. Creating or listing a link looks up each of them."""
+
+PRUNE_ENTRIES_MAX: Final = 8
+"""How many expired entries a new link deletes. More than one, so that the index shrinks after a burst."""
+
+
+class Share(msgspec.Struct, frozen=True):
+    """The origin of a link. Its holder never sees this; only the sender and the audit log do.
+
+    `path` starts at the root namespace. `sender` is an entity ID, or the storage key of a token without an entity.
+    `shared_by` is that token's display name, and `shared_at` is in Unix seconds.
+    """
+
+    path: str
+    sender: str
+    shared_by: str
+    shared_at: float
+
+    def build_event(self, operation: str) -> ShareEvent:
+        """Build what the audit record of an operation on the link says about it."""
+        return ShareEvent(operation, self.path, self.shared_by, format_micros(seconds_to_micros(self.shared_at)))
+
+
+class ShareIndex:
+    """The keys of one namespace's link tokens by sender. An entry may outlive its token."""
+
+    def __init__(self, view: StorageView) -> None:
+        self._view = view
+
+    def list_token_keys(self, sender: str) -> list[str]:
+        """Return the storage keys of a sender's link tokens."""
+        return self._view.list_page(f"sender/{sender}/")
+
+    def add(self, tx: Transaction, sender: str, entry: TokenEntry) -> None:
+        """Add a new token, and delete some entries that had expired when it was created."""
+        index_tx = tx.for_view(self._view)
+        for name in self._view.list_page("expiry/", "", PRUNE_ENTRIES_MAX):
+            expiry, _, key = name.partition("-")
+            if int(expiry) < int(entry.creation_time) and (owner := index_tx.get(f"expiry/{name}")) is not None:
+                index_tx.delete(f"expiry/{name}")
+                self.remove(tx, owner.decode(), key)
+        index_tx.put(f"expiry/{int(entry.expire_time):012}-{entry.key}", sender.encode())
+        index_tx.put(f"sender/{sender}/{entry.key}", b"1")
+
+    def remove(self, tx: Transaction, sender: str, key: str) -> None:
+        """Remove a token from its sender's links."""
+        tx.for_view(self._view).delete(f"sender/{sender}/{key}")

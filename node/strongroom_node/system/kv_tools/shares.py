@@ -1,0 +1,118 @@
+"""`sys/wrapping/share`: create, list and withdraw the links that share a secret's values."""
+
+from typing import TYPE_CHECKING, Final
+
+from strongroom_node.core.authorizer import Authorizer
+from strongroom_node.core.components import Components
+from strongroom_node.core.shares import Share
+from strongroom_node.core.wrapping import WRAP_PATH
+from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Duration, Map, Text
+from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.path import Path, allow_in_namespaces
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import EncodedResponse, Response
+from strongroom_node.system.self_service import authorize_self_service, deny_request
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+
+def _identify_sender(components: Components, request: Request) -> str:
+    """Return the caller's entity, so that a later login finds its links, or else its token's key."""
+    return (request.auth and request.auth.entity_id) or components.tokens.compute_key(request.token)
+
+
+async def _may_read_secret(authorizer: Authorizer, path: str) -> bool:
+    """Return whether a path has a KV secret's values, and the caller may read it without approval or MFA."""
+    route = authorizer.find_route(path)
+    if route is None or not is_kv_mount(route.mount) or path.endswith("/"):
+        return False
+    if is_versioned_mount(route.mount) and not path.startswith(f"{route.mount.path}data/"):
+        return False
+    return (await authorizer.load_decision(Operation.READ, path)).allowed
+
+
+async def _may_wrap(components: Components, authorizer: Authorizer, request: Request) -> bool:
+    """Return whether the caller could wrap the same values at `sys/wrapping/wrap`.
+
+    That path is granted in the token's own namespace. A token of an ancestor is therefore only checked for a `deny`.
+    """
+    if request.auth is not None and request.auth.namespace != components.namespace.token_namespace_id:
+        return not authorizer.is_denied(Operation.UPDATE, WRAP_PATH)
+    return (
+        await authorizer.load_decision(Operation.UPDATE, WRAP_PATH, request.get("data"), request.get("ttl"))
+    ).allowed
+
+
+async def create_share(engine: "SystemEngine", request: Request) -> Response:
+    """Wrap values of a secret that the caller may read."""
+    components = engine.components
+    authorizer = await authorize_self_service(components, request)
+    path, data, ttl = request.get("path", ""), request.get("data"), request.get("ttl")
+    if not path or not data or ttl < 1:
+        raise BadRequest("path and data are required, and ttl must be at least one second")
+    if not await _may_read_secret(authorizer, path) or not await _may_wrap(components, authorizer, request):
+        raise deny_request(request)
+    share = Share(
+        components.namespace.path + path,
+        _identify_sender(components, request),
+        request.auth.display_name if request.auth else "",
+        engine.system.now(),
+    )
+    info = await components.wrapping.create_share(request, Response(data=data), share, ttl)
+    return Response(wrap_info=info, source=share.build_event("share"))
+
+
+async def list_shares(engine: "SystemEngine", request: Request) -> Response:
+    """Return the caller's own open links."""
+    components = engine.components
+    await authorize_self_service(components, request)
+    shares = [
+        {
+            "accessor": entry.accessor,
+            "path": share.path.removeprefix(components.namespace.path),
+            "shared_at": format_micros(seconds_to_micros(share.shared_at)),
+            "expire_time": format_micros(seconds_to_micros(entry.expire_time)),
+        }
+        for entry, share in components.wrapping.list_shares(_identify_sender(components, request))
+    ]
+    return Response(data={"shares": shares})
+
+
+async def withdraw_share(engine: "SystemEngine", request: Request) -> Response:
+    """Revoke one of the caller's own open links."""
+    components = engine.components
+    await authorize_self_service(components, request)
+    share = await components.wrapping.withdraw_share(_identify_sender(components, request), request.get("accessor", ""))
+    return Response(raw=EncodedResponse(204, content_type=""), source=share.build_event("withdraw-share"))
+
+
+PATHS: Final = allow_in_namespaces(
+    Path(
+        "wrapping/share",
+        fields={
+            "path": Text("API path of the KV secret, such as secret/data/db.", required=True, max_length=4096),
+            "data": Map("The values to share.", required=True, secret=True, max_length=BULK_LENGTH_MAX),
+            "ttl": Duration("How long the link can be opened.", default=3600),
+        },
+        read=list_shares,
+        update=create_share,
+        any_token=True,
+        response_fields={"shares": AnyValue("Your open links, with accessor, path, shared_at and expire_time.")},
+        reaches=Reach.CHECKED_BY_HANDLER,
+        help="Share a secret's values through a wrapping token, or list your open links.",
+        description="Needs `read` on the secret, without approval or MFA, and `update` on `sys/wrapping/wrap`. "
+        "`sys/audit-find` reports the share and its opening under the secret's path.",
+    ),
+    Path(
+        "wrapping/share/withdraw",
+        fields={"accessor": Text("Accessor of the link's wrapping token.", required=True, max_length=256)},
+        update=withdraw_share,
+        any_token=True,
+        reaches=Reach.OWN_OBJECTS,
+        help="Withdraw one of your open links.",
+    ),
+)
