@@ -9,6 +9,7 @@ import threading
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import Context
 from queue import SimpleQueue
 from time import perf_counter
 
@@ -47,7 +48,8 @@ class DiskWatch:
         self._progressed.discard(operation)
         self.health.record_start(operation, age_seconds)
         if self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(TICK_SECONDS, self._tick)
+            # The ticks may go on indefinitely, so they must not retain the context of the request that is running.
+            self._timer = asyncio.get_running_loop().call_later(TICK_SECONDS, self._tick, context=Context())
 
     def record_progress(self, operation: str) -> None:
         """Record that one of an operation's syncs has completed, which restarts its deadline. Thread-safe."""

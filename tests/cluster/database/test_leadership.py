@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from support.harness.polling import wait_until
 
 from strongroom_cluster.database.decision import LeaderRow
 from strongroom_cluster.database.leadership import LeaderLease
@@ -88,3 +89,17 @@ async def test_lease_renewal_after_a_leader_change_makes_the_old_leader_step_dow
     database.term += 1
     await lease.renew()
     assert lease.term == 0
+
+
+async def test_standby_whose_disk_hangs_takes_over_only_if_it_has_no_peers(harness):
+    await harness.start("a")
+    leader = await harness.leader()
+    standby = await harness.start("b")
+    standby.log.peer_addresses = [leader.settings.address]
+    standby.disk_watch.health.is_hung = True
+    await leader.log.stop_campaigning()
+    for _ in range(3):  # a read makes the standby poll, and it finds the leadership free
+        await standby.log.read_index()
+    assert not standby.log.is_active
+    standby.log.peer_addresses = []
+    await wait_until(lambda: standby.log.is_active)

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import threading
+from contextvars import ContextVar
 
 import pytest
 from structlog.testing import capture_logs
@@ -105,3 +106,17 @@ async def test_single_node_does_not_probe(tmp_path, monkeypatch):
             await asyncio.sleep(0)
         assert not disk_watch.health.operations
     task.cancel()
+
+
+async def test_ticks_do_not_retain_the_context_of_the_request_that_started_them(gate):
+    request = ContextVar("request", default=None)
+    requests_at_ticks = []
+    disk_watch = DiskWatch(lambda: bool(requests_at_ticks.append(request.get())))
+    thread = DiskThread(disk_watch, "journal")
+    request.set("a write")
+    thread.start(gate.wait, lambda _seconds, _error: None)
+    await wait_until(lambda: requests_at_ticks)
+    gate.set()
+    await thread.wait_until_idle()
+    thread.close()
+    assert set(requests_at_ticks) == {None}
