@@ -13,6 +13,7 @@ import strongroom_node
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.authorizer import Parameters
 from strongroom_node.core.pipeline import Pipeline
+from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, PolicyDenied
 from strongroom_node.sdk.fields import Name
@@ -186,3 +187,36 @@ async def test_is_allowed_at_applies_the_other_paths_spellings_and_sudo(node, pa
     await node.request("update", "sys/mounts/x", type="x")
     await node.policy("p", format_rule("x/*", ["read"]) + format_rule("x/use/admin", ["deny"]))
     assert (await node.request("read", "x/check", await node.token("p"))).data == {"is_allowed": is_allowed}
+
+
+@pytest.mark.parametrize(("capabilities", "is_allowed"), [(["read"], False), (["read", "sudo"], True)])
+async def test_is_allowed_at_requires_sudo_on_the_other_path_if_the_request_needed_it(node, capabilities, is_allowed):
+    async def read(engine, request):
+        """Never runs: only its declaration is used."""
+
+    await node.policy("p", format_rule("secret/*", capabilities))
+    authorizers = node.core.components.authorizers
+    request = Request(Operation.READ, "x/check")
+    request.declaration = Path("check", read=read, sudo=True)
+    request.auth, _ = authorizers.authenticate(await node.token("p"), "127.0.0.1")
+    assert await authorizers.is_allowed_at(request, "secret/data/a") is is_allowed
+
+
+async def test_request_without_a_token_has_no_authorizer(node):
+    authorizers = node.core.components.authorizers
+    request = Request(Operation.READ, "secret/data/a")
+    with pytest.raises(PermissionDenied):
+        await authorizers.load(request)
+    with pytest.raises(PermissionDenied):
+        authorizers.get(request)
+    assert not await authorizers.is_allowed_at(request, "secret/data/b")
+
+
+async def test_stream_does_not_compile_canonical_rules_on_the_event_loop(node, monkeypatch):
+    await node.policy("p", format_rule("identity/entity/name/Boss"))
+    _, authorizer = node.core.components.authorizers.open_stream(await node.token("p"), "127.0.0.1")
+    monkeypatch.setattr("strongroom_node.policy.acl.INLINE_COMPILE_BYTES_MAX", 0)
+    with pytest.raises(PolicyNotCompiled):
+        authorizer.decide(Operation.READ, "identity/entity/name/boss")
+    await authorizer.compile_rules(Operation.READ, "identity/entity/name/boss")
+    assert authorizer.decide(Operation.READ, "identity/entity/name/boss").allowed

@@ -8,7 +8,7 @@ from support.harness.due_work import revoke_all_due
 from support.harness.namespaces import Accounts
 
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
-from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, Internal, SystemUnreachable
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.sdk.tasks import TaskType
@@ -138,3 +138,11 @@ async def test_lease_that_expires_on_a_full_disk_is_revoked_once_there_is_space(
         assert accounts.existing == {lease_id}
     await revoke_all_due(node.core.components.expiration)
     assert accounts.existing == set()
+
+
+async def test_lease_is_not_reported_as_revoked_if_its_engine_lacks_the_secret_type(node, rotating):
+    """A plugin's next version may have dropped the type, while the credential is still valid."""
+    components = node.core.components
+    lease = components.leases.get((await node.request("read", "db/creds")).secret.lease_id)
+    with pytest.raises(Internal, match='no handler for secrets of type "dropped"'):
+        await components.secrets.revoke(replace(lease, kind="dropped"))

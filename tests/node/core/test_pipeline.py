@@ -610,3 +610,39 @@ async def test_body_one_byte_above_the_limit_of_its_path_is_not_decoded(node):
     with pytest.raises(errors.RequestTooLarge):
         await node.core.dispatcher.handle(large)
     assert body.read_as == [True]
+
+
+async def taint_mount(node, path):
+    mounts = node.core.components.mounts
+    await mounts.replace(mounts.get(path), msgspec.structs.replace(mounts.get(path), tainted=True))
+
+
+async def test_tainted_mount_serves_no_read_and_no_write_that_was_routed_before(node):
+    await node.request("update", "sys/mounts/kv", type="kv")
+    await node.request("update", "kv/a", v="1")
+
+    class InterruptedBody(RecordingBody):
+        async def decode(self, *, is_authenticated):
+            await taint_mount(node, "kv/")
+            return self.data
+
+    request = Request(Operation.UPDATE, "kv/a", id="r", token="root", headers={}, query={})
+    request.unread = InterruptedBody({"v": "2"})
+    with pytest.raises(errors.NotFound, match="no handler for route"):
+        await node.core.dispatcher.handle(request)
+    assert "no handler for route" in str(await node.expect_error("read", "kv/a"))
+
+
+async def test_login_of_a_locked_out_user_does_not_reach_the_auth_method(node):
+    """The auth method would consume the secret ID, or pass a guessed password on to a directory."""
+    role = "auth/approle/role/r"
+    await node.request("update", "sys/auth/approle", type="approle")
+    await node.request("update", "sys/auth/approle/tune", user_lockout_config={"lockout_threshold": "1"})
+    await node.request("update", role, secret_id_num_uses=2)
+    role_id = (await node.request("read", f"{role}/role-id")).data["role_id"]
+    secret_id = (await node.request("update", f"{role}/secret-id")).data["secret_id"]
+    await node.expect_error("update", "auth/approle/login", "", role_id=role_id, secret_id="wrong")
+    error = await node.expect_error("update", "auth/approle/login", "", role_id=role_id, secret_id=secret_id)
+    assert isinstance(error, errors.PermissionDenied)
+    response = await node.request("update", f"{role}/secret-id/lookup", secret_id=secret_id)
+    assert response.data["secret_id_num_uses"] == 2

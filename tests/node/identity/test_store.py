@@ -431,3 +431,11 @@ async def test_entity_from_an_ancestor_namespace_has_none_of_its_policies_in_a_d
     entity_id = await identity.ensure_entity(USERPASS, "ann")
     await set_entity(identity, entity_id, policies=("admin",))
     assert identity.resolve_guest(identity.resolve(entity_id)).policies == ()
+
+
+async def test_user_with_an_alias_does_not_take_over_the_entity_of_a_former_name(identity):
+    former = await identity.ensure_entity(LDAP, "Operator", {"name": "op1"}, is_user_input=True)
+    own = await identity.ensure_entity(LDAP, "op1@a", is_user_input=True)
+    login = identity.ensure_entity(LDAP, "op1@a", {"name": "op1"}, is_user_input=True, former_names=["Operator"])
+    assert await login == own
+    assert identity.get_entity_by_alias(LDAP.accessor, "Operator").id == former

@@ -8,6 +8,7 @@ from support.harness.namespaces import Accounts, create_namespaces, list_keys, r
 from support.harness.node import running_node
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
+from strongroom_node.namespaces.ledger import WorkKind
 from strongroom_node.sdk.errors import NotFound
 
 MANY = int(os.environ.get("STRONGROOM_NAMESPACES", "500"))
@@ -136,3 +137,20 @@ async def test_job_is_skipped_if_its_work_was_completed_after_it_was_listed(node
     for work in listed_work:
         await tree.scheduler._do_work(work)
     assert tree.opened_count == opened_count
+
+
+async def test_job_that_is_still_running_is_not_started_again(node, monkeypatch):
+    scheduler = node.core.namespaces.scheduler
+    started = []
+
+    async def work_forever(work):
+        started.append((work.namespace_id, work.kind))
+        await asyncio.Event().wait()
+
+    await node.request("read", "b/accounts/creds")
+    monkeypatch.setattr(scheduler, "_do_work", work_forever)
+    node.time += DAY
+    for _ in range(3):
+        await scheduler.start_due_jobs()
+        await asyncio.sleep(0)
+    assert started.count((node.ids["b"], WorkKind.LEASES)) == 1

@@ -7,7 +7,7 @@ import pytest
 from support.harness.namespaces import create_namespaces, create_token
 
 from strongroom_node.identity import lockout
-from strongroom_node.sdk.errors import NotFound, PermissionDenied
+from strongroom_node.sdk.errors import NotFound, PermissionDenied, Sealed
 from strongroom_node.sdk.mount import Mount, MountConfig
 from strongroom_storage.cache_budget import CacheBudget
 
@@ -87,3 +87,12 @@ async def test_the_status_of_a_remount_outlives_an_eviction_and_stays_in_its_nam
     node.core.namespaces.evict(node.ids["a"])
     assert (await node.request("read", f"a/{path}")).data["migration_info"]["status"] == "success"
     assert isinstance(await node.expect_error("read", f"b/{path}"), NotFound)
+
+
+async def test_evicted_namespace_is_not_opened_while_the_tree_is_closed(node):
+    """Its engines would keep their keys and connections on a sealed node."""
+    tree = node.core.namespaces
+    tree.evict(node.ids["b"])
+    await tree.close()
+    with pytest.raises(Sealed):
+        tree.open(node.ids["b"])

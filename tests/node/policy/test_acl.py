@@ -10,7 +10,9 @@ from support.suites.acl_oracle import oracle_capabilities
 from strongroom_node.policy import capability, segments
 from strongroom_node.policy.acl import PolicySet, compile_policies
 from strongroom_node.policy.builtin import BUILTIN_POLICY_TEXTS
+from strongroom_node.policy.impact import decide_without_parameters
 from strongroom_node.policy.parse import parse_policy
+from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.request import Operation
@@ -408,3 +410,8 @@ def test_default_policy_grants_the_same_as_in_vault():
         "sys/health": ["deny"],
     }
     assert {path: acl.capabilities(path) for path in expected} == expected
+
+
+def test_grant_after_a_deny_on_the_same_pattern_does_not_count_as_access():
+    acl = compile_acl(format_rule("kv/a", "deny"), format_rule("kv/a", "read"))
+    assert decide_without_parameters(acl, Query((Operation.READ,), "kv/a"), Operation.READ) is False

@@ -63,6 +63,7 @@ def test_all_control_group_stanzas_of_a_rule_apply_with_their_own_options(key):
         (f"control_group {{ {FACTOR.replace('2', '0')} }}", "positive integer"),
         (f"control_group {{ {FACTOR.replace('approvals = 2', '')} }}", "positive integer"),
         ('control_group { factor "a" { identity { approvals = 1 } } }', "group_names or group_ids"),
+        (f"control_group {{ {FACTOR.replace('approvals = 2', 'approvals = 2 aprovals = 3')} }}", '"aprovals"'),
         ('mfa_methods = "phone"', "mfa_methods must be a list of names"),
         ('mfa_methods = [""]', "mfa_methods must be a list of names"),
     ],

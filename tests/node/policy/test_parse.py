@@ -133,3 +133,15 @@ def test_policy_text_is_decoded_only_if_it_is_base64():
 def test_deeply_nested_or_oversized_policy_is_rejected():
     assert "nested too deeply" in get_parse_error('path "x" { allowed_parameters = { a = ' + "[" * 100_000)
     assert "longer than" in get_parse_error("#" * (2 << 20))
+
+
+@pytest.mark.parametrize(
+    ("constraint", "message"),
+    [
+        ('denied_parameters = ["ttl"]', "denied_parameters must be an object"),
+        ('denied_parameters = { "ttl" = "1h" }', "the values of a parameter must be a list"),
+        ('max_wrapping_ttl = "-1s"', "max_wrapping_ttl: it cannot be negative"),
+    ],
+)
+def test_malformed_constraint_is_rejected(constraint, message):
+    assert message in get_parse_error(f'path "x" {{ capabilities = ["read"] {constraint} }}')

@@ -1,10 +1,13 @@
 """Initialization happens once, uses Vault's error messages, and always returns the keys once they are stored."""
 
+import asyncio
 import base64
+from types import SimpleNamespace
 
 import pytest
 
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.seal.shares import ShareConfig
 
 SIGNING_ONLY = (
     "mDMEawT6rhYJKwYBBAHaRw8BAQdA/jjZbCx5WnOoz0IF7aINz1be/0JLZF88Wk+QBpHu0RS0ElMgPHNAZXhhbXBsZS50ZXN0PoiQBBMWCAA4FiEE"
@@ -179,3 +182,27 @@ async def test_failed_init_without_recovery_keys_advises_emptying_the_storage_an
     static_harness.fail_next = RuntimeError("disk full")
     response = await static_harness.request("PUT", "init", {})
     assert "empty the storage, and initialize again" in response["warnings"][0]
+
+
+async def test_init_that_waits_behind_an_invitation_creates_no_second_cluster(harness):
+    invitation = SimpleNamespace(seal_kind="shamir", share_config=ShareConfig(3, 2), abort_join=list)
+    _, error = await asyncio.gather(
+        harness.seal_manager.accept_invitation(invitation), harness.init(), return_exceptions=True
+    )
+    assert "already initialized" in str(error)
+    assert not harness.seal_manager.key_store.is_initialized
+
+
+async def test_initialized_node_does_not_join_a_cluster_that_invites_it(unsealed_static):
+    join_keys = []
+
+    async def join(join_key):
+        join_keys.append(join_key)
+
+    kind, share_config, wrapped_join_key = unsealed_static.seal_manager.key_store.build_join_seal_info()
+    await unsealed_static.seal_manager.accept_invitation(
+        SimpleNamespace(
+            seal_kind=kind, share_config=share_config, wrapped_join_key=wrapped_join_key, join=join, abort_join=list
+        )
+    )
+    assert not join_keys

@@ -6,6 +6,7 @@ import base64
 import pytest
 from support.harness.ceremonies import forge_share
 
+from strongroom_node.core.ceremonies.bodies import RekeyBody
 from strongroom_node.sdk.errors import BadRequest, Sealed
 from strongroom_storage.errors import LogBusy
 from strongroom_storage.write_future import WriteFuture
@@ -341,3 +342,42 @@ async def test_rekey_whose_commit_is_rejected_changes_nothing(unsealed, monkeypa
     assert (await unsealed.request("GET", "rekey/init"))["progress"] == 0
     await unsealed.seal_manager.seal()
     assert (await unsealed.unseal(*unsealed.keys[:3]))["sealed"] is False
+
+
+async def test_first_recovery_keys_are_not_replaced_by_a_concurrent_request(static_harness):
+    await static_harness.request("PUT", "init", {})
+    rekey = static_harness.seal_manager.rekey_recovery
+    body = RekeyBody(secret_shares=1, secret_threshold=1)
+    requests = (rekey.create_first_recovery_keys(body) for _ in range(2))
+    first, second = await asyncio.gather(*requests, return_exceptions=True)
+    assert "recovery keys already exist" in str(second)
+    await static_harness.seal_manager.key_store.check_recovery_key(bytes.fromhex(first["keys"][0]))
+
+
+async def test_backup_of_the_first_recovery_keys_requires_pgp_keys(static_harness):
+    await static_harness.request("PUT", "init", {})
+    rekey = static_harness.seal_manager.rekey_recovery
+    with pytest.raises(BadRequest, match="without providing PGP keys"):
+        await rekey.create_first_recovery_keys(RekeyBody(secret_shares=1, secret_threshold=1, backup=True))
+    assert rekey.lacks_recovery_keys
+
+
+@pytest.mark.parametrize(
+    ("path", "body"), [("rekey/init", {"secret_shares": 1, "secret_threshold": 1}), ("generate-root/attempt", {})]
+)
+async def test_ceremony_that_waits_behind_a_seal_request_does_not_start(unsealed, path, body):
+    """Sealing discards all ceremonies, so this one would be in progress after the next unseal."""
+    release = asyncio.Event()
+    seal_manager = unsealed.seal_manager
+    steps = (
+        seal_manager.key_store.run_exclusive(release.wait),
+        seal_manager.seal(),
+        unsealed.request("PUT", path, body),
+    )
+    results = asyncio.gather(*steps, return_exceptions=True)
+    for _ in range(10):  # lets each step reach the ceremony lock
+        await asyncio.sleep(0)
+    release.set()
+    assert isinstance((await results)[-1], Sealed)
+    await unsealed.unseal(*unsealed.keys[:3])
+    assert not (await unsealed.request("GET", path))["started"]

@@ -334,3 +334,30 @@ async def test_config_reload_during_a_kms_call_aborts_the_seal_change(node, call
         await change_seal(node, InterruptedKMS(call, reload).seal())
     assert read_records(node) == before
     assert node.seal_manager.seal_change.get_status()["started"] == (call == 4)
+
+
+async def test_second_start_does_not_discard_the_shares_of_a_seal_change(node):
+    change = node.seal_manager.seal_change
+    await change_seal(node, NEW_SEALS["static"](), node.keys[:1])
+    with pytest.raises(BadRequest, match="already in progress"):
+        await change.start(())
+    assert change.get_status()["progress"] == 1
+
+
+@pytest.mark.parametrize("event", ["config-reload", "root-rekey"])
+async def test_staged_seal_is_not_adopted_if_it_becomes_stale_during_its_check(node, monkeypatch, event):
+    key_store = node.seal_manager.key_store
+    is_wrapped_by = type(key_store).is_wrapped_by
+
+    async def check_and_interrupt(key_store, seal):
+        assert await is_wrapped_by(key_store, seal)
+        if event == "config-reload":
+            node.seal_manager.stage_seal(None)
+        else:
+            await node.store.barrier.put_plain({ROOT_KEY_PATH: b"wrapped by another seal"})
+        return True
+
+    monkeypatch.setattr(type(key_store), "is_wrapped_by", check_and_interrupt)
+    node.seal_manager.stage_seal(FakeKMS().seal())
+    await node.seal_manager.staged.adopt_if_current()
+    assert key_store.seal is node.seal

@@ -10,6 +10,7 @@ from structlog.testing import capture_logs
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
 from strongroom_node.core.mounts.table import normalize_mount_path
+from strongroom_node.core.mounts.trash import TrashedMount
 from strongroom_node.sdk import errors
 
 
@@ -204,3 +205,37 @@ async def test_tainted_mount_is_logged_at_unseal_and_can_be_disabled(node):
     assert isinstance(await node.expect_error("read", "one/k"), errors.NotFound)
     await node.request("delete", "sys/mounts/one")
     assert "one/" not in node.core.components.mounts.all()
+
+
+@pytest.mark.parametrize("path", ["a/..", "a/./b", "a/ b", "a/+/b", "a*", "a\nb", "a" * 201], ids=lambda path: path[:5])
+async def test_mount_path_with_a_wildcard_a_dot_segment_or_invalid_text_is_rejected(node, path):
+    """No policy rule could name exactly that mount."""
+    error = await node.expect_error("update", "sys/remount", "root", {"from": "secret", "to": path})
+    assert "mount path" in str(error)
+    assert node.core.components.mounts.get("secret/") is not None
+
+
+async def test_nothing_is_issued_for_a_mount_that_was_tainted_since_the_request_was_routed(node):
+    mounts = node.core.components.mounts
+    mount = mounts.get("secret/")
+    assert mounts.require_mounted(mount, "secret/x") == mount
+    await mounts.replace(mount, msgspec.structs.replace(mount, tainted=True))
+    with pytest.raises(errors.NotFound):
+        mounts.require_mounted(mount, "secret/x")
+
+
+async def test_mount_that_changed_since_it_was_tainted_is_not_moved_to_the_trash(node):
+    mounts = node.core.components.mounts
+    mount = mounts.get("secret/")
+    entry = TrashedMount(mount=mount, disabled_at=node.time, expires_at=node.time + 60)
+    with pytest.raises(errors.BadRequest, match="modified concurrently"):
+        await mounts.move_to_trash(msgspec.structs.replace(mount, tainted=True), entry)
+    assert (mounts.get("secret/"), mounts.trash.list_entries()) == (mount, [])
+
+
+async def test_mount_is_not_added_at_a_namespace_that_was_created_since_its_path_was_checked(node):
+    mounts = node.core.components.mounts
+    mount = mounts.get("secret/")
+    await node.request("update", "sys/namespaces/team")
+    with pytest.raises(errors.BadRequest, match="in use by the namespace team/"):
+        await mounts.replace(mount, msgspec.structs.replace(mount, path="team/secret/"))

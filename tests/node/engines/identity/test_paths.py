@@ -392,3 +392,26 @@ async def test_id_in_the_body_does_not_redirect_a_write_to_another_record(identi
     for path in (f"{kind}/id/{allowed}", f"{kind}/name/allowed"):
         await identity.request("update", path, {"id": other, "policies": ["admin"]})
     assert not (await identity.body("read", f"{kind}/id/{other}"))["policies"]
+
+
+async def test_group_cannot_be_renamed_to_the_name_of_another_group(identity):
+    """Control groups and policy templates select a group by its name."""
+    admins = await create(identity, "group", name="admins")
+    other = await create(identity, "group", name="other")
+    with pytest.raises(BadRequest, match="already in use"):
+        await identity.request("update", f"group/id/{other}", {"name": "Admins"})
+    assert (await identity.body("read", "group/name/admins"))["id"] == admins
+
+
+async def test_group_alias_cannot_be_renamed_to_the_alias_of_another_group(identity):
+    aliases = {}
+    for name in ("admins", "other"):
+        group = await create(identity, "group", name=name, type="external")
+        aliases[name] = await create(
+            identity, "group-alias", name=name, mount_accessor=LDAP.accessor, canonical_id=group
+        )
+    fields = {"name": "admins", "mount_accessor": LDAP.accessor, "canonical_id": group}
+    with pytest.raises(BadRequest, match="already in use"):
+        await identity.request("update", f"group-alias/id/{aliases['other']}", fields)
+    query = {"alias_name": "admins", "alias_mount_accessor": LDAP.accessor}
+    assert (await identity.body("update", "lookup/group", query))["name"] == "admins"

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from types import SimpleNamespace
 
 import pytest
 from support.fakes.authenticator import Authenticator
@@ -11,6 +12,7 @@ from support.harness.usage import rule
 from strongroom_node.identity.mfa.validator import MFAValidator
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
+from strongroom_storage.errors import NotActive
 
 PATH = "secret/data/x"
 
@@ -187,3 +189,16 @@ async def test_request_in_a_namespace_uses_the_mfa_methods_of_the_token_namespac
     with pytest.raises(PermissionDenied, match="requires MFA; send"):
         await user.read(path=f"team/{PATH}")
     assert await user.read(user.build_headers("phone"), f"team/{PATH}") == {"k": "team"}
+
+
+@pytest.mark.parametrize("needs_approval", [False, True])
+async def test_deposed_node_checks_no_passcode_and_defers_no_request(node, ann, monkeypatch, needs_approval):
+    if needs_approval:
+        await guard_with_control_group(node, ann)
+
+    async def reject():
+        raise NotActive("no quorum confirms the leadership")
+
+    monkeypatch.setattr(node.core, "cluster", SimpleNamespace(forwarder=SimpleNamespace(obtain_read_index=reject)))
+    with pytest.raises(NotActive):
+        await ann.read(ann.build_headers("phone"))

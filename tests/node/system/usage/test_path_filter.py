@@ -47,3 +47,14 @@ async def test_read_capability_on_a_glob_makes_a_path_visible_only_if_the_caller
 async def test_deny_on_a_kv_data_path_covers_its_metadata_path_after_the_mount_is_disabled(node):
     path_filter = await build_filter(node, {"former/*": "list", "former/data/hidden": "deny"})
     assert [path_filter.is_denied(f"former/metadata/{name}") for name in ("hidden", "other")] == [True, False]
+
+
+async def test_rule_that_names_a_path_without_read_does_not_reveal_its_usage(node):
+    await node.request("update", "sys/auth/userpass", type="userpass")
+    path_filter = await build_filter(node, {f"{USERS}alice": "update"})
+    assert not path_filter.is_supplied_path_visible(f"{USERS}alice")
+
+
+async def test_deny_on_listing_a_folder_covers_only_the_paths_that_contain_a_name(node):
+    path_filter = await build_filter(node, {"sys/": "deny", "sys/policy/": "deny"})
+    assert [path_filter.is_denied(path) for path in ("sys/mounts", "sys/policy/a")] == [False, True]

@@ -46,3 +46,13 @@ async def test_wrong_secret_key_is_reported_as_a_service_failure(environment, ca
     wrong = msgspec.structs.replace(SETTINGS, secret_key="another")
     with pytest.raises(WebRequestFailed, match="status 401"):
         await validate_factor(environment(duo), wrong, caller("ann"))
+
+
+@pytest.mark.parametrize(("username", "use_passcode"), [("eve", False), ("ann", True)], ids=["denied", "no-passcode"])
+async def test_no_push_is_sent_after_a_preauth_denial_or_in_place_of_a_passcode(
+    environment, caller, duo, username, use_passcode
+):
+    settings = msgspec.structs.replace(SETTINGS, use_passcode=use_passcode)
+    with pytest.raises(FactorRejected):
+        await validate_factor(environment(duo), settings, caller(username))
+    assert duo.requests == ["/auth/v2/preauth"]
