@@ -41,6 +41,9 @@ class DescendantAccess(Protocol):
     def require_unlocked(self) -> None:
         """Raise NamespaceLocked if this namespace or an ancestor is locked."""
 
+    def has_rate_limit(self) -> bool:
+        """Return whether this namespace or an ancestor has a `rate`."""
+
     def charge_writes(self, count: int) -> None:
         """Charge a request's writes to the `rate` of this namespace and its ancestors. Raises TooManyRequests."""
 

@@ -86,6 +86,11 @@ class Descendants:
         if lineage is not None and lineage.locked_path:
             raise build_locked_error(lineage)
 
+    def has_rate_limit(self) -> bool:
+        """Return whether this namespace or an ancestor has a `rate`."""
+        lineage = self._store.find_by_id(self._namespace.id)
+        return lineage is not None and bool(lineage.rate_limited)
+
     def charge_writes(self, count: int) -> None:
         """Charge a request's writes to the `rate` of this namespace and its ancestors. Raises TooManyRequests.
 

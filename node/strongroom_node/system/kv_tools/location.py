@@ -18,6 +18,12 @@ from strongroom_storage.entry import KEY_BYTES_MAX
 PATH_CHARACTERS_MAX: Final = 1024
 """Length limit of a path in a request. It exceeds the longest mount path plus the longest secret name."""
 
+RATE_LIMITED_SECRETS_MAX: Final = 750
+"""Secrets per transaction of a move or an undo in a namespace with a `rate`, which must not stall other tenants.
+
+With their events, they block the event loop for about 60 ms.
+"""
+
 _LIST_PAGE_SIZE: Final = 256
 
 

@@ -24,6 +24,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.audit import SecretAccess, audit_accesses
 from strongroom_node.system.kv_tools.location import (
     PATH_CHARACTERS_MAX,
+    RATE_LIMITED_SECRETS_MAX,
     KVCaller,
     KVLocation,
     load_caller,
@@ -58,6 +59,7 @@ UNBATCHED_SIZE_MAX: Final = MoveSize(5000, 5000, TRANSACTION_BYTES_MAX)
 
 A move of this size delays other requests by 0.1 to 0.2 s. The leader must not go 0.3 s without sending a heartbeat.
 """
+RATE_LIMITED_SIZE_MAX: Final = MoveSize(RATE_LIMITED_SECRETS_MAX, 2 * RATE_LIMITED_SECRETS_MAX, TRANSACTION_BYTES_MAX)
 BATCH_SIZE_MAX: Final = MoveSize(250, 500, 1 << 20)
 """Size limit of one batch, which takes a few milliseconds. A larger secret gets a batch of its own."""
 
@@ -74,10 +76,11 @@ class _CheckedSecret(NamedTuple):
 class _Move:
     """One move or copy request: `scan` collects `checked_secrets`, and `write` transfers them in a transaction."""
 
-    def __init__(self, caller: KVCaller, source: KVLocation, target: KVLocation) -> None:
+    def __init__(self, caller: KVCaller, source: KVLocation, target: KVLocation, unbatched_limit: MoveSize) -> None:
         request = caller.request
         self.source, self.target = source, target
         self.is_batched: bool = request.get("batched")
+        self.limit = BATCH_SIZE_MAX if self.is_batched else unbatched_limit
         self.mover = SecretMover(source.engine, target.engine, is_copy=request.get("copy"))
         self.authorizer = MoveAuthorizer(caller, source, target, is_copy=self.mover.is_copy)
         self.checked_secrets: list[_CheckedSecret] = []
@@ -105,7 +108,7 @@ class _Move:
 
     def _check_secrets(self, after: str) -> Generator[None, None, bool]:
         """Check the visible secrets, and return whether the end of the source was reached."""
-        limit, size, is_over_limit = BATCH_SIZE_MAX if self.is_batched else UNBATCHED_SIZE_MAX, self.size, False
+        limit, size, is_over_limit = self.limit, self.size, False
         source_view, target_view = self.source.engine.view, self.target.engine.view
         for name in self.source.iter_names(after):
             yield
@@ -216,7 +219,8 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
     target = _resolve_target(source, await resolve_location(components, caller, "to"))
     if source.path == target.path:
         raise BadRequest(f'"from" and "to" must differ, but both are {source.path}')
-    move = _Move(caller, source, target)
+    is_rate_limited = components.descendants.has_rate_limit()
+    move = _Move(caller, source, target, RATE_LIMITED_SIZE_MAX if is_rate_limited else UNBATCHED_SIZE_MAX)
     move.authorizer.authorize_locations()
     cursor_key = components.tokens.derive_key(KEY_PURPOSE)
     associated_data = msgspec.json.encode(
@@ -229,8 +233,8 @@ async def move_secrets(engine: "SystemEngine", request: Request) -> Response:
     is_partial = len(move.checked_secrets) < move.size.secrets
     if is_partial and not move.is_batched:
         raise BadRequest(
-            f"{source.path} is too large for one transaction, which holds {UNBATCHED_SIZE_MAX.secrets:,} secrets, "
-            f"{UNBATCHED_SIZE_MAX.values:,} copied versions or {UNBATCHED_SIZE_MAX.bytes >> 20} MiB; use -batched"
+            f"{source.path} is too large for one transaction, which holds {move.limit.secrets:,} secrets, "
+            f"{move.limit.values:,} copied versions or {move.limit.bytes >> 20} MiB; use -batched"
         )
     data = {"from": source.path, "to": target.path, "already_copied": move.already_copied_count, "next": ""}
     if request.get("dry_run"):

@@ -30,6 +30,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.audit import SecretAccess, audit_accesses
 from strongroom_node.system.kv_tools.location import (
     PATH_CHARACTERS_MAX,
+    RATE_LIMITED_SECRETS_MAX,
     KVCaller,
     KVLocation,
     load_caller,
@@ -96,6 +97,8 @@ class FolderUndo:
         """The secrets' records in a snapshot; empty unless the undo restores from one."""
         self._components, self._scans = components, scans
         self._caller, self._location, self._time = caller, location, time
+        is_limited = components.descendants.has_rate_limit() and not caller.request.get("partial")
+        self._changes_max = RATE_LIMITED_SECRETS_MAX if is_limited else CHANGES_MAX
         self._visibility_filter = location.create_filter(caller.authorizer)
         self._trash_keys: dict[str, str] = {}
         """For each path, the key of the trash entry of the removed secret that existed there at `time`."""
@@ -247,7 +250,11 @@ class FolderUndo:
         size = 0 if undo.plan.problem else self._undoer.estimate_bytes(undo)
         if problem := undo.plan.problem or (UndoProblem.TOO_LARGE if size > CHANGE_BYTES_MAX else None):
             self._add_problem(name, problem, _PROBLEM_TEXTS[problem])
-        elif self._remaining_count or len(self._changes) == CHANGES_MAX or self._byte_count + size > CHANGE_BYTES_MAX:
+        elif (
+            self._remaining_count
+            or len(self._changes) == self._changes_max
+            or self._byte_count + size > CHANGE_BYTES_MAX
+        ):
             self._remaining_count += 1
         else:
             self._byte_count += size
@@ -283,8 +290,8 @@ class FolderUndo:
             raise self._caller.deny(message) if first_problem["reason"] == UndoProblem.DENIED else BadRequest(message)
         if self._remaining_count:
             raise BadRequest(
-                f"the changes at {self._location.path} exceed one transaction, which holds {CHANGES_MAX:,} secrets or "
-                f"{CHANGE_BYTES_MAX >> 20} MiB; use -partial"
+                f"the changes at {self._location.path} exceed one transaction, which holds {self._changes_max:,} "
+                f"secrets or {CHANGE_BYTES_MAX >> 20} MiB; use -partial"
             )
 
     async def _apply(self, changes: Sequence[PlannedUndo]) -> None:
