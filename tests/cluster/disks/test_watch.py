@@ -120,3 +120,10 @@ async def test_ticks_do_not_retain_the_context_of_the_request_that_started_them(
     await thread.wait_until_idle()
     thread.close()
     assert set(requests_at_ticks) == {None}
+
+
+@pytest.mark.parametrize(("is_hung", "has_peers"), [(True, False), (False, True)])
+def test_node_stays_in_service_if_its_disk_works_or_it_has_no_peers(is_hung, has_peers):
+    disk_watch = DiskWatch(lambda: has_peers)
+    disk_watch.health.is_hung = is_hung
+    assert not disk_watch.should_leave_service
