@@ -9,6 +9,7 @@ import sys
 import urllib.request
 from collections.abc import Iterator
 
+import bcrypt
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
@@ -24,6 +25,7 @@ from support.servers.freeradius import RADIUSServer, running_freeradius
 from support.servers.server import Server, running_dev
 from support.servers.slapd import Directory, running_slapd
 
+from strongroom_node.auth.userpass import passwords
 from strongroom_node.sdk.internal import entry_points
 
 pytest.register_assert_rewrite("support.suites.client_suite", "support.suites.import_suite")
@@ -156,6 +158,15 @@ def _cache_entry_points() -> Iterator[None]:
     scan = functools.cache(lambda _path, group: importlib.metadata.entry_points(group=group))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(entry_points, "entry_points", lambda group: scan(tuple(sys.path), group))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _cheap_hashes() -> Iterator[None]:
+    """Lower the bcrypt cost of in-process nodes, which only a few tests are about. Server processes keep theirs."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(passwords, "COST", 4)
+        patch.setattr(passwords, "DUMMY_HASH", bcrypt.hashpw(b"nobody", bcrypt.gensalt(4)))
         yield
 
 
