@@ -1,5 +1,6 @@
-"""Run the CLI against a server process, as an operator does."""
+"""Run the CLI against a server process, as an operator does. The CLI runs in this process, which is cheaper."""
 
+import io
 import json
 import re
 import subprocess
@@ -7,7 +8,10 @@ import time
 import urllib.request
 from collections.abc import Callable
 
-from support.servers.server import BINARY, POLL_SECONDS, START_SECONDS_MAX, Server, clean_environment, exits_within
+from support.servers.server import POLL_SECONDS, START_SECONDS_MAX, Server, clean_environment, exits_within
+
+from strongroom_node.cli.main import run
+from strongroom_node.cli.streams import Streams
 
 
 class Operator:
@@ -35,7 +39,7 @@ class Operator:
         return init_response
 
     def status(self) -> dict:
-        """Return the seal status over HTTP, which is ten times faster than the CLI."""
+        """Return the seal status over HTTP."""
         with urllib.request.urlopen(f"{self.server.address}/v1/sys/seal-status", timeout=60) as response:
             return json.load(response)
 
@@ -51,12 +55,6 @@ class Operator:
 
     def _run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         environment = {"VAULT_ADDR": self.server.address} | ({"VAULT_TOKEN": self.token} if self.token else {})
-        return subprocess.run(
-            [BINARY, *arguments],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=120,
-            check=False,
-            env=clean_environment(self.server.home, environment),
-        )
+        out, err = io.StringIO(), io.StringIO()
+        status = run(arguments, clean_environment(self.server.home, environment), Streams(io.BytesIO(), out, err))
+        return subprocess.CompletedProcess(arguments, status, out.getvalue(), err.getvalue())
