@@ -1,9 +1,16 @@
 """Resource IDs are compared by whole segments, ignoring case."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.auth.azure.bindings import VIRTUAL_MACHINES, ClaimedResource, is_same_name, select_confirmed_fields
+from strongroom_node.auth.azure.bindings import (
+    SCALE_SETS,
+    VIRTUAL_MACHINES,
+    ClaimedResource,
+    is_same_name,
+    select_confirmed_fields,
+)
 from strongroom_node.auth.azure.tenant import IdentityClaims
 
 NAMES = st.text("aA2_", min_size=1, max_size=2)
@@ -23,3 +30,12 @@ def test_case_insensitive_comparison_does_not_use_unicode_folding():
     assert is_same_name("Über", "üBER")
     assert not is_same_name("\N{KELVIN SIGN}ey", "key")
     assert not is_same_name("maße", "masse")
+
+
+@pytest.mark.parametrize(
+    ("resource_type", "vmss_name"), [(SCALE_SETS, "web"), ("Microsoft.ManagedIdentity/userAssignedIdentities", "")]
+)
+def test_scale_set_is_not_confirmed_by_another_type_of_resource_with_its_name(resource_type, vmss_name):
+    claimed = ClaimedResource("s", "g", vmss_name="web")
+    claims = IdentityClaims(oid="a", xms_mirid=claimed.build_id(resource_type, "web"))
+    assert select_confirmed_fields(claimed, claims).vmss_name == vmss_name

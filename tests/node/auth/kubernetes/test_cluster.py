@@ -1,5 +1,8 @@
 """Token reviews against the fake Kubernetes API."""
 
+import json
+from types import SimpleNamespace
+
 import pytest
 from support.fakes.kubernetes import AUDIENCE, REVIEWER
 
@@ -38,3 +41,18 @@ async def test_token_review_accepts_only_a_valid_token_of_the_claimed_service_ac
         await review_token(
             build_client(Config(host=address, token_reviewer_jwt="old"), "", ROOT_NAMESPACE), token, account, ""
         )
+
+
+async def test_review_that_names_the_account_but_does_not_authenticate_it_is_denied():
+    user = {"username": "system:serviceaccount:prod:web", "uid": "u-1"}
+    status = {"authenticated": True, "user": user}
+
+    async def send(*_):
+        return SimpleNamespace(status=201, body=json.dumps({"status": status}).encode())
+
+    client = SimpleNamespace(send=send, bearer_source="token_reviewer_jwt")
+    account = ServiceAccount("prod", "web", "u-1")
+    await review_token(client, "token", account, "")
+    status["authenticated"] = False
+    with pytest.raises(PermissionDenied):
+        await review_token(client, "token", account, "")

@@ -1,6 +1,7 @@
 """A move or an undo waits for its audit entries between its checks and its write. Anything can change meanwhile."""
 
 import pytest
+from msgspec.structs import replace
 from support.harness.kv_tools import create_token, get, put
 from support.harness.node import running_node
 
@@ -69,3 +70,20 @@ async def test_undo_is_rejected_if_a_concurrent_change_makes_it_need_another_cap
     with pytest.raises(BadRequest, match="secret/db changed during the request"):
         await node.request("update", "sys/undo", token, path="secret/db", to=before)
     assert await get(node, "secret/db") == "wrong"
+
+
+async def test_folder_move_changes_nothing_if_a_secret_is_added_to_the_folder_meanwhile(node, run_during_audit):
+    await put(node, "secret/team/a", "first")
+    run_during_audit(lambda: put(node, "secret/team/b", "late"))
+    with pytest.raises(BadRequest, match="added or removed during the request"):
+        await node.request("update", "sys/move", to="other/team/", **{"from": "secret/team/"})
+    assert (await get(node, "secret/team/a"), await get(node, "other/team/a")) == ("first", None)
+
+
+async def test_kv_tools_reject_a_mount_that_is_being_disabled(node):
+    mounts = node.core.components.mounts
+    await mounts.replace(mounts.get("other/"), replace(mounts.get("other/"), tainted=True))
+    with pytest.raises(BadRequest, match="not in a KV mount"):
+        await node.request("update", "sys/move", to="other/db", **{"from": "secret/db"})
+    with pytest.raises(BadRequest, match="not in a KV version 2 mount"):
+        await node.request("update", "sys/import/secret/other/db")
