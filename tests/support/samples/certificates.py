@@ -97,7 +97,9 @@ class SampleCA(Issued):
             builder = builder.add_extension(extension, is_critical)
         return builder.sign((signer or self).key, hashes.SHA256()).public_bytes(Encoding.DER)
 
-    def build_ocsp_response(self, issued, status=ocsp.OCSPCertStatus.GOOD, *, signer=None, hours=24, age_hours=0):
+    def build_ocsp_response(
+        self, issued, status=ocsp.OCSPCertStatus.GOOD, *, signer=None, hours=24, age_hours=0, digest=hashes.SHA256
+    ):
         """Build an OCSP response for a certificate of this CA. `signer` overrides the signer."""
         signed = signer or self
         begins = self.now - timedelta(hours=age_hours)
@@ -114,7 +116,7 @@ class SampleCA(Issued):
         builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, signed.certificate)
         if signer is not None:
             builder = builder.certificates([signer.certificate])
-        return builder.sign(signed.key, hashes.SHA256()).public_bytes(Encoding.DER)
+        return builder.sign(signed.key, digest()).public_bytes(Encoding.DER)
 
 
 def build_ocsp_extension(url):

@@ -56,3 +56,10 @@ async def test_auth_type_and_unique_id_resolution_cannot_be_changed(bare):
         await bare.request("update", "role/r", EC2)
     with pytest.raises(BadRequest, match="from true to false"):
         await bare.request("update", "role/r", {"resolve_aws_unique_ids": False})
+
+
+@pytest.mark.parametrize("fields", [{"instance_id": "i-1:m=true"}, {"policies": ["a:m=true"]}])
+async def test_role_tag_field_cannot_inject_another_field(bare, fields):
+    await bare.request("update", "role/r", {**EC2, "role_tag": "Strongroom"})
+    with pytest.raises(BadRequest, match="colons, commas or equals signs"):
+        await bare.request("update", "role/r/tag", fields)

@@ -1,6 +1,8 @@
 """OCSP checks with valid, forged, stale and missing responses."""
 
 import pytest
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID
@@ -139,3 +141,16 @@ async def test_a_server_error_is_retried(cert, ca, server, retries):
     with pytest.raises(BadRequest):
         await cert.login(ca.issue())
     assert len(server.requests) == 1 + retries
+
+
+async def test_trusted_rsa_responder_does_not_authenticate_the_response_of_another_key(ca, can_log_in):
+    responder = SampleCA("Responder", key=rsa.generate_private_key(65537, 2048))
+    for signer, is_accepted in ((responder, True), (SampleCA("Responder"), False)):
+        ann = ca.issue()
+        response = ca.build_ocsp_response(ann, signer=signer)
+        assert await can_log_in(ann, response, ocsp_ca_certificates=responder.pem) is is_accepted
+
+
+async def test_ocsp_response_signed_with_a_hash_shorter_than_sha256_fails_the_login(ca, can_log_in):
+    ann = ca.issue()
+    assert await can_log_in(ann, ca.build_ocsp_response(ann, digest=hashes.SHA224)) is False
