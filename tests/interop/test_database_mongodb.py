@@ -7,6 +7,7 @@ import json
 import pytest
 import trustme
 from cryptography import x509
+from pymongo.asynchronous.srv_resolver import _SrvResolver
 from support.harness.hold import try_everything_on_hold
 from support.harness.node import running_node
 from support.harness.polling import wait_until
@@ -61,6 +62,27 @@ async def write_role(node, **statement):
 async def issue(node):
     data = (await node.request("read", "database/creds/app")).data
     return data["username"], data["password"]
+
+
+@pytest.mark.parametrize(
+    ("txt_record", "path"),
+    [("authSource=admin", "shop?"), ("authSource=other", "shop?authSource=admin&"), (None, "admin?"), (None, "?")],
+)
+async def test_srv_url_takes_auth_source_from_its_option_then_the_txt_record_then_its_database(
+    node, mongodb, connection, monkeypatch, txt_record, path
+):
+    async def get_hosts(_resolver):
+        return [("127.0.0.1", mongodb.port)]
+
+    async def get_options(_resolver):
+        return txt_record
+
+    monkeypatch.setattr(_SrvResolver, "get_hosts", get_hosts)
+    monkeypatch.setattr(_SrvResolver, "get_options", get_options)
+    url = "mongodb+srv://{{username}}:{{password}}@" + f"db.example.test/{path}replicaSet=test"
+    await configure(node, **connection | {"connection_url": url})
+    await node.request("update", "database/rotate-root/mongo")
+    assert mongodb.can_read(*await issue(node), "shop")
 
 
 async def test_user_is_dropped_from_its_own_database_after_its_role_has_changed(node, mongodb):

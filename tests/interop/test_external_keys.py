@@ -16,7 +16,8 @@ from support.harness.node import running_node
 from support.servers.softhsm import PIN, running_softhsm
 from support.suites.external_key_suite import CONFIG, SCHEMES, Driver, ExternalKeySuite, register
 
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.external_keys.providers import pkcs11 as provider
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable
 
 pytestmark = pytest.mark.interop
 
@@ -91,6 +92,21 @@ class TestSoftHSM(ExternalKeySuite):
         assert await keys.decrypt("hsm:k", await keys.encrypt("hsm:k", bytes(214))) == bytes(214)
         with pytest.raises(BadRequest, match="restricted to another mechanism"):
             await keys.sign("hsm:k", await keys.fetch_public_key("hsm:k"), b"data", SCHEMES["rsa"])
+
+    async def test_key_with_always_authenticate_is_rejected_and_interrupts_no_other_key(self, node, hsm, monkeypatch):
+        keys = await register(node, hsm, "rsa")
+        public_key = await keys.fetch_public_key("hsm:k")
+        with hsm.softhsm.open() as session:
+            template = {Attribute.ALWAYS_AUTHENTICATE: True}
+            session.generate_keypair(KeyType.RSA, 2048, label="card", store=True, private_template=template)
+        assert "CKA_ALWAYS_AUTHENTICATE" in str(await node.expect_error("update", f"{CONFIG}/keys/card", label="card"))
+        await node.request("update", f"{CONFIG}/keys/card", label="card", verify=False)
+        await node.request("update", f"{CONFIG}/keys/card/grants/app")
+        for message in ("CKA_ALWAYS_AUTHENTICATE", "UserNotLoggedIn"):
+            with pytest.raises(ObjectUnusable, match=message):
+                await keys.sign("hsm:card", public_key, b"data", SCHEMES["rsa"])
+            assert await keys.sign("hsm:k", public_key, b"data", SCHEMES["rsa"])
+            monkeypatch.setattr(provider, "_needs_login_per_operation", lambda _key: False)  # a token that hides it
 
     async def test_input_that_the_hsm_rejects_interrupts_no_other_call(self, node, hsm):
         keys = await register(node, hsm, "rsa")

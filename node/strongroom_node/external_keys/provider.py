@@ -1,14 +1,15 @@
 """The interface of a provider, which is the client of one kind of HSM or KMS."""
 
+import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 from strongroom_node.external_keys.shared_login import SharedLogin
 from strongroom_node.external_keys.signatures import SigningInput
 from strongroom_node.sdk.cloud.rest import CloudError
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Field, coerce_fields
 from strongroom_node.sdk.system import SystemView
@@ -17,20 +18,22 @@ from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailab
 Settings: TypeAlias = Mapping[str, Any]
 """The settings of an HSM or KMS, or of one of its keys, by field name. Omitted fields have their defaults."""
 
+_KEY_STATE_PATTERN: Final = re.compile(r"KeyDisabled|(?:disabled|expired) key|FAILED_PRECONDITION(?!.*purpose)")
+"""Matches the errors of Key Vault and Cloud KMS about a key's state. Their statuses, 403 and 400, have other uses."""
+
 
 class KeyClient(Protocol):
     """The client for one configured HSM or KMS. Its caller enforces the deadline, and verifies signatures.
 
-    Raise SystemUnreachable only for a failure that affects all keys, because further calls then fail fast. Raise
-    BadRequest for an input that the HSM rejects; otherwise one caller could block all others. Raise SystemRejected for
-    rejected credentials.
+    Classify errors as in `sdk/connections.py`, and retry throttled calls. Raise SystemUnreachable only for a failure
+    that affects all keys, because further calls then fail fast, and one key or caller could block all others.
     """
 
     async def check_login(self) -> None:
         """Verify the credentials, if that is possible without a key."""
 
     async def fetch_public_key(self, key: Settings) -> ExternalPublicKey | None:
-        """Return the public key, or None for a symmetric key. Raises BadRequest if the key does not exist."""
+        """Return the public key, or None for a symmetric key. Raises ObjectUnusable if it is missing or disabled."""
 
     async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
         """Return the signature, in DER for ECDSA."""
@@ -93,4 +96,6 @@ def translate_client_errors() -> Iterator[None]:
     except SealError as error:
         raise BadRequest(str(error)) from None
     except CloudError as error:
-        raise (SystemRejected if error.status in {401, 403} else BadRequest)(*error.messages) from None
+        if error.status == 404 or _KEY_STATE_PATTERN.search(error.messages[0]):
+            raise ObjectUnusable(*error.messages) from None
+        raise (SystemRejected if error.is_access_denied else BadRequest)(*error.messages) from None

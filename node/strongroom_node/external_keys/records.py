@@ -47,6 +47,11 @@ KEYS: Final = Records("keys/", KeyMapping)
 """The key mappings, each stored under `<config name>/<key name>`."""
 
 
+def describe_key(name: str) -> str:
+    """Return the name of a registered key in its configuration's health tracker."""
+    return f'key "{name}"'
+
+
 def parse_reference(reference: str) -> tuple[str, str]:
     """Return the names of the configuration and of the key. Raises BadRequest."""
     config_name, _, key_name = reference.partition(":")

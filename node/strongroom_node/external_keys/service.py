@@ -1,17 +1,24 @@
 """The external keys of one namespace, and a mount's access to them."""
 
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from strongroom_node.external_keys.records import CONFIGS, KEYS, PREFIX, KeyMapping, ProviderConfig, parse_reference
+from strongroom_node.external_keys.records import (
+    CONFIGS,
+    KEYS,
+    PREFIX,
+    KeyMapping,
+    ProviderConfig,
+    describe_key,
+    parse_reference,
+)
 from strongroom_node.external_keys.registry import load_provider
 from strongroom_node.external_keys.shared_login import SharedLogin
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.connections import HealthTracker
-from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected
+from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected, Unavailable
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.system import SystemView
 from strongroom_storage.view import StorageView
@@ -20,6 +27,9 @@ if TYPE_CHECKING:
     from strongroom_node.external_keys.backend import KeyBackend
     from strongroom_node.external_keys.provider import KeyClient
     from strongroom_node.sdk.external_keys import ExternalPublicKey, SignatureScheme
+
+PROBED_KEYS_MAX: Final = 8
+"""The keys of a configuration that one probe queries in turn. A KMS charges for each call."""
 
 _BACKEND_MODULE: Final = "strongroom_node.external_keys.backend"
 
@@ -42,6 +52,7 @@ class ExternalKeyService:
         self._close_tasks = close_tasks
         self._require_active = require_active
         self._backends: dict[str, tuple[tuple[int, ProviderConfig], KeyBackend]] = {}
+        self._last_probed_keys: dict[str, str] = {}
 
     def list_connection_names(self) -> list[str]:
         """Return the names under which `sys/connections` and the metrics report the configurations."""
@@ -85,12 +96,24 @@ class ExternalKeyService:
                 self._backends[name] = version, KeyBackend(PREFIX + name, provider, client, system, get_health_tracker)
         return self._backends[name][1]
 
-    async def probe(self, name: str, system: SystemView) -> None:
-        """Query an HSM for its first key, so that its health is known even while no mount uses it."""
-        for key_name in self.view.list_page(f"{KEYS.prefix}{name}/", "", 1):
-            if (key := KEYS.get(self.view, f"{name}/{key_name}")) is not None:
-                with suppress(RequestError):  # the health tracker has recorded it
-                    await (await self.open_backend(name, system)).fetch_public_key(key.values)
+    async def probe(self, name: str, system: SystemView, failed_objects: Collection[str]) -> None:
+        """Query an HSM for its next keys, so that their health is known even while this process does not use them.
+
+        Keys in `failed_objects` are queried out of turn, so that their alert ends soon after their repair.
+        """
+        key_names = self.view.list_page(f"{KEYS.prefix}{name}/")
+        last_name = self._last_probed_keys.get(name, "")
+        next_names = sorted(key_names, key=lambda key_name: key_name <= last_name)[:PROBED_KEYS_MAX]
+        self._last_probed_keys[name] = next_names[-1] if next_names else ""
+        failed_names = [key_name for key_name in key_names if describe_key(key_name) in failed_objects]
+        for key_name in dict.fromkeys([*failed_names[:PROBED_KEYS_MAX], *next_names]):
+            if (key := KEYS.get(self.view, f"{name}/{key_name}")) is None:
+                continue
+            try:
+                await (await self.open_backend(name, system)).fetch_public_key(key.values, key_name=key_name)
+            except RequestError as error:  # the health tracker has recorded it
+                if isinstance(error, Unavailable):
+                    return
 
     def close_backend(self, name: str) -> None:
         """Discard the client of a configuration, and close it in the background."""
@@ -117,29 +140,33 @@ class MountExternalKeys:
 
     async def fetch_public_key(self, reference: str) -> "ExternalPublicKey | None":
         """Return the current public key, or None for a symmetric key."""
-        backend, values = await self._open(reference)
-        return await backend.fetch_public_key(values)
+        backend, name, values = await self._open(reference)
+        return await backend.fetch_public_key(values, key_name=name)
 
     async def sign(
         self, reference: str, public_key: "ExternalPublicKey", data: bytes, scheme: "SignatureScheme"
     ) -> bytes:
         """Sign in the HSM, and verify the signature with `public_key` before returning it."""
-        backend, values = await self._open(reference)
-        return self._return_if_still_granted(reference, await backend.sign(values, public_key, data, scheme))
+        backend, name, values = await self._open(reference)
+        signature = await backend.sign(values, public_key, data, scheme, key_name=name)
+        return self._return_if_still_granted(reference, signature)
 
     async def encrypt(self, reference: str, plaintext: bytes, associated_data: bytes = b"") -> bytes:
         """Encrypt in the HSM."""
-        backend, values = await self._open(reference)
-        return self._return_if_still_granted(reference, await backend.encrypt(values, plaintext, associated_data))
+        backend, name, values = await self._open(reference)
+        ciphertext = await backend.encrypt(values, plaintext, associated_data, key_name=name)
+        return self._return_if_still_granted(reference, ciphertext)
 
     async def decrypt(self, reference: str, ciphertext: bytes, associated_data: bytes = b"") -> bytes:
         """Decrypt in the HSM."""
-        backend, values = await self._open(reference)
-        return self._return_if_still_granted(reference, await backend.decrypt(values, ciphertext, associated_data))
+        backend, name, values = await self._open(reference)
+        plaintext = await backend.decrypt(values, ciphertext, associated_data, key_name=name)
+        return self._return_if_still_granted(reference, plaintext)
 
-    async def _open(self, reference: str) -> tuple["KeyBackend", dict[str, Any]]:
+    async def _open(self, reference: str) -> tuple["KeyBackend", str, dict[str, Any]]:
         key = self._require_key(reference)
-        return await self._service.open_backend(parse_reference(reference)[0], self._system), key.values
+        config_name, key_name = parse_reference(reference)
+        return await self._service.open_backend(config_name, self._system), key_name, key.values
 
     def _return_if_still_granted(self, reference: str, result: bytes) -> bytes:
         """Return a result, unless the grant was removed during the call, which may have taken seconds."""

@@ -11,11 +11,19 @@
 Use the same system name as in the `system` argument of `engine.system.prepare_intent` and `engine.system.schedule`. The
 operation is a metrics label, such as "login", `OPERATION_CREATE` or `OPERATION_REVOKE`.
 
-The outcome of the `track_call` block sets the system's health. OSError (including ConnectionError and TimeoutError) and
-SystemUnreachable mean that the system is unreachable. The engine's message needs only the reason: `track_call` adds the
-system's name. SystemRejected means that the system rejects the engine's configuration, for example its
-password. Any other outcome means that the system responded. Translate driver errors into these exceptions inside
-`track_call`, with a message that contains no secret.
+Inside `track_call`, translate each failure into one of five classes, with a message that contains no secret:
+
+| Class | Exception | Status | Retry | State | Also fails |
+|---|---|---|---|---|---|
+| Bad input | BadRequest | 400 | no | ok | nothing |
+| One object | ObjectUnusable | 502 | no | refused, until that object works | nothing |
+| Throttled | SystemThrottled | 503 | within the deadline | slow; refused after a minute | nothing |
+| Outage | SystemUnreachable, OSError | 503 | by a probe, with backoff | away | all requests, without a call |
+| Wrong configuration | SystemRejected | 500 | no | refused | nothing |
+
+The states "refused" and "away" fire an alert. Throttling and outages do not use up the attempts of a revocation or a
+task, and their message needs only the reason: `track_call` adds the system's name. OSError includes ConnectionError and
+TimeoutError. Any other exception means that the system responded.
 
 Revocations and tasks need no `require_reachable`: they have their own retry schedule.
 
@@ -47,8 +55,12 @@ class HealthTracker(Protocol):
     def track_waiting(self) -> AbstractContextManager[None]:
         """Count and time a queued request. Raises Unavailable if the queue is full."""
 
-    def track_call(self, operation: str) -> AbstractContextManager[None]:
-        """Time one call and update the system's health from its outcome. `operation` must have low cardinality."""
+    def track_call(self, operation: str, *, object_name: str = "") -> AbstractContextManager[None]:
+        """Time one call and update the system's health from its outcome. `operation` must have low cardinality.
+
+        `object_name` describes a configured object that the call uses, such as `key "ca"`. Its failure is reported
+        until a call with the same name succeeds.
+        """
 
 
 keep_released_names(__name__, Connection="HealthTracker")

@@ -151,6 +151,17 @@ class SystemUnreachable(Unavailable):
     """
 
 
+class SystemThrottled(SystemUnreachable):
+    """An external system rejected a call because of its rate limit. The call had no effect, and others may succeed.
+
+    `retry_after_seconds` is the delay that the system requested, if any.
+    """
+
+    def __init__(self, *messages: str, retry_after_seconds: float | None = None) -> None:
+        super().__init__(*messages)
+        self.retry_after_seconds = retry_after_seconds
+
+
 class RedirectToActive(RequestError):
     """This node does not forward the request; the client may resend it to the active node at `address`.
 
@@ -164,6 +175,13 @@ class RedirectToActive(RequestError):
 
 class UpstreamFailed(RequestError):
     """A remote service that the engine depends on failed."""
+
+    is_access_denied = False
+    """Whether the service denied the engine's own identity. Its health is then reported as for SystemRejected."""
+
+
+class ObjectUnusable(UpstreamFailed):
+    """One object in an external system, such as a key, is disabled or missing. The system's other objects work."""
 
 
 class CodedError(RequestError):

@@ -11,6 +11,7 @@ configuration. The calls raise:
 
 - BadRequest: the reference is invalid, the mount has no grant, or the key does not support the operation.
 - ExternalKeyReplaced (a BadRequest): the reference no longer resolves to the pinned key.
+- ObjectUnusable: the key is disabled or missing in the HSM. Other keys still work.
 - SystemUnreachable or Unavailable: the HSM is unreachable, too slow or overloaded. A later call may succeed.
 - SystemRejected: the HSM rejects the configuration, such as its PIN.
 """

@@ -155,8 +155,7 @@ class SecretsManager:
             client = aws.AWS(await self._load_keys(), self._system.now)
             return await client.call_json(_SERVICE, self._endpoint, self.location, action, parameters, client=self._web)
         except aws.AWSUnavailable as error:
-            message = f"AWS throttled {action}" if error.is_throttled else error.messages[0]
-            raise SystemUnreachable(message) from error
+            raise error.classify() from error
 
     async def _load_keys(self) -> AWSKeys:
         settings, now = self._settings, self._system.now()

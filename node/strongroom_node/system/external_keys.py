@@ -7,8 +7,17 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_node.core.mounts.connections import ExternalSystem
 from strongroom_node.core.mounts.table import normalize_mount_path
-from strongroom_node.external_keys.records import CONFIGS, KEYS, LOGINS, PREFIX, KeyMapping, ProviderConfig
+from strongroom_node.external_keys.records import (
+    CONFIGS,
+    KEYS,
+    LOGINS,
+    PREFIX,
+    KeyMapping,
+    ProviderConfig,
+    describe_key,
+)
 from strongroom_node.external_keys.registry import load_provider
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable, UpstreamFailed
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, MountPath, Text
@@ -38,6 +47,16 @@ _REDACTED: Final = "(redacted)"
 
 def _get_view(engine: "SystemEngine") -> StorageView:
     return engine.components.external_keys.view
+
+
+def _get_health_tracker(engine: "SystemEngine", config_name: str) -> ExternalSystem:
+    return engine.components.connections.get_system(engine.mount, PREFIX + config_name)
+
+
+def _clear_key_errors(engine: "SystemEngine", config_name: str) -> None:
+    health_tracker = _get_health_tracker(engine, config_name)
+    for object_name in health_tracker.list_failed_objects():
+        health_tracker.clear_object_error(object_name)
 
 
 def _get_config_name(request: Request) -> str:
@@ -114,8 +133,8 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
         CONFIGS.put(tx, name, stored, config)
         tx.delete(LOGINS.prefix + name)  # allows a new login, even with the same PIN
     await tx.commit()
-    health_tracker = engine.components.connections.get_system(engine.mount, PREFIX + name)
-    health_tracker.retry()  # skip the backoff, because the new configuration may have fixed an outage
+    _get_health_tracker(engine, name).retry()  # skip the backoff: the new configuration may have fixed an outage
+    _clear_key_errors(engine, name)
 
 
 async def _require_credentials_for_new_address(before: ProviderConfig, after: ProviderConfig, request: Request) -> None:
@@ -184,6 +203,7 @@ async def write_key(engine: "SystemEngine", request: Request) -> None:
             raise BadRequest(f"a config can have at most {KEYS_MAX} keys")
         KEYS.put(tx, path, stored, KeyMapping(values=values, grants=stored.grants if stored else {}))
     await tx.commit()
+    _get_health_tracker(engine, config_name).clear_object_error(describe_key(request.get("key")))
 
 
 async def delete_key(engine: "SystemEngine", request: Request) -> None:
@@ -191,6 +211,7 @@ async def delete_key(engine: "SystemEngine", request: Request) -> None:
     with _get_view(engine).transaction() as tx:
         KEYS.put(tx, _get_key_path(request), None, None)  # a new value of None deletes the record
     await tx.commit()
+    _get_health_tracker(engine, _get_config_name(request)).clear_object_error(describe_key(request.get("key")))
 
 
 async def list_grants(engine: "SystemEngine", request: Request) -> Response | None:
@@ -232,7 +253,12 @@ async def probe_configs(engine: "SystemEngine") -> None:
     """Probe the root namespace's HSMs, so that an outage is reported before a key is needed, such as to sign a CRL."""
     service = engine.components.external_keys
     if engine.components.namespace.is_root:
-        await asyncio.gather(*(service.probe(name, engine.system) for name in CONFIGS.names(service.view)))
+        await asyncio.gather(
+            *(
+                service.probe(name, engine.system, _get_health_tracker(engine, name).list_failed_objects())
+                for name in CONFIGS.names(service.view)
+            )
+        )
 
 
 _CONFIG: Final = {"config": Text("Name of the configuration.")}

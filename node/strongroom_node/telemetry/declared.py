@@ -107,7 +107,7 @@ DECLARED: Final = (
     MetricDeclaration(
         "connections.up",
         "gauge",
-        "1 if the last call to an external system got a response, on the active node",
+        "0 if an external system is unreachable or rejects calls, on the active node",
         _EXTERNAL_SYSTEM_LABELS,
     ),
     MetricDeclaration(

@@ -65,6 +65,8 @@ def _sign(key, body):
 class FakeAWSKMS(FakeVault):
     keys: dict = field(default_factory=dict)
     """Private keys and `AESGCM` objects by key ID."""
+    states: dict = field(default_factory=dict)
+    """The states of the keys that are not `Enabled`."""
     is_down: bool = False
 
     def respond(self, request):
@@ -89,10 +91,13 @@ class FakeAWSKMS(FakeVault):
     def _dispatch(self, target, body):
         if (key := self.keys.get(body["KeyId"])) is None:
             raise _KMSError("NotFoundException")
+        state = self.states.get(body["KeyId"], "Enabled")
+        if state != "Enabled" and not target.endswith("DescribeKey"):
+            raise _KMSError("DisabledException" if state == "Disabled" else "KMSInvalidStateException")
         context = json.dumps(body.get("EncryptionContext", {}), sort_keys=True).encode()
         match target.split("."):
             case "TrentService", "DescribeKey":
-                return {"KeyMetadata": {"KeyId": body["KeyId"], "KeySpec": _get_key_spec(key)}}
+                return {"KeyMetadata": {"KeyId": body["KeyId"], "KeyState": state, "KeySpec": _get_key_spec(key)}}
             case "TrentService", "GetPublicKey" if not isinstance(key, AESGCM):
                 encoding = serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
                 return {"PublicKey": key.public_key().public_bytes(*encoding)}

@@ -13,6 +13,9 @@ from support.fakes.vault import FakeRequest, FakeResponse, FakeVault
 @dataclass
 class FakeNomad(FakeVault):
     tokens: dict[str, dict] = field(default_factory=dict)
+    is_replication_paused: bool = False
+    """Whether this agent is outside the authoritative region, and does not see global tokens that are new."""
+    _unreplicated: set[str] = field(default_factory=set)
 
     def respond(self, request: FakeRequest) -> FakeResponse:
         path = request.path.partition("?")[0]
@@ -33,13 +36,18 @@ class FakeNomad(FakeVault):
         if path == "acl/tokens":
             return _build_response([{**token, "SecretID": ""} for token in self.tokens.values()])
         accessor_id = path.removeprefix("acl/token/")
-        if self.tokens.pop(accessor_id, None) is None:
+        is_invisible = self.is_replication_paused and accessor_id in self._unreplicated
+        if is_invisible or self.tokens.pop(accessor_id, None) is None:
             return FakeResponse(400, f"Cannot delete nonexistent tokens: {accessor_id}".encode())
         return FakeResponse(200, b"", {"X-Nomad-Index": "1"})
 
     def _create(self, fields: dict) -> FakeResponse:
+        if len(fields.get("Name", "").encode()) > 256:
+            return FakeResponse(400, b"token 0 invalid: token name too long")
         token = {**fields, "AccessorID": str(uuid.uuid4()), "SecretID": str(uuid.uuid4())}
         self.tokens[token["AccessorID"]] = token
+        if self.is_replication_paused and token.get("Global"):
+            self._unreplicated.add(token["AccessorID"])
         return _build_response(token)
 
 

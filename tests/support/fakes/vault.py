@@ -41,6 +41,8 @@ class FakeVault:
     address: str = ""
     requests: list[FakeRequest] = field(default_factory=list)
     responses: dict[tuple[str, str], list[FakeResponse]] = field(default_factory=dict)
+    faults: list[FakeResponse] = field(default_factory=list)
+    """The responses to the next requests, which then have no effect."""
 
     def add_response(self, method: str, path: str, body: Any = None, status: int = 200, **headers: str) -> None:
         content = body if isinstance(body, bytes) else b"" if body is None else json.dumps(body).encode()
@@ -72,7 +74,7 @@ def _build_handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
             path = unquote(self.path).removeprefix("/v1/")
             request = FakeRequest(self.command, path, dict(self.headers.items()), body)
             vault.requests.append(request)
-            response = vault.respond(request)
+            response = vault.faults.pop(0) if vault.faults else vault.respond(request)
             self.send_response(response.status)
             for name, value in response.headers.items():
                 self.send_header(name, value)

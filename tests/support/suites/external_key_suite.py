@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.harness.external_keys import get_external_keys
 from support.suites.ca_suite import ExternalCASuite
 
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.external_keys import ExternalKeyReplaced, SignatureScheme
 
 CONFIG = "sys/external-keys/configs/hsm"
@@ -59,6 +59,10 @@ class Driver(ABC):
     def delete_key(self, name):
         """Delete a key."""
 
+    def disable_key(self, name):
+        """Disable a key, or delete it if the service has no such state."""
+        self.delete_key(name)
+
     @abstractmethod
     def set_down(self, is_down):
         """Start or end an outage."""
@@ -69,6 +73,11 @@ async def register(node, hsm, kind, mount="app", name="k"):
     await node.request("update", f"{CONFIG}/keys/{name}", "root", hsm.create_key(name, kind))
     await node.request("update", f"{CONFIG}/keys/{name}/grants/{mount}")
     return get_external_keys(node, mount)
+
+
+async def read_health(node):
+    [health] = (await node.request("read", "sys/connections")).data["connections"]
+    return health
 
 
 class ExternalKeySuite(ExternalCASuite):
@@ -106,8 +115,23 @@ class ExternalKeySuite(ExternalCASuite):
             with pytest.raises(ExternalKeyReplaced):
                 await keys.sign("hsm:k", public_key, b"data", SCHEMES["p256"])
         hsm.delete_key("k")
-        with pytest.raises(BadRequest, match='"external-keys/hsm"'):
+        with pytest.raises(ObjectUnusable, match='"external-keys/hsm"'):
             await keys.sign("hsm:k", public_key, b"data", SCHEMES["p256"])
+
+    async def test_disabled_key_fails_alone_and_is_reported_until_it_works_or_is_removed(self, node, hsm):
+        keys = await register(node, hsm, "p256", name="other")
+        await register(node, hsm, "p256")
+        public_key = await keys.fetch_public_key("hsm:k")
+        hsm.disable_key("k")
+        with pytest.raises(ObjectUnusable, match='"external-keys/hsm"'):
+            await keys.sign("hsm:k", public_key, b"data", SCHEMES["p256"])
+        assert await keys.sign("hsm:other", await keys.fetch_public_key("hsm:other"), b"data", SCHEMES["p256"])
+        health = await read_health(node)
+        assert (health["state"], health["error"].partition(":")[0]) == ("refused", 'key "k"')
+        with pytest.raises(ObjectUnusable):
+            await keys.fetch_public_key("hsm:k")
+        await node.request("delete", f"{CONFIG}/keys/k")
+        assert (await read_health(node))["error"] == ""
 
     async def test_outage_is_reported_with_the_config_name_and_signing_resumes_afterwards(self, node, hsm):
         keys = await register(node, hsm, "p256")

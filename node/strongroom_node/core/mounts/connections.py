@@ -6,12 +6,20 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final
 
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.expiration.reachability import Reachability
 from strongroom_node.sdk.deprecation import renamed_members
-from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
+from strongroom_node.sdk.errors import (
+    ObjectUnusable,
+    SystemRejected,
+    SystemThrottled,
+    SystemUnreachable,
+    Unavailable,
+    UpstreamFailed,
+)
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.telemetry.metrics import TENANT_MOUNT_LABEL, Metrics
 
@@ -24,13 +32,17 @@ SLOW_RESPONSE_SECONDS: Final = 1.0
 PROBE_TIMEOUT_SECONDS: Final = 10.0
 """How long other requests are rejected while one request probes an unreachable system."""
 
+THROTTLED_SECONDS_MAX: Final = 60.0
+"""A system that throttles every call for longer is reported as rejecting. Most quotas reset within a minute."""
+
 STATE_UNREACHABLE: Final = "away"
 """The state that `sys/connections` reports for a system that is unreachable."""
 
 STATE_REJECTED: Final = "refused"
-"""The state that `sys/connections` reports for a system that rejects the engine's credentials or configuration."""
+"""The state that `sys/connections` reports for a system that rejects the configuration or one of its objects."""
 
 ERROR_CHARACTERS_MAX: Final = 512
+OBJECT_ERRORS_SHOWN_MAX: Final = 5
 _MILLISECONDS_PER_SECOND: Final = 1000.0
 
 
@@ -54,6 +66,8 @@ class ExternalSystem:
             {"connection": "", "mount": TENANT_MOUNT_LABEL} if is_tenant else {"connection": name, "mount": mount.path}
         )
         self._reachability = Reachability()
+        self._object_errors: dict[str, str] = {}
+        self._throttled_since: float | None = None
         self._metrics = metrics
         self._now = now
 
@@ -79,6 +93,15 @@ class ExternalSystem:
         """Let the next request probe the system, because an operator may have fixed the problem."""
         self._reachability.probe_at = 0.0
 
+    def list_failed_objects(self) -> list[str]:
+        """Return the names of the objects whose last call failed."""
+        return list(self._object_errors)
+
+    def clear_object_error(self, object_name: str) -> None:
+        """Stop reporting the failure of an object, because it was reconfigured or is no longer used."""
+        if self._object_errors.pop(object_name, None) is not None and not self._reachability.is_unreachable:
+            self._record_response("unused")
+
     @contextmanager
     def track_waiting(self) -> Iterator[None]:
         """Count and time a queued request. Raises Unavailable if the queue is full."""
@@ -94,23 +117,25 @@ class ExternalSystem:
             self._metrics.summary("connections.wait", **self._labels).observe(_measure_elapsed_ms(started_at))
 
     @contextmanager
-    def track_call(self, operation: str) -> Iterator[None]:
+    def track_call(self, operation: str, *, object_name: str = "") -> Iterator[None]:
         """Time one call and update the system's health from its outcome."""
         started_at = time.perf_counter()
         try:
             yield
+        except SystemThrottled as error:
+            reason = _describe_error(error)
+            self._record_throttling(reason)
+            raise SystemThrottled(f"{self._display_name} is throttling requests ({reason})") from None
         except (OSError, SystemUnreachable) as error:
             reason = _describe_error(error)
             self._reachability.record_unreachable(self._now())
             self._set_state(STATE_UNREACHABLE, reason)
             raise SystemUnreachable(f"{self._display_name} is unreachable ({reason})") from None
-        except SystemRejected as error:
-            self._record_response(STATE_REJECTED, _describe_error(error))
-            raise
-        except Exception:
-            self._record_response("ok")
+        except Exception as error:
+            self._record_error_response(error, object_name)
             raise
         else:
+            self._object_errors.pop(object_name, None)
             self._record_response(
                 "slow" if _measure_elapsed_ms(started_at) > SLOW_RESPONSE_SECONDS * _MILLISECONDS_PER_SECOND else "ok"
             )
@@ -121,7 +146,29 @@ class ExternalSystem:
 
     def _record_response(self, state: str, error: str = "") -> None:
         self._reachability.record_reachable()
+        self._throttled_since = None
+        if self._object_errors and state != STATE_REJECTED:
+            state = STATE_REJECTED
+            error = "; ".join(islice(self._object_errors.values(), OBJECT_ERRORS_SHOWN_MAX))
         self._set_state(state, error)
+
+    def _record_error_response(self, error: Exception, object_name: str) -> None:
+        is_rejection = isinstance(error, SystemRejected) or (
+            isinstance(error, UpstreamFailed) and error.is_access_denied
+        )
+        if object_name and (is_rejection or isinstance(error, ObjectUnusable)):  # a permission may concern one object
+            self._object_errors[object_name] = f"{object_name}: {_describe_error(error)}"
+        if is_rejection:
+            self._record_response(STATE_REJECTED, _describe_error(error))
+        else:
+            self._record_response("ok")
+
+    def _record_throttling(self, reason: str) -> None:
+        now = self._now()
+        throttled_since = now if self._throttled_since is None else self._throttled_since
+        is_persistent = now - throttled_since > THROTTLED_SECONDS_MAX
+        self._record_response(STATE_REJECTED if is_persistent else "slow", f"throttled: {reason}")
+        self._throttled_since = throttled_since
 
     def _set_state(self, state: str, error: str) -> None:
         if state != self.state:

@@ -151,7 +151,7 @@ class AWSSecretsEngine(RootKeyEngine):
                                 return await aws.call(service, url, region, action, **parameters)
                     return await aws.call(service, *endpoints[-1], action, **parameters)
                 except AWSUnavailable as error:
-                    raise SystemUnreachable(*error.messages) from None
+                    raise error.classify() from None
                 except AWSErrorResponse as error:
                     if _is_root_credential_error(error) and root.access_key == self.get_root_config().access_key:
                         raise SystemRejected(describe_aws_error(error)) from None

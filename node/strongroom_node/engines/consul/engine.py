@@ -17,6 +17,7 @@ from strongroom_node.sdk.api import (
     MountContext,
     Records,
     SystemRejected,
+    SystemThrottled,
     SystemUnreachable,
     WebClient,
     WebRequestFailed,
@@ -24,6 +25,8 @@ from strongroom_node.sdk.api import (
     create_tls_context,
     parse_base_url,
 )
+from strongroom_node.sdk.cloud.rest import parse_retry_after
+from strongroom_node.sdk.concurrency._throttling import retry_throttled
 from strongroom_node.sdk.crypto.certificates import load_certificate
 
 REASON_CHARACTERS_MAX: Final = 256
@@ -94,7 +97,15 @@ class ConsulEngine(Engine):
     async def send_request(
         self, config: Config, method: str, path: str, query: Mapping[str, str], body: Any = None
     ) -> WebResponse:
-        """Send one request, omitting empty query parameters. Raises SystemUnreachable for an outage."""
+        """Send a request without its empty query parameters, and retry it if it is throttled.
+
+        Raises SystemThrottled or SystemUnreachable.
+        """
+        return await retry_throttled(lambda: self._send_once(config, method, path, query, body))
+
+    async def _send_once(
+        self, config: Config, method: str, path: str, query: Mapping[str, str], body: Any
+    ) -> WebResponse:
         is_socket = config.address.startswith(UNIX_PREFIX)
         parameters = urlencode({name: value for name, value in query.items() if value})
         url = f"{config.base_url}/v1/{path}?{parameters}".removesuffix("?")
@@ -109,10 +120,14 @@ class ConsulEngine(Engine):
             )
         except WebRequestFailed as error:
             raise SystemUnreachable(str(error)) from None
+        if response.status == 429 or (response.status == 503 and b"rate limit exceeded" in response.body):
+            raise SystemThrottled(
+                describe_failure(response, config), retry_after_seconds=parse_retry_after(response.headers)
+            )
         is_outage = response.status == 500 and _OUTAGE_MESSAGE_PATTERN.search(
             _QUOTED_TEXT_PATTERN.sub("", describe_failure(response, config))
         )
-        if is_outage or response.status > 500 or response.status == 429:
+        if is_outage or response.status > 500:
             raise SystemUnreachable(describe_failure(response, config))
         return response
 

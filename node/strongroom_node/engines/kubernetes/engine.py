@@ -10,7 +10,7 @@ import msgspec
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.rest import parse_retry_after
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemThrottled, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.kubernetes.client import KubernetesClient, build_base_url, create_client, is_pod_ca
 from strongroom_node.sdk.records import ROLES_MAX, Records
 
@@ -168,7 +168,8 @@ def _decode_response(client: KubernetesClient, response: web.WebResponse) -> dic
     is_from_api = isinstance(body, dict) and "kind" in body
     message = str(body.get("message", ""))[:MESSAGE_CHARACTERS_MAX] if is_from_api else ""
     if response.status >= 500 or response.status == 429:
-        raise SystemUnreachable(f"{client.base_url}: status {response.status} {message}".rstrip())
+        error_type = SystemThrottled if response.status == 429 else SystemUnreachable
+        raise error_type(f"{client.base_url}: status {response.status} {message}".rstrip())
     if response.status == 401:
         raise SystemRejected(f"the Kubernetes API rejected {client.bearer_source}; it may have expired")
     if not is_from_api:  # a 404 from a proxy or another server must not be mistaken for "already deleted"

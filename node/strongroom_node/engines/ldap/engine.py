@@ -2,13 +2,15 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
 from strongroom_node.engines.ldap.records import CONFIG, Config
+from strongroom_node.sdk.concurrency._throttling import retry_throttled
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemThrottled, SystemUnreachable
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.directory import IDLE_MAX, Directory
 from strongroom_node.sdk.ldap.results import ResultCode, describe_result
@@ -91,7 +93,8 @@ class LDAPSecretsEngine(Engine):
                 health.require_reachable()  # fail fast if an earlier call in the queue found the directory unreachable
             config = self.get_config()
             with health.track_call(operation):
-                return await _run_on_directory(self._get_directory(config), bind_and_work, is_write=is_write)
+                run = partial(_run_on_directory, self._get_directory(config), bind_and_work, is_write=is_write)
+                return await (run() if is_write else retry_throttled(run))
         finally:
             self._connection_semaphore.release()
             if self._is_closed:
@@ -180,7 +183,10 @@ async def _run_on_directory(directory: Directory, work: Callable[[Connection], A
         if not _is_outage(error):
             raise
         url, reason = directory.settings.url, str(error)
-        raise SystemUnreachable(reason if "://" in reason else f"{url}: {reason}") from None
+        is_busy = isinstance(error, DirectoryErrorResult) and error.code == ResultCode.BUSY
+        raise (SystemThrottled if is_busy else SystemUnreachable)(
+            reason if "://" in reason else f"{url}: {reason}"
+        ) from None
 
 
 async def _bind(connection: Connection, name: str, passwords: Sequence[str]) -> str:

@@ -10,6 +10,7 @@ ENGINE = EngineType(
     create=NomadEngine,
     paths=(*config.PATHS, *roles.PATHS, *credentials.PATHS),
     secrets=(credentials.TOKEN,),
+    tasks=(credentials.DELETE_AGAIN,),
     # The names of the configured external systems. A mount has at most one Nomad cluster, whose name is "".
     list_external_systems=lambda engine: () if ACCESS_CONFIG.get(engine.view) is None else ("",),
     help="With the management token in config/access, the engine creates a Nomad token with a role's policies for "

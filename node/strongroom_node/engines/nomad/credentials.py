@@ -24,6 +24,7 @@ from strongroom_node.sdk.api import (
     Where,
 )
 from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
+from strongroom_node.sdk.tasks import TaskType
 from strongroom_node.sdk.web import RESPONSE_TIMEOUT_SECONDS
 from strongroom_storage.crypto.entropy import random_bytes
 
@@ -32,6 +33,10 @@ IN_FLIGHT_SECONDS_MAX: Final = RESPONSE_TIMEOUT_SECONDS + 5.0
 
 SECOND_REVOCATION_DELAY_SECONDS: Final = 600.0
 """Delay before a second revocation, which is needed because a late request may create the token after the first."""
+
+REPLICATION_SECONDS_MAX: Final = 600.0
+"""How long a global token may take to reach the agent's region, which until then reports it as nonexistent."""
+REPLICATION_POLL_SECONDS: Final = 10.0
 
 SUFFIX_BYTES: Final = 10
 """Number of random bytes in the suffix of a token's name. Vault appends a timestamp instead."""
@@ -64,6 +69,8 @@ async def _issue_token(engine: NomadEngine, request: Request) -> Response | None
     async with Creation(intent) as creation:  # drops the intent after an error if no token can have been created
         token = await creation.send(partial(_create_token, engine, config, role, name))
     secret.internal["accessor_id"] = token.accessor_id
+    if role.is_global:
+        secret.internal["replicated_at"] = int(engine.system.now() + REPLICATION_SECONDS_MAX)
     return await intent.issue_lease({"secret_id": token.secret_id, "accessor_id": token.accessor_id})
 
 
@@ -86,9 +93,24 @@ async def _revoke_token(engine: NomadEngine, request: Request) -> Response | Non
     accessor_id = request.secret_data["accessor_id"]
     with engine.system.get_health_tracker().track_call(OPERATION_REVOKE):
         accessors = [accessor_id] if accessor_id else await _find_accessors(engine, config, request.secret_data["name"])
-        for accessor in accessors:
-            await _delete_token(engine, config, accessor)
+        were_present = [await _delete_token(engine, config, accessor) for accessor in accessors]
+    replicated_at = request.secret_data.get("replicated_at", 0)
+    if not any(were_present) and engine.system.now() < replicated_at:
+        with engine.view.transaction() as tx:
+            due = engine.system.now() + REPLICATION_POLL_SECONDS
+            engine.system.schedule(tx, DELETE_AGAIN.name, f"{replicated_at}:{accessor_id}", due)
+        await tx.commit()
     return None
+
+
+async def _delete_again(engine: NomadEngine, task_name: str) -> float | None:
+    """Repeat the deletion of a young global token, until it succeeds or the token must have replicated."""
+    replicated_at, _, accessor_id = task_name.partition(":")
+    is_last_attempt = engine.system.now() >= int(replicated_at)
+    await engine.system.require_active()
+    with engine.system.get_health_tracker().track_call(OPERATION_REVOKE):
+        was_present = await _delete_token(engine, engine.get_config(), accessor_id)
+    return None if was_present or is_last_attempt else engine.system.now() + REPLICATION_POLL_SECONDS
 
 
 async def _find_accessors(engine: NomadEngine, config: Config, name: str) -> list[str]:
@@ -100,13 +122,14 @@ async def _find_accessors(engine: NomadEngine, config: Config, name: str) -> lis
     return [token.accessor_id for token in decode_response(response, list[Token]) if token.name == name]
 
 
-async def _delete_token(engine: NomadEngine, config: Config, accessor_id: str) -> None:
-    """Delete a token. Success requires a response that identifiably comes from Nomad, not from a proxy."""
+async def _delete_token(engine: NomadEngine, config: Config, accessor_id: str) -> bool:
+    """Delete a token, and return whether it existed. The response must identifiably come from Nomad, not a proxy."""
     response = await engine.send_request(config, "DELETE", f"acl/token/{quote(accessor_id, safe='')}")
     is_deleted = response.status == 200 and "x-nomad-index" in response.headers
     is_absent = response.status == 400 and b"Cannot delete nonexistent tokens" in response.body
     if not (is_deleted or is_absent):
         raise build_rejection_error(response, config)
+    return is_deleted
 
 
 async def _renew_token(engine: NomadEngine, _request: Request) -> Response:
@@ -114,6 +137,7 @@ async def _renew_token(engine: NomadEngine, _request: Request) -> Response:
     return Response(secret=Secret(TOKEN.name, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl))
 
 
+DELETE_AGAIN: Final = TaskType("delete-again", _delete_again)
 TOKEN: Final = SecretType("token", _revoke_token, renew=_renew_token, account_field="accessor_id")
 
 PATHS = (

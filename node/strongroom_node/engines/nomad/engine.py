@@ -15,6 +15,7 @@ from strongroom_node.sdk.api import (
     MountContext,
     Records,
     SystemRejected,
+    SystemThrottled,
     SystemUnreachable,
     WebClient,
     WebRequestFailed,
@@ -22,6 +23,8 @@ from strongroom_node.sdk.api import (
     create_tls_context,
     parse_base_url,
 )
+from strongroom_node.sdk.cloud.rest import parse_retry_after
+from strongroom_node.sdk.concurrency._throttling import retry_throttled
 from strongroom_node.sdk.crypto.certificates import load_certificate
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
@@ -92,7 +95,10 @@ class NomadEngine(Engine):
         return config
 
     async def send_request(self, config: Config, method: str, path: str, body: Any = None) -> WebResponse:
-        """Send one request. Raises SystemUnreachable for an outage."""
+        """Send a request, and retry it if it is throttled. Raises SystemThrottled or SystemUnreachable."""
+        return await retry_throttled(lambda: self._send_once(config, method, path, body))
+
+    async def _send_once(self, config: Config, method: str, path: str, body: Any) -> WebResponse:
         url = f"{parse_base_url(config.address)}/v1/{path}"
         try:
             response = await self._client.send_request(
@@ -104,7 +110,11 @@ class NomadEngine(Engine):
             )
         except WebRequestFailed as error:
             raise SystemUnreachable(str(error)) from None
-        if response.status == 429 or (response.status >= 500 and not _AUTHORIZATION_ERRORS.search(response.body)):
+        if response.status == 429:
+            raise SystemThrottled(
+                describe_failure(response, config), retry_after_seconds=parse_retry_after(response.headers)
+            )
+        if response.status >= 500 and not _AUTHORIZATION_ERRORS.search(response.body):
             raise SystemUnreachable(describe_failure(response, config))
         return response
 

@@ -22,7 +22,7 @@ from strongroom_node.engines.pki.x509.crl_builder import encode_entry
 from strongroom_node.engines.pki.x509.serials import format_serial, format_serial_key
 from strongroom_node.engines.pki.x509.signer import to_issued_certificate
 from strongroom_node.engines.pki.x509.validity import format_timestamp
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 
@@ -143,7 +143,7 @@ async def ensure_on_crl(engine: PKIEngine, ca_id: str, not_after: int, serial: s
     error = await catch_external_key_error(engine, ca_id, publish_if_pending(engine, ca_id, key))
     if error is None:
         return []
-    if isinstance(error, BadRequest):  # waiting does not help
+    if isinstance(error, BadRequest | ObjectUnusable):  # waiting does not help
         return [f"The certificate is revoked, but the CRL is not updated until an operator resolves this: {error}"]
     return [f"The certificate is revoked, and the CRL will list it once the issuer's signing key is available: {error}"]
 

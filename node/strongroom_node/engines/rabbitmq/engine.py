@@ -9,8 +9,10 @@ from urllib.parse import quote
 import msgspec
 
 from strongroom_node.sdk import web
+from strongroom_node.sdk.cloud.rest import parse_retry_after
+from strongroom_node.sdk.concurrency._throttling import retry_throttled
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemThrottled, SystemUnreachable
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.records import ROLES_MAX, Records
 
@@ -81,7 +83,7 @@ class RabbitMQEngine(Engine):
         """
         connection = self.get_connection_config()
         with self.system.get_health_tracker().track_call(operation):
-            response = await send_request(self.client, connection, method, *path, body=body)
+            response = await retry_throttled(lambda: send_request(self.client, connection, method, *path, body=body))
         if response.status == 404:
             raise ResourceNotFound(f"RabbitMQ could not find {' '.join(path)}")
         if response.status >= 300:
@@ -103,7 +105,9 @@ async def send_request(
         )
     except web.WebRequestFailed as error:
         raise SystemUnreachable(str(error)) from None
-    if response.status >= 500:
+    if response.status == 429:  # from a proxy in front of the management API
+        raise SystemThrottled("status 429", retry_after_seconds=parse_retry_after(response.headers))
+    if response.status >= 500 or response.status == 408:
         raise SystemUnreachable(f"status {response.status}")
     if response.status in {401, 403}:
         raise SystemRejected(

@@ -22,7 +22,15 @@ from strongroom_node.sdk.cloud.aws.client import (
     resolve_endpoint,
 )
 from strongroom_node.sdk.cloud.aws.partitions import REGION
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.concurrency._throttling import retry_throttled
+from strongroom_node.sdk.errors import (
+    BadRequest,
+    ObjectUnusable,
+    SystemRejected,
+    SystemThrottled,
+    SystemUnreachable,
+    UpstreamFailed,
+)
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
@@ -31,10 +39,15 @@ from strongroom_node.sdk.web import WebClient
 MESSAGE_BYTES_MAX: Final = 4096
 """The KMS API's limit on `Message` of `Sign`, and on `Plaintext` of `Encrypt`."""
 
-_CREDENTIAL_ERRORS: Final = frozenset({
-    "AccessDeniedException", "ExpiredTokenException", "InvalidSignatureException", "UnrecognizedClientException",
+_INVALID_RESPONSE: Final = "the response is not a valid AWS KMS response"
+_KEY_ERRORS: Final = frozenset({
+    "DisabledException", "InvalidArnException", "KMSInvalidStateException", "KeyUnavailableException",
+    "NotFoundException",
 })  # fmt: skip
-_TRANSIENT_ERRORS: Final = frozenset({"DependencyTimeoutException", "KeyUnavailableException"})
+_INPUT_ERRORS: Final = frozenset({
+    "IncorrectKeyException", "InvalidCiphertextException", "InvalidKeyUsageException", "UnsupportedOperationException",
+    "ValidationException",
+})  # fmt: skip
 
 
 class AWSKeyClient:
@@ -65,7 +78,11 @@ class AWSKeyClient:
     async def fetch_public_key(self, key: Settings) -> ExternalPublicKey | None:
         """Return the public key, or None for a symmetric key."""
         metadata = (await self._call("DescribeKey", key)).get("KeyMetadata")
-        if isinstance(metadata, dict) and metadata.get("KeySpec") == "SYMMETRIC_DEFAULT":
+        if not isinstance(metadata, dict):
+            raise UpstreamFailed(_INVALID_RESPONSE)
+        if (state := metadata.get("KeyState", "Enabled")) not in ("Enabled", "Updating"):
+            raise ObjectUnusable(f"the key's state is {str(state)[:64]}")
+        if metadata.get("KeySpec") == "SYMMETRIC_DEFAULT":
             return None
         return load_der_public_key(_decode_field(await self._call("GetPublicKey", key), "PublicKey"))
 
@@ -109,18 +126,24 @@ class AWSKeyClient:
         await self._web_client.close()
 
     async def _call(self, action: str, key: Settings, **parameters: object) -> dict[str, Any]:
+        return await retry_throttled(lambda: self._call_once(action, {**parameters, "KeyId": key["kms_key_id"]}))
+
+    async def _call_once(self, action: str, parameters: dict[str, object]) -> dict[str, Any]:
         try:
             aws = AWS(self._static_credentials or await load_node_credentials(self._system), self._system.now)
-            parameters["KeyId"] = key["kms_key_id"]
             return await aws.call_json(
                 "kms", self._url, self._region, action, parameters, client=self._web_client, target="TrentService"
             )
         except AWSUnavailable as error:
-            raise SystemUnreachable(*error.messages) from None
+            raise error.classify() from None
         except AWSErrorResponse as error:
-            if error.code in _TRANSIENT_ERRORS:
+            if error.code == "DependencyTimeoutException":
                 raise SystemUnreachable(*error.messages) from None
-            if error.code in _CREDENTIAL_ERRORS:
+            if error.code == "LimitExceededException":
+                raise SystemThrottled(*error.messages) from None
+            if error.code in _KEY_ERRORS:
+                raise ObjectUnusable(describe_aws_error(error)) from None
+            if error.code not in _INPUT_ERRORS:  # the credentials, their permissions or the account
                 raise SystemRejected(*error.messages) from None
             # A validation error may quote the plaintext.
             raise BadRequest(error.messages[0] if action == "Encrypt" else describe_aws_error(error)) from None
@@ -136,7 +159,7 @@ def _decode_field(response: dict[str, Any], name: str) -> bytes:
     try:
         return decode_base64(str(response[name]))
     except (KeyError, ValueError):
-        raise UpstreamFailed("the response is not a valid AWS KMS response") from None
+        raise UpstreamFailed(_INVALID_RESPONSE) from None
 
 
 PROVIDER: Final = Provider(

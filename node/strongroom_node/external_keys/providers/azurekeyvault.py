@@ -15,7 +15,8 @@ from strongroom_node.sdk.cloud.azure.client import (
     quote_segment,
     require_text,
 )
-from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+from strongroom_node.sdk.concurrency._throttling import RETRY_TIMEOUT_SECONDS
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, UpstreamFailed
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.parsing.encoding import decode_base64url, encode_base64url
@@ -44,13 +45,17 @@ class AzureKeyClient:
         )
         self._url = f"https://{settings['vault_name']}.{suffix}"
         self._client = AzureClient(credentials, create_rest_client())
+        self._client.rest.retry_timeout_seconds = RETRY_TIMEOUT_SECONDS
 
     async def check_login(self) -> None:
         """Do nothing, because the Azure identity may have access only to specific keys."""
 
     async def fetch_public_key(self, key: Settings) -> ExternalPublicKey:
         """Return the public key of an RSA or EC key."""
-        jwk = (await self._client.call_key_vault("GET", self._build_url(key), operation="read the key")).get("key")
+        response = await self._client.call_key_vault("GET", self._build_url(key), operation="read the key")
+        if isinstance(attributes := response.get("attributes"), dict) and attributes.get("enabled") is False:
+            raise ObjectUnusable("the key is disabled")
+        jwk = response.get("key")
         if not isinstance(jwk, dict):
             raise UpstreamFailed(_INVALID_RESPONSE)
         try:

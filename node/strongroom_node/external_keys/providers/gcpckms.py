@@ -6,8 +6,9 @@ from strongroom_node.external_keys.provider import Provider, ProviderContext, Se
 from strongroom_node.external_keys.signatures import SigningInput, load_der_public_key
 from strongroom_node.sdk.cloud.gcp.client import GCPClient, build_api_url, parse_key_file
 from strongroom_node.sdk.cloud.gcp.crc32c import compute_crc32c, encode_with_checksum
+from strongroom_node.sdk.concurrency._throttling import RETRY_TIMEOUT_SECONDS
 from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
-from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, UpstreamFailed
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
@@ -31,6 +32,7 @@ class CloudKMSKeyClient:
         key_ring = settings["key_ring"]
         self._ring_url = build_api_url(KMS, "projects", project, "locations", region, "keyRings", key_ring)
         self._gcp = GCPClient(lambda: credentials, require_host_identity=context.system.require_host_identity)
+        self._gcp.rest.retry_timeout_seconds = RETRY_TIMEOUT_SECONDS
 
     async def check_login(self) -> None:
         """Do nothing: the account may be authorized only for calls on specific keys."""
@@ -39,6 +41,8 @@ class CloudKMSKeyClient:
         """Return the public key, or None for a symmetric key."""
         url = self._build_version_url(key)
         version = await self._gcp.call("GET", url, operation="read the key version")
+        if (state := version.get("state", "ENABLED")) != "ENABLED":
+            raise ObjectUnusable(f"the key version's state is {str(state)[:64]}")
         if version.get("algorithm") in {"GOOGLE_SYMMETRIC_ENCRYPTION", "EXTERNAL_SYMMETRIC_ENCRYPTION"}:
             return None
         response = await self._gcp.call("GET", f"{url}/publicKey", operation="read the public key")

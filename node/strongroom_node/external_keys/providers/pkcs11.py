@@ -18,7 +18,7 @@ from pkcs11.util.rsa import encode_rsa_public_key
 
 from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
 from strongroom_node.external_keys.signatures import SigningInput, encode_ecdsa_signature, load_der_public_key
-from strongroom_node.sdk.errors import BadRequest, SystemRejected
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, SystemRejected
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Bool, Text
 from strongroom_node.seals.pkcs11.sessions import (
@@ -43,6 +43,16 @@ _INPUT_ERRORS: Final = (*MECHANISM_ERRORS, *DECRYPTION_ERRORS, pkcs11.FunctionRe
 They include unspecific PKCS#11 errors, because invalid input can cause those too. If the HSM has really failed, the
 next login reports the failure.
 """
+_TOKEN_ERRORS: Final = (
+    pkcs11.DeviceError,
+    pkcs11.DeviceMemory,
+    pkcs11.DeviceRemoved,
+    pkcs11.HostMemory,
+    pkcs11.SessionClosed,
+    pkcs11.SessionHandleInvalid,
+    pkcs11.TokenNotPresent,
+)
+"""The errors after a successful login that concern all keys. Any other error fails only the key that caused it."""
 _INVALID_CIPHERTEXT: Final = "the ciphertext was not encrypted with this key, or was modified"
 _DIGEST_INFO_PREFIXES: Final = {
     "sha1": "3021300906052b0e03021a05000414",
@@ -68,7 +78,14 @@ class PKCS11KeyClient:
         except ValueError:
             raise BadRequest("slot must be a decimal or 0x-prefixed hexadecimal number") from None
         library = context.pkcs11_libraries[settings["lib"]]
-        login = PKCS11LoginSettings(library, slot, settings["token_label"], settings["pin"], settings["serial"])
+        login = PKCS11LoginSettings(
+            library,
+            slot,
+            settings["token_label"],
+            settings["pin"],
+            settings["serial"],
+            needs_write_session=settings["force_rw_session"],
+        )
         self._sessions = TokenSessions(login, "update the config with the correct PIN")
         self._shared_login = context.shared_login
 
@@ -101,7 +118,7 @@ class PKCS11KeyClient:
         Only the active node sends a PIN that is untested, or that follows a failed login. It stores a rejection, which
         stops all processes until the configuration is written again. Raises NotActive to forward the request there.
         """
-        call = partial(self._sessions.call, lambda session: work(session, key_settings))
+        call = partial(self._sessions.call, partial(_use_key, work, key_settings))
         shared_login = self._shared_login
         if shared_login is None:
             return await call()
@@ -123,6 +140,15 @@ class PKCS11KeyClient:
         return result
 
 
+def _use_key(work: Callable[[Session, Settings], T], key_settings: Settings, session: Session) -> T:
+    try:
+        return work(session, key_settings)
+    except _TOKEN_ERRORS:
+        raise
+    except pkcs11.PKCS11Error as error:
+        raise ObjectUnusable(f"the HSM cannot use the key: {get_error_name(error)}") from None
+
+
 def _find_key(session: Session, key_settings: Settings) -> Any:
     """Return the private or secret key that the settings select."""
     try:
@@ -137,7 +163,20 @@ def _find_key(session: Session, key_settings: Settings) -> Any:
         raise BadRequest("must set one of 'id', 'label'")
     classes = ObjectClass.PRIVATE_KEY, ObjectClass.SECRET_KEY
     matches = [match for kind in classes for match in list(session.get_objects(query | {Attribute.CLASS: kind}))]
-    return _require_single_match(matches, "key with this label and id")
+    key_object = _require_single_match(matches, "key with this label and id")
+    if _needs_login_per_operation(key_object):
+        # That login may need another PIN than the token's, and each wrong attempt would count toward locking it.
+        raise ObjectUnusable("the key has CKA_ALWAYS_AUTHENTICATE, which is not supported; use a key without it")
+    return key_object
+
+
+def _needs_login_per_operation(key_object: Any) -> bool:
+    if key_object.key_type == KeyType.AES:
+        return False
+    try:
+        return bool(key_object[Attribute.ALWAYS_AUTHENTICATE])
+    except pkcs11.PKCS11Error:  # the token lacks the attribute; the operation itself reports any other failure
+        return False
 
 
 def _find_public_key(session: Session, private_key: Any) -> Any:
@@ -149,7 +188,7 @@ def _find_public_key(session: Session, private_key: Any) -> Any:
 
 def _require_single_match(matches: list[Any], description: str) -> Any:
     if len(matches) != 1:
-        raise BadRequest(f"the token has {'more than one' if matches else 'no'} {description}")
+        raise ObjectUnusable(f"the token has {'more than one' if matches else 'no'} {description}")
     return matches[0]
 
 
@@ -249,6 +288,7 @@ PROVIDER: Final = Provider(
         "serial": Text("Serial number of the token.", default=""),
         "token_label": Text("Label of the token.", default=""),
         "pin": Text("User PIN.", required=True, secret=True),
+        "force_rw_session": Bool("Open read-write sessions, which some HSMs require.", default=False),
         "disable_software_encryption": Bool("Has no effect: encryption always takes place in the HSM.", default=False),
     },
     key_fields={

@@ -1,5 +1,6 @@
 """The `transit` provider: keys in the transit engine of Strongroom, Vault or OpenBao."""
 
+import re
 import ssl
 from collections.abc import Callable
 from typing import Any, Final
@@ -10,14 +11,21 @@ from cryptography.hazmat.primitives.asymmetric import ed25519, mldsa
 from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
 from strongroom_node.external_keys.signatures import SigningInput, load_der_public_key
+from strongroom_node.sdk.concurrency._throttling import retry_throttled
 from strongroom_node.sdk.crypto.certificates import load_certificate, parse_pem_blocks, trust_certificates
-from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, SystemThrottled, UpstreamFailed
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Bool, Int, Text
 from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64
 from strongroom_node.sdk.web import WebClient, parse_base_url
-from strongroom_node.seals.transit.client import TransitClient, TransitNotFound, TransitOperationFailed
+from strongroom_node.seals.transit.client import (
+    TransitClient,
+    TransitNotFound,
+    TransitOperationFailed,
+    TransitRequestRejected,
+    TransitThrottled,
+)
 from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealRefused
 
@@ -30,6 +38,8 @@ _RAW_KEY_TYPES: Final[dict[str, Callable[[bytes], ExternalPublicKey]]] = {
     "mldsa-65": mldsa.MLDSA65PublicKey.from_public_bytes,
     "mldsa-87": mldsa.MLDSA87PublicKey.from_public_bytes,
 }
+_KEY_STATE_PATTERN: Final = re.compile(r"key not found|soft.deleted|too old|minimum encryption (?:key )?version")
+"""Matches the errors about the key or its configured version. They have the same statuses as invalid input."""
 _INVALID_RESPONSE: Final = "the response is not a valid transit response"
 
 
@@ -73,9 +83,11 @@ class TransitKeyClient:
             data = await self._call("keys", key)
         except SealRefused:  # for example 403 or 404; the client is shared with the transit seal
             data = await self._call("export/public-key", key, suffix=f"/{version}")
+        if data.get("soft_deleted"):
+            raise ObjectUnusable(f'the key "{key["name"]}" is soft-deleted')
         versions = data.get("keys")
         if not isinstance(versions, dict) or version not in versions:
-            raise BadRequest(f'the key "{key["name"]}" has no version {version}')
+            raise ObjectUnusable(f'the key "{key["name"]}" has no version {version}')
         entry = versions[version]
         text = entry.get("public_key") if isinstance(entry, dict) else entry
         if not isinstance(text, str):
@@ -125,12 +137,18 @@ class TransitKeyClient:
         if not is_name(key["name"]):
             raise BadRequest("name is not a valid transit key name")
         path = f"{self._mount_path}/{operation}/{key['name']}{suffix}"
+        return await retry_throttled(lambda: self._call_once(path, key, body))
+
+    async def _call_once(self, path: str, key: Settings, body: dict[str, Any] | None) -> dict[str, Any]:
         try:
             response = await (self._client.get(path) if body is None else self._client.post(path, body))
         except TransitNotFound:
-            raise BadRequest(f'the server has no key "{key["name"]}" at mount_path') from None
-        except TransitOperationFailed as error:
-            raise BadRequest(str(error)) from None
+            raise ObjectUnusable(f'the server has no key "{key["name"]}" at mount_path') from None
+        except TransitThrottled as error:
+            raise SystemThrottled(str(error)) from None
+        except (TransitOperationFailed, TransitRequestRejected) as error:
+            is_key_error = body is None or _KEY_STATE_PATTERN.search(str(error))  # a read has no input
+            raise (ObjectUnusable if is_key_error else BadRequest)(str(error)) from None
         return response.data or {}
 
 

@@ -16,6 +16,7 @@ An idempotent call may have taken effect in an earlier attempt, whatever its las
 Error messages name the host, the operation and the cloud's reason, never the URL or the request.
 """
 
+import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from enum import Enum, auto
 from typing import Any, Final, NamedTuple, TypeVar
@@ -28,7 +29,7 @@ from strongroom_client.common.clock import Clock, SystemClock
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.tokens import TokenCache
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
-from strongroom_node.sdk.errors import RequestError, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.errors import RequestError, SystemThrottled, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web.response import WebDisconnected
 
@@ -83,12 +84,13 @@ class CloudError(UpstreamFailed):
     def __init__(self, provider: str, operation: str, status: int, code: str = "", reason: str = "") -> None:
         cause = ": ".join(part for part in (code or f"status {status}", reason) if part)
         super().__init__(f"{provider} rejected the call to {operation}: {cause}")
+        self.is_access_denied = status in {401, 403}
         self.status = status
         self.code = code
         self.reason = reason
 
 
-class CloudThrottled(SystemUnreachable):
+class CloudThrottled(SystemThrottled):
     """The cloud throttled every attempt of a call, which had no effect."""
 
 
@@ -118,6 +120,8 @@ class RESTClient:
         """Create the client. `provider` is the cloud's name in messages. Only a pooled client must be closed."""
         self.clock = clock or default_clock
         self.retry_delays: Sequence[float] = RETRY_DELAYS_SECONDS
+        self.retry_timeout_seconds = math.inf
+        """No retry of a call starts later than this after its first attempt."""
         self._web = web.WebClient(is_pooled=is_pooled)
         self._provider = provider
         self._parse_error = parse_error
@@ -148,6 +152,7 @@ class RESTClient:
             request_headers["Content-Type"], body = "application/json", msgspec.json.encode(json)
         is_idempotent = is_idempotent or method in {"GET", "DELETE"}
         delays = iter(self.retry_delays)
+        deadline = self.compute_deadline(self.retry_timeout_seconds)
         has_reconnected = False
         while True:
             try:
@@ -164,13 +169,11 @@ class RESTClient:
             details = self._read_error(response)
             error = self._build_error(response, details, url, operation, is_idempotent=is_idempotent)
             is_transient = isinstance(error, SystemUnreachable) and not isinstance(error, CloudOutcomeUnknown)
-            delay, retry_after = next(delays, None), parse_retry_after(response.headers)
             may_retry = is_transient or details.cause is ErrorCause.CONFLICT
-            if not may_retry or delay is None or (retry_after or 0) > RETRY_AFTER_SECONDS_MAX:
+            delay = self._compute_retry_delay(next(delays, None), response, details) if may_retry else None
+            if delay is None or self.clock.monotonic() + delay > deadline:
                 raise error
-            if details.cause is ErrorCause.RATE_LIMIT:
-                delay *= RATE_LIMIT_DELAY_FACTOR
-            await self.clock.sleep(self._add_jitter(delay) if retry_after is None else retry_after)
+            await self.clock.sleep(delay)
 
     async def retry_unknown_outcomes(self, attempt: Callable[[bool], Awaitable[T]]) -> T:
         """Retry a write whose outcome is unknown. `attempt` receives whether an earlier attempt may have taken effect.
@@ -289,6 +292,17 @@ class RESTClient:
             raise error_type(
                 f"{self._describe_service(url)} is unreachable for the call to {operation}: {error}"
             ) from error
+
+    def _compute_retry_delay(
+        self, backoff_seconds: float | None, response: web.WebResponse, details: ErrorDetails
+    ) -> float | None:
+        """Return the delay before a retry, or None if the retries are used up or `Retry-After` is too long."""
+        if backoff_seconds is None:
+            return None
+        if (retry_after := parse_retry_after(response.headers)) is not None:
+            return retry_after if retry_after <= RETRY_AFTER_SECONDS_MAX else None
+        factor = RATE_LIMIT_DELAY_FACTOR if details.cause is ErrorCause.RATE_LIMIT else 1
+        return self._add_jitter(backoff_seconds * factor)
 
     def _add_jitter(self, delay: float) -> float:
         return delay * (1 + self.clock.random() / 2)

@@ -18,7 +18,7 @@ RESPONSE_BYTES_MAX: Final = 64 << 10
 
 _ERROR_CHARACTERS_MAX: Final = 200
 _REDIRECT_STATUSES: Final = frozenset({301, 302, 307, 308})
-_RETRYABLE_STATUSES: Final = frozenset({412, 429, 472, 473})
+_RETRYABLE_STATUSES: Final = frozenset({412, 472, 473})
 
 
 class TransitResponse(msgspec.Struct):
@@ -43,6 +43,10 @@ class TransitNotFound(SealRefused):
 
 class TransitOperationFailed(SealUnavailable):
     """The server returned 500, which Vault and OpenBao also do for some invalid input."""
+
+
+class TransitThrottled(SealUnavailable):
+    """The server returned 429, because a rate limit quota is exhausted."""
 
 
 class TransitClient:
@@ -125,6 +129,8 @@ class TransitClient:
                 raise SealRefused("permission denied: the token has expired, or its policies do not allow it")
             case 404:
                 raise TransitNotFound("the server has no transit engine at mount_path")
+            case 429:
+                raise TransitThrottled(message)
             case 500:
                 raise TransitOperationFailed(message)
             case _ if status >= 500 or status in _RETRYABLE_STATUSES:

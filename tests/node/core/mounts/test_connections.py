@@ -6,7 +6,7 @@ from support.harness.clocks import FakeClock
 from support.harness.mounted import build_mount
 
 from strongroom_node.core.mounts.connections import PROBE_TIMEOUT_SECONDS, QUEUED_MAX, ExternalSystems
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, Unavailable
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemThrottled, SystemUnreachable, Unavailable
 from strongroom_node.telemetry.metrics import Metrics
 
 
@@ -50,6 +50,18 @@ def expect_outage(system, error):
 def test_outage_error_includes_the_system_name_and_the_reason(system, clock, error, reason):
     assert expect_outage(system, error) == f'database "pg" is unreachable ({reason})'
     assert (system.state, system.error, system.state_changed_at) == ("away", reason, clock())
+
+
+def test_throttling_fires_the_alert_only_after_a_minute_without_another_response(system, clock):
+    states = []
+    for is_interrupted in (False, True, False, False):
+        if is_interrupted:
+            call_system(system)
+        expect_outage(system, SystemThrottled("status 429"))
+        system.require_reachable()
+        states.append(system.state)
+        clock.advance(40)
+    assert states == ["slow", "slow", "slow", "refused"]
 
 
 def test_requests_to_an_unreachable_external_system_fail_fast_except_for_one_probe(system, clock):

@@ -3,6 +3,7 @@
 import pytest
 from support.fakes.nomad import FakeNomad
 from support.fakes.vault import running_fake
+from support.harness.due_work import revoke_all_due
 from support.harness.hold import try_everything_on_hold
 from support.harness.polling import wait_until
 from support.samples.certificates import SampleCA
@@ -76,6 +77,33 @@ class TestFakeNomad(NomadSuite):
         assert nomad.list_accessors() == before | {accessor_id}
         await node.request("delete", "sys/namespaces/team")
         await wait_until(lambda: nomad.list_accessors() == before)
+
+    async def test_global_token_that_is_revoked_before_it_has_replicated_is_deleted_afterwards(self, node, fake):
+        await configure(node, address=fake.address)
+        fake.is_replication_paused = True
+        accessor_id = (await node.request("read", "nomad/creds/app")).data["accessor_id"]
+        await node.request("update", REVOKE_ALL, sync=True)
+        for is_paused in (True, False):
+            assert accessor_id in fake.tokens
+            fake.is_replication_paused = is_paused
+            node.time += 30
+            await revoke_all_due(node.core.components.expiration)
+        assert accessor_id not in fake.tokens
+
+    @pytest.mark.parametrize(("is_global", "age", "deletions"), [(True, 0, 2), (True, 601, 1), (False, 0, 1)])
+    async def test_deletion_of_a_missing_token_is_repeated_only_while_it_may_be_replicating(
+        self, node, fake, is_global, age, deletions
+    ):
+        await configure(node, address=fake.address)
+        await node.request("update", "nomad/role/app", "root", {"global": is_global})
+        accessor_id = (await node.request("read", "nomad/creds/app")).data["accessor_id"]
+        del fake.tokens[accessor_id]
+        node.time += age
+        await node.request("update", REVOKE_ALL, sync=True)
+        for _ in range(2):
+            node.time += 601
+            await revoke_all_due(node.core.components.expiration)
+        assert fake.paths().count(f"DELETE acl/token/{accessor_id}") == deletions
 
     async def test_invalid_settings_are_rejected(self, node, fake):
         access = {"address": fake.address, "token": "t"}

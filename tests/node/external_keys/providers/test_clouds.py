@@ -8,9 +8,19 @@ from support.fakes.azure.tenant import TENANT
 from support.fakes.gcp import PROJECT
 from support.fakes.vault import running_fake
 from support.harness.namespaces import create_namespaces
-from support.suites.external_key_suite import CONFIG, SCHEMES, Driver, ExternalKeySuite, generate_key, register
+from support.suites.external_key_suite import (
+    CONFIG,
+    SCHEMES,
+    Driver,
+    ExternalKeySuite,
+    generate_key,
+    read_health,
+    register,
+)
 
+from strongroom_node.external_keys import service
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+from strongroom_node.system.external_keys import probe_configs
 
 pytestmark = pytest.mark.integration
 
@@ -38,6 +48,9 @@ class AWSDriver(Driver):
     def delete_key(self, name):
         del self.kms.keys[f"alias/{name}"]
 
+    def disable_key(self, name):
+        self.kms.states[f"alias/{name}"] = "Disabled"
+
     def set_down(self, is_down):
         self.kms.is_down = is_down
 
@@ -59,6 +72,9 @@ class AzureDriver(Driver):
 
     def delete_key(self, name):
         del self.vault.keys[name]
+
+    def disable_key(self, name):
+        self.vault.disabled_keys.add(name)
 
     def set_down(self, is_down):
         if is_down:
@@ -83,6 +99,9 @@ class GCPDriver(Driver):
     def delete_key(self, name):
         del self.gcp.kms.keys[self.gcp.kms.add_key(name).name]
 
+    def disable_key(self, name):
+        next(key for key in self.gcp.kms.keys.values() if key.name.endswith(f"/{name}")).is_enabled = False
+
     def set_down(self, is_down):
         if is_down:
             self.gcp.inject("cryptoKeys/", times=2)
@@ -104,6 +123,25 @@ class TestAWS(ExternalKeySuite):
         assert await keys.decrypt("hsm:aes", await keys.encrypt("hsm:aes", bytes(4096))) == bytes(4096)
         with pytest.raises(BadRequest, match="encrypts at most 4096 bytes"):
             await keys.encrypt("hsm:aes", bytes(4097))
+
+    async def test_probe_finds_an_unused_key_that_is_pending_deletion_and_its_repair(self, node, hsm, monkeypatch):
+        monkeypatch.setattr(service, "PROBED_KEYS_MAX", 1)
+        for name in "abc":
+            await register(node, hsm, "cipher", name=name)
+        components = node.core.components
+        engine = components.router.get_route(components.mounts.get("sys/")).engine
+        hsm.kms.states["alias/b"] = "PendingDeletion"
+        for _ in range(3):
+            await probe_configs(engine)
+        assert (await read_health(node))["error"] == 'key "b": the key\'s state is PendingDeletion'
+        hsm.kms.states.clear()
+        await probe_configs(engine)
+        assert (await read_health(node))["error"] == ""
+
+    async def test_rejected_registration_of_a_missing_key_fires_no_alert(self, node, hsm):
+        await register(node, hsm, "p256")
+        assert isinstance(await node.expect_error("update", f"{CONFIG}/keys/typo", kms_key_id="typo"), BadRequest)
+        assert (await read_health(node))["state"] == "ok"
 
     async def test_revocation_names_the_limit_that_the_crl_of_an_ed25519_ca_exceeds(self, node, hsm):
         await node.request("update", "sys/mounts/pki", type="pki")

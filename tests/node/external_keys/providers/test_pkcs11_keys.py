@@ -7,13 +7,16 @@ import pytest
 from pkcs11 import Mechanism
 
 from strongroom_node.external_keys.providers.pkcs11 import _find_key, _run_operation
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable
 
 
-@pytest.mark.parametrize(("label", "message"), [("", "must set one of"), ("ca", "more than one key")])
-def test_key_that_its_settings_do_not_identify_is_not_used(label, message):
+@pytest.mark.parametrize(
+    ("label", "error_type", "message"),
+    [("", BadRequest, "must set one of"), ("ca", ObjectUnusable, "more than one key")],
+)
+def test_key_that_its_settings_do_not_identify_is_not_used(label, error_type, message):
     session = SimpleNamespace(get_objects=lambda _query: [object()])
-    with pytest.raises(BadRequest, match=message):
+    with pytest.raises(error_type, match=message):
         _find_key(session, {"label": label, "id": ""})
 
 

@@ -32,6 +32,7 @@ class FakeToken:
         self.has_flags = True
         self.failures = 0
         self.logins = 0
+        self.needs_write_session = False
 
     @classmethod
     def install(cls, monkeypatch):
@@ -55,7 +56,9 @@ class FakeToken:
     def get_token(self):
         return self
 
-    def open(self, user_pin, **_options):
+    def open(self, user_pin, rw):
+        if self.needs_write_session and not rw:
+            raise pkcs11.FunctionFailed
         self.logins += 1
         if self.failures >= self.attempts_max:
             raise pkcs11.PinLocked
@@ -87,6 +90,13 @@ async def node(token, library):
     async with running_node(pkcs11_libraries={"vendor": library}) as node:
         await node.request("update", CONFIG, plugin="pkcs11", lib="vendor", token_label=token.label, pin=token.pin)
         yield node
+
+
+async def test_force_rw_session_logs_in_to_a_token_that_rejects_read_only_sessions(node, token, monkeypatch):
+    monkeypatch.setattr(sessions, "_finalize_library", lambda *_arguments: None)
+    token.needs_write_session = True
+    assert "FunctionFailed" in str(await node.expect_error("patch", CONFIG, force_rw_session=False))
+    await node.request("patch", CONFIG, force_rw_session=True)
 
 
 @pytest.fixture

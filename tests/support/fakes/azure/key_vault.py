@@ -87,6 +87,11 @@ class FakeKeyVaults:
             )
         return f"{vault.url}/keys/{name}/{version}", versions[version]
 
+    def _require_enabled(self, vault, name, operation):
+        if name in vault.disabled_keys:
+            message = f"Operation {operation} is not allowed on a disabled key."
+            raise self._azure.reject(403, "Forbidden", message, innererror={"code": "KeyDisabled"})
+
     def _get_key(self, _request, vault, caller, name, version):
         self._authorize(vault, caller, "keys/get")
         key_id, key = self._find_key(vault, name, version)
@@ -101,6 +106,7 @@ class FakeKeyVaults:
     def _sign(self, request, vault, caller, name, version):
         self._authorize(vault, caller, "keys/sign")
         key_id, key = self._find_key(vault, name, version)
+        self._require_enabled(vault, name, "sign")
         algorithm, digest = request.json["alg"], urlsafe_b64decode(request.json["value"] + "==")
         hash_algorithm = {"256": SHA256(), "384": SHA384(), "512": SHA512()}[algorithm[2:]]
         is_rsa = isinstance(key, rsa.RSAPrivateKey)
@@ -116,9 +122,7 @@ class FakeKeyVaults:
     def _use_key(self, request, vault, caller, name, version, operation):
         self._authorize(vault, caller, "keys/" + operation.lower().replace("key", "Key"))
         key_id, key = self._find_key(vault, name, version)
-        if name in vault.disabled_keys:
-            message = f"Operation {operation} is not allowed on a disabled key."
-            raise self._azure.reject(403, "Forbidden", message, innererror={"code": "KeyDisabled"})
+        self._require_enabled(vault, name, operation)
         assert request.json["alg"] == "RSA-OAEP-256"
         use = key.decrypt if operation.lower() in {"unwrapkey", "decrypt"} else key.public_key().encrypt
         try:

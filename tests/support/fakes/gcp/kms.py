@@ -47,7 +47,7 @@ class FakeCloudKMS:
         name = call.request.path.removeprefix("/v1/").partition(":")[0].partition("/cryptoKeyVersions/")[0]
         if name not in self.keys:
             raise build_error(404, f"CryptoKey {name} not found.")
-        if not self.keys[name].is_enabled:
+        if not self.keys[name].is_enabled and permission != "get":
             raise build_error(400, f"{name} is not enabled, current state is: DISABLED.", "FAILED_PRECONDITION")
         return self.keys[name]
 
@@ -62,7 +62,8 @@ class FakeCloudKMS:
     @handles("cloudkms.projects.locations.keyRings.cryptoKeys.cryptoKeyVersions.get")
     def get_version(self, call):
         key, number = self._require_version(call, "get")
-        return {"name": f"{key.name}/cryptoKeyVersions/{number}", "algorithm": key.algorithm, "state": "ENABLED"}
+        state = "ENABLED" if key.is_enabled else "DISABLED"
+        return {"name": f"{key.name}/cryptoKeyVersions/{number}", "algorithm": key.algorithm, "state": state}
 
     @handles("cloudkms.projects.locations.keyRings.cryptoKeys.cryptoKeyVersions.getPublicKey")
     def get_public_key(self, call):

@@ -9,6 +9,7 @@ import re
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from typing import Any, Final
+from urllib.parse import quote
 
 from pymongo import AsyncMongoClient
 from pymongo.errors import ConfigurationError, InvalidName, OperationFailure, PyMongoError
@@ -26,7 +27,7 @@ from strongroom_node.engines.database.plugins.port import (
 )
 from strongroom_node.engines.database.plugins.tls import build_client_context
 from strongroom_node.engines.database.redaction import REDACTED_CHARACTERS_MAX, redact_message
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, Unavailable
 from strongroom_storage.memory_file import expose_as_file
 
 CONNECT_TIMEOUT_SECONDS: Final = 4
@@ -41,6 +42,8 @@ _UNAUTHORIZED: Final = 13
 _AUTHENTICATION_FAILED: Final = 18
 _REJECTION_CODES: Final = frozenset({2, 9, _USER_NOT_FOUND, _UNAUTHORIZED, 14, 31, 59, 73, 8000, 11000, 50692, 51003})
 """Codes for invalid, forbidden or duplicate input. After any other error, the write may still take effect."""
+_OUTAGE_CODES: Final = frozenset({6, 7, 50, 64, 89, 91, 133, 189, 202, 262, 9001, 10107, 11600, 11602, 13435, 13436})
+"""Codes for a network failure, a timeout, a shutdown or a missing primary. Any other code fails only its command."""
 _WRITE_CONCERN_OPTIONS: Final = frozenset({"w", "wtimeoutms", "journal"})
 _EXTERNAL_DATABASE: Final = "$external"
 
@@ -64,7 +67,7 @@ class MongoDBSession:
     def __init__(
         self, client: AsyncMongoClient[Any], address: DatabaseAddress, username: str, auth_source: str
     ) -> None:
-        """Wrap a client that logs in as `username` of the database `auth_source`."""
+        """Wrap a client that logs in as `username` of the database `auth_source`, or of the driver's choice."""
         self._client = client
         self._username = username
         self._auth_source = auth_source
@@ -92,7 +95,10 @@ class MongoDBSession:
     async def is_authenticated(self) -> bool:
         """Log in if necessary, and return whether the session's user still exists. Raises PasswordRejected."""
         reply = await self._execute(DEFAULT_DATABASE, {"connectionStatus": 1})
-        return not self._username or bool(reply.get("authInfo", {}).get("authenticatedUsers"))
+        users = reply.get("authInfo", {}).get("authenticatedUsers")
+        if users and not self._auth_source:
+            self._auth_source = users[0]["db"]
+        return not self._username or bool(users)
 
     async def begin(self) -> bool:
         """Return whether the login still works. It fails if the driver reconnects after the password was rotated."""
@@ -207,13 +213,16 @@ def _translate_failure(error: OperationFailure, command: str, database: str, cha
     message = redact_message(
         text, change.original_text, (change.username, f"{change.username}@{database}"), change.secrets
     )
-    return CommandRejected(message, error.code) if error.code in _REJECTION_CODES else SystemUnreachable(message)
+    if error.code in _REJECTION_CODES:
+        return CommandRejected(message, error.code)
+    return SystemUnreachable(message) if error.code in _OUTAGE_CODES else Unavailable(message)
 
 
 async def open_session(address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> MongoDBSession:
     """Connect and log in.
 
-    If the `authSource` database rejects the password, try the URL's database, which holds the users of static roles.
+    `authSource` comes from the URL, or else from the TXT record of a `mongodb+srv` host. If that database rejects the
+    password, try the URL's database, which holds the users of static roles.
     """
     options: dict[str, Any] = {name: value for name, value in address.settings if name not in _WRITE_CONCERN_OPTIONS}
     auth_source = options.pop("authsource", "")
@@ -228,18 +237,22 @@ async def open_session(address: DatabaseAddress, username: str, password: str, t
         options["authmechanism"] = mechanism
     if not auth_source and mechanism == "PLAIN" and not address.database:
         auth_source = _EXTERNAL_DATABASE
-    if auth_source not in {"", database} and not (auth_source == _EXTERNAL_DATABASE and mechanism != "PLAIN"):
+    may_use_txt_record = not auth_source and address.hosts[0][1] == SRV_PORT
+    if may_use_txt_record or (
+        auth_source not in {"", database} and not (auth_source == _EXTERNAL_DATABASE and mechanism != "PLAIN")
+    ):
         with suppress(PasswordRejected):
             return await _log_in(address, options, auth_source, tls)
     return await _log_in(address, options, database, tls)
 
 
 async def _log_in(address: DatabaseAddress, options: dict[str, Any], auth_source: str, tls: TLSFiles) -> MongoDBSession:
+    if auth_source:  # even an empty option would override the TXT record
+        options = options | {"authsource": auth_source}
     with ExitStack() as files:  # the driver reads the TLS files again after it has resolved SRV records
         try:
             client: AsyncMongoClient[Any] = AsyncMongoClient(
                 _format_seeds(address),
-                authsource=auth_source,
                 maxPoolSize=1,
                 serverMonitoringMode="poll",
                 connectTimeoutMS=CONNECT_TIMEOUT_SECONDS * 1000,
@@ -262,8 +275,13 @@ async def _log_in(address: DatabaseAddress, options: dict[str, Any], auth_source
 
 
 def _format_seeds(address: DatabaseAddress) -> list[str]:
+    database = quote(address.database, safe="")
     return [
-        f"mongodb+srv://{host}/" if port == SRV_PORT else f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        f"mongodb+srv://{host}/{database}"
+        if port == SRV_PORT
+        else f"[{host}]:{port}"
+        if ":" in host
+        else f"{host}:{port}"
         for host, port in address.hosts
     ]
 

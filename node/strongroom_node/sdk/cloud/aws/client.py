@@ -16,7 +16,7 @@ from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host, find_region_partition
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
-from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, SystemThrottled, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.system import SystemView
@@ -32,6 +32,8 @@ PAGES_MAX: Final = 100
 
 DEFAULT_RETRIES: Final = 3
 """The number of retries if `max_retries` is negative, as in the AWS SDK."""
+_THROTTLING_CODES: Final = frozenset({"RequestLimitExceeded", "TooManyRequestsException"})
+"""The throttling codes that do not contain "Throttl"."""
 RETRY_BACKOFF: Final = Backoff(0.25)
 RETRIES_MAX: Final = 5
 """The upper limit of `max_retries`. Five backoff delays add up to 7.75 s, during which the client's request waits."""
@@ -60,6 +62,10 @@ class AWSUnavailable(UpstreamFailed):
         super().__init__(message)
         self.status = status
         self.is_throttled = is_throttled
+
+    def classify(self) -> SystemUnreachable:
+        """Return this error as throttling or as an outage; see `sdk/connections.py`."""
+        return (SystemThrottled if self.is_throttled else SystemUnreachable)(*self.messages)
 
 
 class AWSErrorResponse(UpstreamFailed):
@@ -150,7 +156,8 @@ class AWS:
         try:
             document = msgspec.json.decode(response.body or b"{}", type=dict[str, Any])
         except JSON_ERRORS:
-            raise AWSUnavailable(f"AWS returned a non-JSON response to {action}", status=response.status) from None
+            message = f"AWS returned a non-JSON response to {action}"
+            raise AWSUnavailable(message, is_throttled=response.status == 429, status=response.status) from None
         if response.status == 200:
             return document
         code = str(document.get("__type", "")).rpartition("#")[2].partition(":")[0]
@@ -244,9 +251,10 @@ async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: 
 
 
 def _build_error(action: str, status: int, code: str, reason: str) -> AWSUnavailable | AWSErrorResponse:
-    is_throttled = "Throttl" in code or code == "RequestLimitExceeded" or status == 429  # EC2 has its own code
-    if status >= 500 or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
-        message = f"AWS responded to {action} with status {status}"
+    is_throttled = "Throttl" in code or code in _THROTTLING_CODES or status == 429
+    is_outage = status >= 500 and code != "KeyUnavailableException"  # that error of KMS concerns one key
+    if is_outage or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
+        message = f"AWS throttled {action}" if is_throttled else f"AWS responded to {action} with status {status}"
         return AWSUnavailable(message, is_throttled=is_throttled, status=status)
     # Drop the message of a signature error, because it echoes the request and its session token.
     return AWSErrorResponse(action, code, "" if "Signature" in code else reason[:REASON_CHARACTERS_MAX])
