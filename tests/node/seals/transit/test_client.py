@@ -17,6 +17,7 @@ from strongroom_node.seals.transit.client import (
     TransitNotFound,
     TransitOperationFailed,
     TransitRequestRejected,
+    TransitThrottled,
 )
 from strongroom_node.seals.transit.settings import read_settings
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
@@ -65,7 +66,7 @@ async def test_post_sends_the_token_and_namespace_and_returns_the_data(server):
         (404, TransitNotFound),
         (405, SealRefused),
         (412, SealUnavailable),
-        (429, SealUnavailable),
+        (429, TransitThrottled),
         (473, SealUnavailable),
         (500, TransitOperationFailed),
         (502, SealUnavailable),
