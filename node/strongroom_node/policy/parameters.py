@@ -38,6 +38,9 @@ _NUMBERS: Final = (Int(), SignedDuration())
 _IMPLIED_FIELDS: Final[Fields] = {"policies": _LIST, "token_policies": _LIST}
 """The fields that every plugin reads as a list of case-insensitive names, although its paths declare nothing here."""
 
+_VAULT_NAMES: Final = {"second_username": "username"}
+"""The declared fields that Vault lacks and that have the effect of one of its fields, whose constraints then apply."""
+
 
 class Violation(NamedTuple):
     """The policy key of the constraint that denies a request, and the offending parameter if there is one."""
@@ -69,6 +72,8 @@ def find_violation(
         is_denial = constraint == "denied_parameters"
         for name, value in data.items() if values_by_name else ():
             patterns = () if is_denial and "*" in denied else values_by_name.get(name.lower())
+            if patterns is None and name in _VAULT_NAMES and name in fields and (is_denial or "*" in allowed):
+                patterns = values_by_name.get(_VAULT_NAMES[name])
             if patterns:
                 comparisons += _count_comparisons(value, patterns, COMPARISONS_MAX - comparisons)
                 if comparisons > COMPARISONS_MAX:

@@ -209,3 +209,25 @@ def test_allowed_values_of_an_undeclared_parameter_give_the_result_of_vault(valu
 )
 def test_every_item_of_a_value_or_a_pattern_counts_towards_the_comparison_limit(value, patterns):
     assert find_violation({"p": value}, {}, {"p": patterns}, (), {}) == ("comparison_limit", "p")
+
+
+@pytest.mark.parametrize(
+    ("allowed", "denied", "permitted_users"),
+    [
+        ({"username": ("app*",), "*": ()}, {}, ["app2"]),
+        ({"username": ("app*",)}, {}, []),
+        ({"username": ("app*",), "second_username": ()}, {}, ["app2", "postgres"]),
+        ({}, {"username": ("postgres",)}, ["app2"]),
+        ({}, {"username": ()}, []),
+    ],
+)
+def test_constraint_on_the_username_of_a_static_role_applies_to_its_second_username(allowed, denied, permitted_users):
+    def list_permitted(fields):
+        users = ("app2", "postgres")
+        return [user for user in users if not find_violation({"second_username": user}, allowed, denied, (), fields)]
+
+    assert list_permitted({"username": Text(), "second_username": Text()}) == permitted_users
+
+
+def test_undeclared_second_username_is_independent_of_the_username():
+    assert not find_violation({"second_username": "postgres"}, {}, {"username": ()}, (), {})
