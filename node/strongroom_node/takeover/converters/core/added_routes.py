@@ -1,6 +1,6 @@
 """Find the routes that a policy's wildcards gain in a takeover, because Vault lacks them. No I/O.
 
-A route with equivalent requests stays as restricted as those are, so it is listed only if it needs `sudo`.
+A route adds no access if the policy also allows its equivalent requests. It is then listed only if it needs `sudo`.
 """
 
 import re
@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from strongroom_node.engines import identity
 from strongroom_node.engines.registry import load_engine_type
-from strongroom_node.policy.acl import compile_policies
+from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.impact import decide_without_parameters
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import Policy
@@ -39,7 +39,6 @@ def list_added_routes(mounts: Iterable[Mount], *, is_root: bool) -> list[AddedRo
         for declaration in _load_declarations(mount)
         if declaration.reaches is not None and declaration.needs_policy
         if is_root or declaration.in_namespaces or mount.path != "sys/"
-        if declaration.sudo or not declaration.equivalents
         for operation in declaration.handlers
         if operation is not Operation.CREATE or declaration.exists
     ]
@@ -80,4 +79,13 @@ def list_gained_paths(policy: Policy, added_routes: list[AddedRoute]) -> list[st
     if not candidates:
         return []
     acl = compile_policies([policy])
-    return sorted({label for label, query in candidates if decide_without_parameters(acl, query, query.operations[0])})
+    return sorted({label for label, query in candidates if _is_gained(acl, query)})
+
+
+def _is_gained(acl: ACL, query: Query) -> bool:
+    def is_granted(candidate: Query) -> bool:
+        return bool(decide_without_parameters(acl, candidate, candidate.operations[0]))
+
+    return is_granted(query) and (
+        query.needs_sudo or not (query.equivalents and all(map(is_granted, query.equivalents)))
+    )
