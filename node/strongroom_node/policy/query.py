@@ -95,25 +95,28 @@ def is_denied(acl: ACL, query: Query) -> bool:
 
 
 def find_blocking_equivalent(acl: ACL, query: Query, operation: Operation) -> Query | None:
-    """Return an equivalent request whose rule keeps the rule of the query's own path from granting it.
+    """Return an equivalent request that keeps the rule of the query's own path from granting it.
 
-    A `deny` always does. So does an exception to a wildcard, such as a read-only `ssh/config/*` beside `ssh/*`: its
-    author restricted the effect, and may not have known the second path to it. A rule that does not cover the
-    equivalent's path was written for the route itself, and needs no second grant.
+    A `deny` always does. A wildcard that also covers an equivalent's path may have been written without knowledge of
+    the route, so every equivalent that this wildcard does not decide needs a grant. Examples are a read-only
+    `ssh/config/*` beside `ssh/*`, and another key than that of `transit/+/mine`. A rule that covers no equivalent was
+    written for the route itself, and needs no second grant.
     """
     own = find_permission(acl, replace(query, operations=(operation,))) if query.equivalents else None
     if own is None:
         return None
+    needs_grants = any(
+        matches_pattern(own.pattern, equivalent.operations[0], path)
+        for equivalent in query.equivalents
+        for path in acl.list_rule_paths(equivalent.path)
+    )
     for equivalent in query.equivalents:
-        permission, equivalent_operation = find_permission(acl, equivalent), equivalent.operations[0]
-        if permission is None:
-            continue
-        if permission.bits & capability.DENY:
+        permission = find_permission(acl, equivalent)
+        if permission is not None and permission.bits & capability.DENY:
             return equivalent
-        is_exception = permission.pattern != own.pattern and any(
-            matches_pattern(own.pattern, equivalent_operation, path) for path in acl.list_rule_paths(equivalent.path)
-        )
-        if is_exception and not decide(acl, equivalent, equivalent_operation).is_granted:
+        # The pattern alone does not identify a rule, because a guest has rules in several namespaces.
+        is_own_rule = permission is not None and (permission.pattern, permission.bits) == (own.pattern, own.bits)
+        if needs_grants and not is_own_rule and not decide(acl, equivalent, equivalent.operations[0]).is_granted:
             return equivalent
     return None
 

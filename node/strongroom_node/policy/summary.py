@@ -36,9 +36,8 @@ def summarize(explanation: Explanation) -> str:
     """Return one sentence with the decision and its reason."""
     if (equivalent := explanation.equivalent) is not None:
         request = f'"{equivalent.operations[0]}" on {equivalent.path}'
-        return (
-            f"{summarize(replace(explanation, equivalent=None))} That rule is for {request}, which has the same effect."
-        )
+        summary = summarize(replace(explanation, equivalent=None))
+        return f"{summary} That decision is for {request}, which has the same effect."
     reason, violation = explanation.reason, explanation.violation
     if reason in _FIXED_SUMMARIES:
         return _FIXED_SUMMARIES[reason]

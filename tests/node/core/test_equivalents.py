@@ -3,7 +3,9 @@
 `interop/test_openapi.py` checks that each such route has a declaration.
 """
 
+import json
 import re
+from contextlib import nullcontext
 
 import pytest
 from support.harness.namespaces import EVERYTHING, create_namespaces, create_token
@@ -11,9 +13,14 @@ from support.harness.node import running_node
 from support.harness.routes import list_declarations
 
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied
+from strongroom_storage.entry import KEY_BYTES_MAX
 
 CONTROL_GROUP = 'control_group { factor "f" { identity { group_names = ["g"]\n approvals = 1 } } }'
 SSH = 'path "ssh/*" { capabilities = ["create", "read", "update", "delete", "list"] }\n'
+
+
+def allow(pattern, *capabilities):
+    return f'\npath "{pattern}" {{ capabilities = {json.dumps(capabilities)} }}'
 
 
 def deny(pattern):
@@ -70,7 +77,7 @@ async def test_restriction_on_the_ssh_ca_also_applies_to_importing_an_issuer(nod
     query = {"path": "ssh/issuers/import", "operation": "write", "parameters": body}
     explanation = (await node.request("update", f"{prefix}sys/explain", token, query)).data
     assert (explanation["allowed"], explanation["reason"]) == (False, reason)
-    assert explanation["summary"].endswith('That rule is for "update" on ssh/config/ca, which has the same effect.')
+    assert explanation["summary"].endswith('That decision is for "update" on ssh/config/ca, which has the same effect.')
     if reason != "constraint":
         response = await node.request("update", f"{prefix}sys/capabilities-self", token, path="ssh/issuers/import")
         assert "update" not in response.data["capabilities"]
@@ -123,6 +130,52 @@ async def test_equivalent_applies_to_the_key_that_a_request_field_names(node):
         assert isinstance(error, PolicyDenied)
     for body in ({"base_key_name": "8"}, {"base_key_name": ["7"]}, {}):
         assert isinstance(await node.expect_error("update", "transit/derive-key/new", token, body), BadRequest)
+
+
+async def test_wildcard_for_one_key_does_not_reach_another_key_as_the_base_of_a_derivation(node):
+    await node.request("update", "sys/mounts/transit", type="transit")
+    token = await create_token(node, "", allow("transit/+/mine", "update") + allow("transit/keys/mine/*", "update"))
+    body = {"base_key_name": "theirs"}
+    assert isinstance(await node.expect_error("update", "transit/derive-key/mine", token, body), PolicyDenied)
+    assert isinstance(
+        await node.expect_error("update", "transit/derive-key/mine", token, base_key_name="mine"), BadRequest
+    )
+    query = {"path": "transit/derive-key/mine", "operation": "write", "parameters": body}
+    summary = (await node.request("update", "sys/explain", token, query)).data["summary"]
+    assert summary.endswith('That decision is for "update" on transit/keys/theirs, which has the same effect.')
+
+
+@pytest.mark.parametrize(
+    ("patterns", "is_allowed"),
+    [(["keys/app/*"], False), (["keys/app/*", "keys/app"], True), (["keys/app/soft-delete"], True)],
+)
+async def test_wildcard_below_a_key_soft_deletes_it_only_with_a_grant_to_delete_the_key(node, patterns, is_allowed):
+    await node.request("update", "sys/mounts/transit", type="transit")
+    await node.request("update", "transit/keys/app")
+    token = await create_token(node, "", "".join(allow(f"transit/{each}", "update", "delete") for each in patterns))
+    with nullcontext() if is_allowed else pytest.raises(PolicyDenied):
+        await node.request("delete", "transit/keys/app/soft-delete", token)
+    assert (await node.request("read", "transit/keys/app")).data["soft_deleted"] is is_allowed
+
+
+async def test_same_wildcard_in_an_ancestor_namespace_does_not_hide_an_exception(node):
+    await create_namespaces(node, "team")
+    await node.request("update", "team/sys/mounts/ssh", type="ssh")
+    await node.request("update", "auth/token/roles/people", allowed_entity_aliases=["*"])
+    await node.policy("auditor", allow("*", "read"))
+    auth = (await node.request("update", "auth/token/create/people", entity_alias="a", policies=["auditor"])).auth
+    await node.request("update", "team/sys/policies/acl/p", policy=allow("*", "update") + allow("ssh/config/*", "read"))
+    await node.request("update", "team/identity/group/name/g", member_entity_ids=[auth.entity_id], policies=["p"])
+    error = await node.expect_error("update", "team/ssh/issuers/import", auth.client_token, key_type="ed25519")
+    assert isinstance(error, PolicyDenied)
+
+
+async def test_field_that_is_too_long_to_name_an_object_is_not_matched_against_rules(node):
+    await node.request("update", "sys/mounts/transit", type="transit")
+    token = await create_token(node, "", allow("transit/derive-key/*", "update") + deny("transit/keys/a*"))
+    for length, error_type in ((KEY_BYTES_MAX, PolicyDenied), (KEY_BYTES_MAX + 1, BadRequest)):
+        error = await node.expect_error("update", "transit/derive-key/new", token, base_key_name="a" * length)
+        assert isinstance(error, error_type)
 
 
 @pytest.mark.parametrize("pattern", ["sys/mounts/secret", "sys/mounts/secret/", "sys/mounts/secret/*"])

@@ -10,6 +10,7 @@ from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.fields import FieldInvalid
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation
+from strongroom_storage.entry import KEY_BYTES_MAX
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,9 +89,13 @@ def _route_equivalents(route: Route, declaration: Path, captures: Mapping[str, s
 
 
 def _read_field(declaration: Path, query: Query, name: str) -> str:
-    """Return a request field as the handler will get it, or "" if it is absent or the pipeline will reject it."""
+    """Return a request field as the handler will get it, or "" if it is absent, invalid or too long for a name.
+
+    Matching a body of many megabytes against the rules would block the event loop.
+    """
     value = query.parameters.get(name)
     try:
-        return "" if value is None else str(declaration.fields[name].coerce(value))
+        text = "" if value is None else str(declaration.fields[name].coerce(value))
     except FieldInvalid:
         return ""
+    return text if len(text) <= KEY_BYTES_MAX else ""
