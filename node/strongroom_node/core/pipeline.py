@@ -35,6 +35,9 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.tokens.record import LAST_USE
 from strongroom_storage.errors import NotActive
 
+EMPTY_SEGMENT_ERROR = "path must not contain empty segments"
+"""The HTTP layer turns this error into a redirect to the clean path."""
+
 _READ_OPERATIONS = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN})
 _HELP, _HEAD, _UPDATE, _ACTIVE, _ANY = (
     Operation.HELP,
@@ -78,7 +81,7 @@ class Pipeline:
         declaration = None if route is None else self._match_declaration(request, route)
         if has_empty_segment and (declaration is None or not declaration.allows_empty_segments):
             # Some handlers trim slashes, so `sys/mounts//x` could otherwise bypass a denial of `sys/mounts/x`.
-            raise BadRequest("path must not contain empty segments")
+            raise BadRequest(EMPTY_SEGMENT_ERROR)
         if request.operation is _HEAD and not _supports_head(request):
             raise UnsupportedOperation(verbs=VERBS)
         try:

@@ -8,7 +8,7 @@ from urllib.parse import unquote_to_bytes
 from multidict import CIMultiDictProxy
 
 from strongroom_node.http.deferred_body import DeferredBody
-from strongroom_node.http.errors import HTTPLayerError
+from strongroom_node.http.errors import DotSegmentError, HTTPLayerError
 from strongroom_node.http.fields import decode_unauthenticated_body, is_form, is_neither_json_nor_form
 from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.settings import ListenerSettings
@@ -72,7 +72,7 @@ def split_target(target: str) -> tuple[str, str]:
     if _UNPRINTABLE.search(path) is not None:
         raise HTTPLayerError(400, "path contains non-printable characters")
     if "/." in path and any(part in {".", ".."} for part in path.split("/")):
-        raise HTTPLayerError(400, "path may not have . or .. as a segment")
+        raise DotSegmentError
     return path, query
 
 

@@ -78,6 +78,13 @@ class HTTPLayerError(Exception):
         self.verbs = tuple(verbs)
 
 
+class DotSegmentError(HTTPLayerError):
+    """The path has a `.` or `..` segment."""
+
+    def __init__(self) -> None:
+        super().__init__(400, "path may not have . or .. as a segment")
+
+
 def get_error_headers(error: BaseException) -> dict[str, str] | None:
     """Return the response headers for an error."""
     if isinstance(error, sdk.TooManyRequests):

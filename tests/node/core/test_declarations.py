@@ -133,7 +133,7 @@ async def test_path_parameter_of_a_verbatim_path_keeps_repeated_and_trailing_sla
             "secret//data/a",
         ):
             status = (await client.get(f"/v1/{path}", ROOT)).status
-            assert status == (200 if path == "own/question//" else 400), path
+            assert status == (200 if path == "own/question//" else 307), path
 
 
 @pytest.mark.parametrize(
@@ -159,3 +159,29 @@ async def test_declared_body_types_appear_in_openapi_and_help():
         assert "application/json" in content
         help_text = (await client.get("/v1/own/question?help=1", ROOT)).json["help"]
         assert "application/jose+json, application/ocsp-request" in help_text
+
+
+async def test_path_with_empty_or_dot_segments_is_redirected_to_the_clean_path():
+    async with connected_client(*PATHS) as client:
+        for target, location in (
+            ("/v1//secret/data/a", "/v1/secret/data/a"),
+            ("//v1/sys/health", "/v1/sys/health"),
+            ("/v1/secret///data//a%20b?version=1&next=//x", "/v1/secret/data/a%20b?version=1&next=//x"),
+            ("/v1/secret/metadata/a//?list=true", "/v1/secret/metadata/a/?list=true"),
+            ("/v1/secret/./data/a", "/v1/secret/data/a"),
+            ("/v1/unmounted//a", "/v1/unmounted/a"),
+        ):
+            response = await client.get(target)
+            assert (response.status, response["Location"]) == (307, location), target
+
+
+async def test_redirect_never_leaves_the_api_resolves_a_parent_segment_or_loops():
+    async with connected_client(*PATHS) as client:
+        for target, status in (
+            ("//host.invalid/v1/a", 404),
+            ("//\\host.invalid/v1/a", 404),
+            ("/v1/secret//data/../config", 400),
+            ("/v1/secret/data/%2F/a", 400),
+            ("/v1/secret/data/%2E/a", 400),
+        ):
+            assert (await client.get(target, ROOT)).status == status, target

@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Coroutine
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from multidict import CIMultiDict, istr
@@ -10,10 +11,11 @@ from strongroom_node.core.components import Components
 from strongroom_node.ha.forwarder import RequestRunner
 from strongroom_node.ha.index_header import INDEX_HEADER, format_index_header
 from strongroom_node.http import local
+from strongroom_node.http.clean_path import build_clean_redirect, redirect_empty_segments
 from strongroom_node.http.cors import CORSDecision, evaluate_cors
 from strongroom_node.http.decode import build_request, split_target
 from strongroom_node.http.error_response import build_exception_response
-from strongroom_node.http.errors import HTTPLayerError
+from strongroom_node.http.errors import DotSegmentError, HTTPLayerError
 from strongroom_node.http.forwarded_for import resolve_client_address
 from strongroom_node.http.prefer import apply_preferences
 from strongroom_node.http.response import encode_response
@@ -95,9 +97,14 @@ class Responder(ABC):
                 cors = evaluate_cors(self.components, settings.cors, origin, head)
             if cors is not None and cors.preflight is not None:
                 return cors.preflight
-            result = self._route(head, body, path, query, remote, connection, upload)
+            if "//" in path:
+                route = partial(self._route, head, body, path, query, remote, connection, upload)
+                result = redirect_empty_segments(head.target, route)
+            else:
+                result = self._route(head, body, path, query, remote, connection, upload)
         except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
-            result = build_exception_response(error)
+            redirect = build_clean_redirect(head.target) if isinstance(error, DotSegmentError) else None
+            result = redirect or build_exception_response(error)
         if not isinstance(result, EncodedResponse):
             return result if cors is None else _add_headers(result, cors.headers)
         if cors is not None:

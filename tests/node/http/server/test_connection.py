@@ -399,9 +399,11 @@ async def test_kv_requests_and_sealing_work_over_http_with_the_real_core():
         assert (await client.get("/v1/sys/seal-status")).json["sealed"] is False
         assert (await client.get("/v1/sys/leader")).status == 200
         assert (await client.get("/")).headers
-        for path in ("//", "/v1//secret/data/k", "/v1/" + "a/" * 100, "/v1/secret/data/" + "k" * 600):
+        for path in ("//", "/v1/" + "a/" * 100, "/v1/secret/data/" + "k" * 600):
             assert (await client.get(path, token)).status in {400, 404}
+        assert (await client.get("/v1//secret/data/k", token)).status == 307
         await real.core.seal_manager.seal()
+        assert (await client.get("/v1/sys//health"))["Location"] == "/v1/sys/health"
         response = await client.get("/v1/secret/data/k", token)
         assert (response.status, response.errors) == (503, ["Vault is sealed"])
         assert (await client.get("/v1/sys/health")).status == 503
