@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ed25519, padding, rsa, utils
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
 from cryptography.hazmat.primitives.serialization import SSHCertificateBuilder, SSHCertificateType
 
-from strongroom_node.engines.ssh.keypair import PrivateKey, PublicKey, encode_public_blob
+from strongroom_node.engines.ssh.keypair import FIDOPublicKey, PrivateKey, PublicKey, SubjectKey, encode_public_blob
 from strongroom_node.sdk.external_keys import SignatureScheme
 
 SIGNATURE_ALGORITHM_DEFAULT: Final = "rsa-sha2-256"
@@ -38,7 +38,7 @@ class SSHCertificateTemplate:
     """The contents of a certificate. Times are Unix seconds."""
 
     type: str
-    public_key: PublicKey
+    public_key: SubjectKey
     serial: int
     key_id: str
     principals: Sequence[str]
@@ -50,12 +50,18 @@ class SSHCertificateTemplate:
 
 def sign_certificate(template: SSHCertificateTemplate, ca_key: PrivateKey, algorithm: str) -> str:
     """Sign a certificate and return it as one line of text. Takes 10 ms with an RSA-4096 CA."""
-    if not isinstance(ca_key, rsa.RSAPrivateKey):
+    if not isinstance(ca_key, rsa.RSAPrivateKey) and not isinstance(template.public_key, FIDOPublicKey):
         return _create_builder(template).sign(ca_key).public_bytes().decode() + "\n"
     algorithm = algorithm if algorithm in _HASHES else SIGNATURE_ALGORITHM_DEFAULT
-    # The library's builder supports only SHA-512.
+    # The library's builder supports neither FIDO keys nor, for RSA, any hash but SHA-512.
     certificate_type, body = _encode_unsigned(template, ca_key.public_key())
-    return _encode_signed(certificate_type, body, algorithm, ca_key.sign(body, padding.PKCS1v15(), _HASHES[algorithm]))
+    if isinstance(ca_key, rsa.RSAPrivateKey):
+        signature = ca_key.sign(body, padding.PKCS1v15(), _HASHES[algorithm])
+    elif isinstance(ca_key, ed25519.Ed25519PrivateKey):
+        signature = ca_key.sign(body)
+    else:
+        signature = ca_key.sign(body, ec.ECDSA(_CURVE_HASHES[ca_key.key_size]))
+    return _attach_signature(certificate_type, body, ca_key.public_key(), algorithm, signature)
 
 
 async def sign_certificate_externally(
@@ -68,6 +74,11 @@ async def sign_certificate_externally(
     certificate_type, body = _encode_unsigned(template, ca_key)
     algorithm = algorithm if algorithm in _HASHES else SIGNATURE_ALGORITHM_DEFAULT
     signature = await sign(body, select_signature_scheme(ca_key, algorithm))
+    return _attach_signature(certificate_type, body, ca_key, algorithm, signature)
+
+
+def _attach_signature(certificate_type: str, body: bytes, ca_key: PublicKey, algorithm: str, signature: bytes) -> str:
+    """Complete a certificate. `algorithm` applies only to RSA, and an ECDSA signature is DER."""
     if isinstance(ca_key, rsa.RSAPublicKey):
         return _encode_signed(certificate_type, body, algorithm, signature)
     if isinstance(ca_key, ed25519.Ed25519PublicKey):
@@ -86,10 +97,11 @@ def select_signature_scheme(ca_key: PublicKey, rsa_algorithm: str) -> SignatureS
 
 
 def _create_builder(template: SSHCertificateTemplate) -> SSHCertificateBuilder:
+    key = template.public_key
     builder = (
         SSHCertificateBuilder()
         .type(CERTIFICATE_TYPES[template.type])
-        .public_key(template.public_key)
+        .public_key(key.key if isinstance(key, FIDOPublicKey) else key)
         .serial(template.serial)
         .key_id(template.key_id.encode())
         .valid_after(template.valid_after)
@@ -109,7 +121,24 @@ def _create_builder(template: SSHCertificateTemplate) -> SSHCertificateBuilder:
 def _encode_unsigned(template: SSHCertificateTemplate, ca_key: PublicKey) -> tuple[str, bytes]:
     """Return a certificate's type and the bytes that the CA signs. The library encodes only signed certificates."""
     certificate_type, _, text = _create_builder(template).sign(_PLACEHOLDER_KEY).public_bytes().decode().partition(" ")
-    return certificate_type, b64decode(text)[:-_PLACEHOLDER_TRAILER_BYTES] + _pack_string(encode_public_blob(ca_key))
+    body = b64decode(text)[:-_PLACEHOLDER_TRAILER_BYTES] + _pack_string(encode_public_blob(ca_key))
+    if isinstance(template.public_key, FIDOPublicKey):
+        return _insert_fido_key(body, template.public_key)
+    return certificate_type, body
+
+
+def _insert_fido_key(body: bytes, key: FIDOPublicKey) -> tuple[str, bytes]:
+    """Replace the type and the key fields of an unsigned certificate with those of a FIDO key (PROTOCOL.u2f)."""
+    certificate_type = key.type.replace("@", "-cert-v01@")
+    nonce_and_rest = _skip_string(body)
+    key_and_rest = _skip_string(nonce_and_rest)
+    nonce = nonce_and_rest[: -len(key_and_rest)]
+    rest = key_and_rest.removeprefix(_skip_string(encode_public_blob(key.key)))
+    return certificate_type, _pack_string(certificate_type.encode()) + nonce + _skip_string(key.blob) + rest
+
+
+def _skip_string(data: bytes) -> bytes:
+    return data[4 + int.from_bytes(data[:4], "big") :]
 
 
 def _encode_signed(certificate_type: str, body: bytes, algorithm: str, signature: bytes) -> str:

@@ -33,6 +33,20 @@ _KEY_TYPES_BY_NAME: Final = {
     "ed25519": ("ed25519", 0),
     "ssh-ed25519": ("ed25519", 0),
 }
+_FIDO_KEY_TYPES: Final = frozenset({"sk-ssh-ed25519@openssh.com", "sk-ecdsa-sha2-nistp256@openssh.com"})
+
+
+@dataclass(frozen=True, slots=True)
+class FIDOPublicKey:
+    """The public key of a FIDO token. `blob` is its wire format, and `key` the ordinary key that it contains."""
+
+    type: str
+    blob: bytes
+    key: PublicKey
+
+
+SubjectKey = PublicKey | FIDOPublicKey
+"""A key that can be certified. A CA cannot have a FIDO key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +89,21 @@ def parse_public_key(text: str) -> PublicKey:
         raise BadRequest(f"not a supported public key; the supported types are {supported}") from None
 
 
+def parse_subject_key(text: str) -> SubjectKey:
+    """Parse a key to certify, which may be on a FIDO token. Raises BadRequest."""
+    key_type = text.partition(" ")[0]
+    if key_type not in _FIDO_KEY_TYPES:
+        return parse_public_key(text)
+    try:
+        if len(text) > KEY_TEXT_BYTES_MAX:
+            raise ValueError
+        key = cast("PublicKey", serialization.load_ssh_public_key(text.encode()))  # drops the application
+        blob = b64decode(text.split()[1], validate=True)
+    except _PARSE_ERRORS:
+        raise BadRequest(f"not a supported public key: the {key_type} key is malformed") from None
+    return FIDOPublicKey(key_type, blob, key)
+
+
 def parse_private_key(text: str) -> PrivateKey:
     """Load and validate a private key in PEM, in OpenSSH's format or another. Raises BadRequest."""
     try:
@@ -97,8 +126,10 @@ def encode_public_key(key: PublicKey) -> str:
     return key.public_bytes(serialization.Encoding.OpenSSH, serialization.PublicFormat.OpenSSH).decode()
 
 
-def encode_public_blob(key: PublicKey) -> bytes:
+def encode_public_blob(key: SubjectKey) -> bytes:
     """Return the public key in SSH wire format, from which fingerprints are computed."""
+    if isinstance(key, FIDOPublicKey):
+        return key.blob
     return b64decode(encode_public_key(key).partition(" ")[2])
 
 
@@ -112,11 +143,16 @@ def encode_private_key(key: PrivateKey) -> str:
     ).decode()
 
 
-def check_key_length(key: PublicKey, allowed: Mapping[str, tuple[int, ...]]) -> None:
+def check_key_length(key: SubjectKey, allowed: Mapping[str, tuple[int, ...]]) -> None:
     """Raise BadRequest unless a role allows keys of this type and size.
 
     If the role's type name implies the size, as `ecdsa-sha2-nistp256` and `ed25519` do, any configured size matches.
+    A role that restricts key types rejects FIDO keys, as in Vault, because it has no name for them.
     """
+    if isinstance(key, FIDOPublicKey):
+        if allowed:
+            raise BadRequest(f"public_key failed to meet the key requirements: key of type {key.type} is not allowed")
+        return
     key_type, bits = "ed25519", 0
     if not isinstance(key, ed25519.Ed25519PublicKey):
         key_type, bits = "rsa" if isinstance(key, rsa.RSAPublicKey) else "ec", key.key_size

@@ -18,7 +18,7 @@ from strongroom_node.engines.ssh.certificate import (
 )
 from strongroom_node.engines.ssh.engine import SigningRole, SSHEngine, build_unknown_role_error, split_comma_list
 from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, Issuer, require_issuer
-from strongroom_node.engines.ssh.keypair import PublicKey
+from strongroom_node.engines.ssh.keypair import SubjectKey
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Int, KeyValue, Text
 from strongroom_node.sdk.path import Path, Where
@@ -42,7 +42,7 @@ async def sign_key(engine: SSHEngine, request: Request) -> Response | None:
     role = _get_signing_role(engine, request)
     if not (text := request.get("public_key", "")):
         raise BadRequest("missing public_key")
-    public = keypair.parse_public_key(text)
+    public = keypair.parse_subject_key(text)
     keypair.check_key_length(public, role.allowed_user_key_lengths)
     return await _sign_certificate(engine, request, role, public)
 
@@ -72,7 +72,7 @@ def _get_signing_role(engine: SSHEngine, request: Request) -> SigningRole:
     return role
 
 
-async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRole, public: PublicKey) -> Response:
+async def _sign_certificate(engine: SSHEngine, request: Request, role: SigningRole, public: SubjectKey) -> Response:
     is_default = role.issuer_ref == DEFAULT_REFERENCE
     issuer = require_ca(engine) if is_default else require_issuer(engine.view, role.issuer_ref)
     _check_request_size(request)
@@ -128,7 +128,7 @@ def _select_cert_type(request: Request, role: SigningRole) -> str:
     return requested
 
 
-def _build_key_id(request: Request, role: SigningRole, public: PublicKey) -> str:
+def _build_key_id(request: Request, role: SigningRole, public: SubjectKey) -> str:
     """Return the key ID, which servers log when the certificate is used."""
     if requested := request.get("key_id", ""):
         if not role.allow_user_key_ids:

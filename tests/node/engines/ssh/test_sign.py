@@ -1,10 +1,13 @@
 """Signing SSH keys: the principals, TTLs, key types and extensions that a role allows."""
 
+import shutil
+import subprocess
 import time
+from base64 import b64encode
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_ssh_public_identity
 from support.harness.faults.pauses import pauses
 from support.harness.node import running_node
 
@@ -159,7 +162,9 @@ async def test_unsupported_public_key_is_rejected(ssh, role):
         "ssh-ed25519 AAAA",
         mislabelled,
         certificate,
-        FIDO,
+        FIDO[:-12],
+        FIDO.replace("sk-ssh-ed25519", "sk-ecdsa-sha2-nistp256"),
+        FIDO + " " + "x" * 20_000,
         "ssh-rsa " + "A" * 20_000,
         "ß",
     ):
@@ -273,3 +278,33 @@ async def test_ca_and_otp_roles_are_not_interchangeable(ssh, role):
         await ssh.request("update", "creds/r", {"ip": "10.0.0.1"})
     await ssh.request("update", "roles/r", {"key_type": "otp", "default_user": "u"})
     await expect_rejection(ssh, "cannot sign keys")
+
+
+def build_fido_ecdsa_key():
+    point = ec.generate_private_key(ec.SECP256R1()).public_key()
+    name = b"sk-ecdsa-sha2-nistp256@openssh.com"
+    fields = (name, b"nistp256", point.public_bytes(Encoding.X962, PublicFormat.UncompressedPoint), b"ssh:work")
+    return (name + b" " + b64encode(b"".join(len(field).to_bytes(4) + field for field in fields))).decode()
+
+
+@pytest.mark.integration
+@pytest.mark.skipif(not shutil.which("ssh-keygen"), reason="needs ssh-keygen")
+@pytest.mark.parametrize(("ca_type", "bits"), [("ed25519", 0), ("ec", 384), ("rsa", 2048)])
+async def test_fido_key_gets_a_certificate_that_ssh_keygen_verifies(ssh, ca_type, bits):
+    def run_keygen(option, text):
+        command = [shutil.which("ssh-keygen"), option, "-f", "-"]
+        return subprocess.run(command, input=text, capture_output=True, text=True, check=True).stdout
+
+    await ssh.request("update", "config/ca", {"key_type": ca_type, "key_bits": bits})
+    role = {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "*", "default_user": "ann"}
+    await ssh.request("update", "roles/r", role)
+    for key in (FIDO + " ann@laptop\n", build_fido_ecdsa_key()):
+        description = run_keygen("-L", (await ssh.body("update", "sign/r", {"public_key": key}))["signed_key"])
+        assert key.split()[0].replace("@", "-cert-v01@") + " user certificate" in description
+        assert run_keygen("-l", key).split()[1] in description  # the fingerprint covers the application
+        assert "ann" in description.split()
+
+
+async def test_role_that_restricts_key_types_rejects_a_fido_key(ssh, role):
+    await role(allowed_users="*", default_user="u", allowed_user_key_lengths={"ed25519": 0})
+    await expect_rejection(ssh, "sk-ssh-ed25519@openssh.com is not allowed", public_key=FIDO)
