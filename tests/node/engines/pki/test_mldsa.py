@@ -109,3 +109,31 @@ async def test_mldsa_keys_issuers_and_roles_are_rejected_until_all_nodes_are_upg
         with pytest.raises(BadRequest, match="requires storage format 4"):
             await mount.request("update", path, fields)
     await store.close()
+
+
+def get_usages(certificate):
+    usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
+    return usage.digital_signature, usage.key_encipherment, usage.data_encipherment, usage.key_agreement
+
+
+@pytest.mark.parametrize(
+    "path", ["issue/r", "sign/r", "sign-verbatim", "root/sign-intermediate", "root/generate/internal"]
+)
+async def test_certificate_for_an_mldsa_key_omits_encryption_usages(ca_mount, path):
+    usages = "DigitalSignature,KeyEncipherment,DataEncipherment,KeyAgreement"
+    await ca_mount.request("update", "roles/r", {**ROLE, "key_type": "any", "key_usage": usages})
+    csr = build_csr(44).public_bytes(Encoding.PEM).decode()
+    fields = {"common_name": "a.test", "ttl": "1h", "key_type": "mldsa", "key_usage": usages, "csr": csr}
+    assert get_usages(load(await ca_mount.body("update", path, fields))) == (True, False, False, False)
+
+
+async def test_csr_for_an_mldsa_key_omits_encryption_usages(pki):
+    fields = {**ROOT, "key_usage": "DigitalSignature,KeyAgreement"}
+    csr = (await pki.body("update", "intermediate/generate/internal", fields))["csr"]
+    assert get_usages(x509.load_pem_x509_csr(csr.encode())) == (True, False, False, False)
+
+
+async def test_mldsa_key_is_rejected_if_only_encryption_usages_are_allowed(ca_mount):
+    await ca_mount.request("update", "roles/r", {**ROLE, "key_usage": "KeyEncipherment"})
+    with pytest.raises(BadRequest, match="add DigitalSignature"):
+        await ca_mount.request("update", "issue/r", {"common_name": "a.test"})

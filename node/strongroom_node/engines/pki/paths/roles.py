@@ -13,7 +13,7 @@ from strongroom_node.engines.pki.role_policy import parse_other_san
 from strongroom_node.engines.pki.x509.keypair import HASHES, parse_key_spec, validate_hash_bits
 from strongroom_node.engines.pki.x509.name_syntax import NameInvalid
 from strongroom_node.engines.pki.x509.policies import PolicyListField, parse_oid, parse_policy
-from strongroom_node.engines.pki.x509.template import list_country_warnings, parse_key_usage
+from strongroom_node.engines.pki.x509.template import ENCRYPTION_USAGES, list_country_warnings, parse_key_usage
 from strongroom_node.engines.pki.x509.validity import (
     NOT_AFTER_BOUNDS,
     NOT_BEFORE_BOUNDS,
@@ -31,7 +31,6 @@ _DURATION_FIELDS: Final = ("ttl", "max_ttl", "not_before_duration")
 ITEMS_MAX: Final = 1000
 """Maximum total number of items in a role's list fields. Every certificate request is checked against them."""
 
-_ENCRYPTION_USAGES: Final = frozenset({"KeyAgreement", "KeyEncipherment", "DataEncipherment"})
 _GENERATE_LEASE_WARNING: Final = (
     "it is encouraged to disable generate_lease and rely on PKI's native capabilities when possible; this option can "
     "cause instance-wide issues with large numbers of issued certificates"
@@ -80,9 +79,9 @@ def _add_role_warnings(engine: PKIEngine, role: Role, response: Response) -> Non
         )
     if role.generate_lease:
         response.warn(_GENERATE_LEASE_WARNING)
-    if role.key_type == "mldsa" and parse_key_usage(role.key_usage) & _ENCRYPTION_USAGES:
+    if role.key_type == "mldsa" and parse_key_usage(role.key_usage) & ENCRYPTION_USAGES:
         response.warn(
-            "ML-DSA keys support only signing, and RFC 9881 forbids the other usages: set key_usage=DigitalSignature"
+            "ML-DSA keys only sign, so certificates omit other usages (RFC 9881): set key_usage=DigitalSignature"
         )
     response.warnings += list_country_warnings(role)
 

@@ -17,7 +17,12 @@ from cryptography.x509.oid import ExtensionOID
 
 from strongroom_node.engines.pki.batch import SignatureRequest, Steps
 from strongroom_node.engines.pki.x509 import der
-from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions, SignatureAlgorithm, select_algorithm
+from strongroom_node.engines.pki.x509.algorithms import (
+    MLDSA_OIDS,
+    RSASignatureOptions,
+    SignatureAlgorithm,
+    select_algorithm,
+)
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.csr import ATTRIBUTES_TAG, EXTENSION_REQUEST
 from strongroom_node.engines.pki.x509.keypair import (
@@ -28,12 +33,14 @@ from strongroom_node.engines.pki.x509.keypair import (
     get_key_type,
 )
 from strongroom_node.engines.pki.x509.subjects import DistinguishedName
-from strongroom_node.engines.pki.x509.template import CertificateTemplate, Extensions
+from strongroom_node.engines.pki.x509.template import CertificateTemplate, Extensions, omit_encryption_usages
 
 _VERSION_3: Final = bytes.fromhex("a003020102")
 _EXTENSIONS_TAG: Final = 0xA3
 _SUBJECT_KEY_ID_PREFIX: Final = bytes.fromhex("301d0603551d0e04160414")
 """The encoded subjectKeyIdentifier extension, without its 20-byte value (RFC 5280, section 4.2.1.2)."""
+_MLDSA_KEY_BYTES_MIN: Final = 1312
+"""The size of an ML-DSA-44 public key (FIPS 204, table 2). Smaller keys need not be parsed to rule out ML-DSA."""
 _SLOW_KEY_TYPES: Final = frozenset({"rsa", "mldsa"})
 
 
@@ -83,7 +90,8 @@ class CASigner:
                     key_bit_string[der.find_content_offset(key_bit_string) + 1 :], usedforsecurity=False
                 ).digest()
             )
-        extensions = b"".join((*template.extensions.values(), subject_key_id, authority_key_id))
+        subject_extensions = omit_encryption_usages(template.extensions) if _is_mldsa_key(key) else template.extensions
+        extensions = b"".join((*subject_extensions.values(), subject_key_id, authority_key_id))
         fields = (
             _VERSION_3,
             der.encode_integer(serial),
@@ -103,6 +111,8 @@ class CASigner:
 
     def sign_csr(self, extensions: Extensions, options: RSASignatureOptions) -> Steps[bytes]:
         """Create a CSR (RFC 2986, section 4) for the signer's own name and key."""
+        if self.key_spec.type == "mldsa":
+            extensions = omit_encryption_usages(extensions)
         attributes = b""
         if extensions:
             value = der.encode_element(der.SET, der.encode_element(der.SEQUENCE, b"".join(extensions.values())))
@@ -136,6 +146,12 @@ class CASigner:
 def to_datetime(seconds: int) -> datetime:
     """Convert Unix seconds to a UTC datetime for the `cryptography` library."""
     return datetime.fromtimestamp(seconds, UTC)
+
+
+def _is_mldsa_key(key_info: bytes) -> bool:
+    if len(key_info) < _MLDSA_KEY_BYTES_MIN:
+        return False
+    return der.get_member(der.get_member(key_info, 0), 0) in map(der.encode_oid, MLDSA_OIDS.values())
 
 
 def is_slow_key(key: object) -> bool:

@@ -21,6 +21,8 @@ from strongroom_node.engines.pki.x509.extensions import (
     BasicConstraints,
     check_extensions,
     decode_basic_constraints,
+    decode_key_usage,
+    parse_extensions,
 )
 from strongroom_node.engines.pki.x509.policies import parse_oid, parse_policy
 from strongroom_node.engines.pki.x509.subjects import EMPTY_NAME, encode_rdn
@@ -62,6 +64,11 @@ _SUBJECT_OIDS: Final = {
 
 Kafka, MongoDB and proxies compare subjects as strings, so a migration from Vault must not change the order.
 """
+
+ENCRYPTION_USAGES: Final = frozenset(
+    {"KeyEncipherment", "DataEncipherment", "KeyAgreement", "EncipherOnly", "DecipherOnly"}
+)
+"""The key usages that RFC 9881, section 5, forbids for an ML-DSA key."""
 
 ISSUER_EXTENSIONS: Final = frozenset(
     {
@@ -162,6 +169,22 @@ def add_key_usage(extensions: Extensions, usages: Collection[str]) -> None:
         if "KeyAgreement" not in usages:
             flags[-2:] = False, False  # EncipherOnly and DecipherOnly are undefined without it
         _add_extension(extensions, x509.KeyUsage(*flags), critical=True)
+
+
+def omit_encryption_usages(extensions: Extensions) -> Extensions:
+    """Return the extensions for a key that can only sign. Raises BadRequest if no key usage would remain."""
+    encoded = extensions.get(ExtensionOID.KEY_USAGE, b"")
+    try:
+        usages = decode_key_usage(parse_extensions(der.encode_element(der.SEQUENCE, encoded))) or frozenset()
+    except der.DERInvalid as error:
+        raise BadRequest(f"the key usage is not valid: {error}") from None
+    if usages.isdisjoint(ENCRYPTION_USAGES):
+        return extensions
+    if usages <= ENCRYPTION_USAGES:  # a certificate without the extension would allow every usage
+        raise BadRequest("an ML-DSA key can only sign, but the key usage allows only encryption: add DigitalSignature")
+    signing_extensions = extensions.copy()
+    add_key_usage(signing_extensions, usages - ENCRYPTION_USAGES)
+    return signing_extensions
 
 
 def add_basic_constraints(extensions: Extensions, constraints: BasicConstraints, *, critical: bool = True) -> None:
