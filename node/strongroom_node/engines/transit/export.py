@@ -4,14 +4,22 @@ import re
 from typing import Final, cast
 
 from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from strongroom_node.engines.transit import record, responses
 from strongroom_node.engines.transit.certificates import format_chain
-from strongroom_node.engines.transit.crypto.asymmetric import format_public_key, get_raw_secret, load_private_key
+from strongroom_node.engines.transit.crypto.asymmetric import (
+    SEED_BYTES,
+    encode_private_der,
+    format_public_key,
+    get_raw_secret,
+    load_private_key,
+)
 from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.engines.transit.key_types import KeyFamily
 from strongroom_node.engines.transit.record import TransitKey
+from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.parsing.encoding import encode_base64
@@ -22,6 +30,7 @@ from strongroom_node.sdk.response import Response
 _VERSION_PATTERN: Final = re.compile(r"v?(-?[0-9]{1,9})")
 _PRIVATE_EXPORT_TYPES: Final = frozenset({"encryption-key", "signing-key", "hmac-key"})
 _PUBLIC_EXPORT_TYPES: Final = frozenset({"public-key", "certificate-chain"})
+_PKIX_FORMATS: Final = frozenset({"der", "pem"})
 
 
 def select_versions(key: TransitKey, text: str | None) -> list[int]:
@@ -58,8 +67,31 @@ def _check_export_type(key: TransitKey, export_type: str) -> None:
         raise BadRequest(f"unknown key type {key.type} for export type {export_type}")
 
 
-def _export_version(stored: VersionRecord, export_type: str, family: KeyFamily) -> str:
+def _check_format(key: TransitKey, export_type: str, key_format: str) -> None:
+    if export_type == "certificate-chain":  # always PEM, as in OpenBao
+        return
+    is_symmetric = export_type == "hmac-key" or not key.key_type.signs
+    if is_symmetric and key_format in _PKIX_FORMATS:
+        raise BadRequest(f"a symmetric key has no {key_format} format: omit format, or set it to raw")
+    if not is_symmetric and key_format == "raw" and key.key_type.family in {KeyFamily.RSA, KeyFamily.ECDSA}:
+        raise BadRequest(f"a key of type {key.type} has no raw format: omit format, or set it to der or pem")
+
+
+def _export_pkix(stored: VersionRecord, export_type: str, family: KeyFamily, key_format: str) -> str:
+    """Format a public key as a SubjectPublicKeyInfo, or a private key as PKCS#8."""
+    is_public = export_type == "public-key"
+    der = stored.public if is_public else stored.secret
+    if not der:
+        return ""
+    if family is KeyFamily.ED25519 and not is_public:
+        der = encode_private_der(ed25519.Ed25519PrivateKey.from_private_bytes(der[:SEED_BYTES]))
+    return encode_base64(der) if key_format == "der" else encode_pem("PUBLIC KEY" if is_public else "PRIVATE KEY", der)
+
+
+def _export_version(stored: VersionRecord, export_type: str, family: KeyFamily, key_format: str) -> str:
     """Format one version for an export type. A missing private key gives an empty string."""
+    if key_format in _PKIX_FORMATS and export_type != "certificate-chain":
+        return _export_pkix(stored, export_type, family, key_format)
     if export_type == "hmac-key":
         return encode_base64(stored.hmac_key)
     if export_type == "public-key":
@@ -83,9 +115,9 @@ def _format_traditional_pem(der: bytes) -> str:
     )
 
 
-def _export_versions(stored: list[VersionRecord], export_type: str, family: KeyFamily) -> list[str]:
+def _export_versions(stored: list[VersionRecord], export_type: str, family: KeyFamily, key_format: str) -> list[str]:
     """Format all versions. Each takes up to 200 us, so do not call this on the event loop."""
-    return [_export_version(version, export_type, family) for version in stored]
+    return [_export_version(version, export_type, family, key_format) for version in stored]
 
 
 async def export(engine: TransitEngine, request: Request) -> Response | None:
@@ -95,9 +127,11 @@ async def export(engine: TransitEngine, request: Request) -> Response | None:
     if key is None:
         return None
     _check_export_type(record.require_not_soft_deleted(key), export_type)
+    key_format = request.get("format", "")
+    _check_format(key, export_type, key_format)
     version_numbers = select_versions(key, cast("str | None", request.fields.get("version")))
     stored = [engine.read_version_record(key, version_number) for version_number in version_numbers]
-    texts = await engine.system.run_blocking(_export_versions, stored, export_type, key.key_type.family)
+    texts = await engine.system.run_blocking(_export_versions, stored, export_type, key.key_type.family, key_format)
     keys = {str(version_number): text for version_number, text in zip(version_numbers, texts, strict=True)}
     if export_type == "certificate-chain" and not any(keys.values()):
         raise BadRequest("selected key version does not have a certificate chain imported")
@@ -110,6 +144,11 @@ _FIELDS: Final[dict[str, Field]] = {
         choices=("encryption-key", "signing-key", "hmac-key", "public-key", "certificate-chain"),
     ),
     "name": Text("Name of the key.", values_from="keys"),
+    "format": Text(
+        "Key format: raw, or der or pem for a SubjectPublicKeyInfo or PKCS#8. The default depends on the key type.",
+        choices=("", "raw", "der", "pem"),
+        query=True,
+    ),
 }
 
 PATHS = (
