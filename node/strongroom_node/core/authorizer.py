@@ -17,7 +17,14 @@ from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL, INLINE_COMPILE_BYTES_MAX
 from strongroom_node.policy.explain import Reason
 from strongroom_node.policy.permission import Decision
-from strongroom_node.policy.query import Query, decide, find_blocking_equivalent, find_permission, is_denied
+from strongroom_node.policy.query import (
+    Query,
+    decide,
+    find_blocking_equivalent,
+    find_permission,
+    is_denied,
+    matches_pattern,
+)
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.policy.visibility import SecretFilter
 from strongroom_node.sdk.errors import PermissionDenied
@@ -185,6 +192,29 @@ class Authorizer:
             require_listable_ancestors=require_listable_ancestors,
         )
 
+    def create_metadata_filter(self, mount_path: str, request: Request) -> Callable[[str], bool]:
+        """Return a function that decides whether a detailed listing may include a KV v2 secret, given its name.
+
+        A `deny` hides the secret. A rule that was written for the listing grants the others, as in OpenBao. A wildcard
+        that also covers `metadata/` may have been written for Vault, so it needs `read` there.
+        """
+        secret_filter = self.create_secret_filter(mount_path, is_versioned=True)
+        permission = find_permission(self._acl, self.route(request.operation, request.path).query)
+        is_written_for_listing = permission is not None and not any(
+            matches_pattern(permission.pattern, request.operation, path)
+            for path in self._acl.list_rule_paths(f"{mount_path}metadata/{request.relative.partition('/')[2]}")
+        )
+
+        def is_visible(name: str) -> bool:
+            if secret_filter.is_denied(name):
+                return False
+            path = f"{mount_path}metadata/{name}"
+            if is_written_for_listing and not self.has_conditions(Operation.READ, path):
+                return True
+            return self.decide(Operation.READ, path).allowed
+
+        return is_visible
+
     def list_conditional_patterns(self) -> list[tuple[str, str]]:
         """Return the policy name and the pattern of each rule that has conditions."""
         return self._acl.list_conditional_patterns() if self._acl.has_conditions else []
@@ -276,6 +306,10 @@ class Authorizers:
             query = apply_declaration(route, request.declaration, request.fields, query)
             await _compile_rules(self._resolver, acl, query)
         return decide(acl, query, request.operation)
+
+    async def load_metadata_filter(self, request: Request, mount_path: str) -> Callable[[str], bool]:
+        """Return `Authorizer.create_metadata_filter` for a request's caller."""
+        return (await self.load(request)).create_metadata_filter(mount_path, request)
 
     async def is_allowed_at(self, request: Request, path: str) -> bool:
         """Return whether the caller could send the same request to another path, with the conditions that it met."""

@@ -256,6 +256,7 @@ def _build_engine_services(
         acl_resolver=acl_resolver,
         # A strong reference would close a cycle through the router, and keep an evicted namespace in memory.
         is_allowed_at=partial(Authorizers.is_allowed_at, weakref.proxy(authorizers)),
+        load_metadata_filter=partial(Authorizers.load_metadata_filter, weakref.proxy(authorizers)),
         namespace=tokens.namespace,
         takeover_hold=node.takeover_hold,
         wrapping=wrapping,

@@ -113,6 +113,9 @@ class SystemView(Protocol):
         that policies restrict by path, so that the field cannot bypass those policies.
         """
 
+    async def _load_metadata_filter(self, request: Request) -> Callable[[str], bool]:
+        """Return a function that decides which secrets a detailed KV listing may include. Not for plugins."""
+
     @renamed_parameters(again_seconds="second_revocation_seconds")
     def prepare_intent(
         self,

@@ -51,6 +51,7 @@ class EngineServices:
     external_systems: ExternalSystems
     acl_resolver: ACLResolver
     is_allowed_at: Callable[[Request, str], Awaitable[bool]]
+    load_metadata_filter: Callable[[Request, str], Awaitable[Callable[[str], bool]]]
     namespace: Namespace
     takeover_hold: TakeoverHold
     wrapping: ResponseWrapper
@@ -123,6 +124,9 @@ class MountSystemView:
     async def is_allowed_at(self, request: Request, relative: str) -> bool:
         """Return whether the caller's policies would allow the same request on another path of this mount."""
         return await self._services.is_allowed_at(request, self._mount.path + relative)
+
+    async def _load_metadata_filter(self, request: Request) -> Callable[[str], bool]:
+        return await self._services.load_metadata_filter(request, self._mount.path)
 
     @renamed_parameters(again_seconds="second_revocation_seconds")
     def prepare_intent(

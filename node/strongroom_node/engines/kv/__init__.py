@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_node.engines.kv import config, data, metadata, subkeys, trash, v1, versions
+from strongroom_node.engines.kv import config, data, detailed_metadata, metadata, subkeys, trash, v1, versions
 from strongroom_node.engines.kv.engine import KVEngine, is_versioned
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
@@ -13,6 +13,7 @@ _VERSIONED_PATHS: Final = (
     *data.PATHS,
     *versions.PATHS,
     *metadata.PATHS,
+    *detailed_metadata.PATHS,
     *subkeys.PATHS,
     *config.FALLBACK_PATHS,
 )
