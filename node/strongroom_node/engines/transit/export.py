@@ -68,6 +68,8 @@ def _check_export_type(key: TransitKey, export_type: str) -> None:
 
 
 def _check_format(key: TransitKey, export_type: str, key_format: str) -> None:
+    if key_format not in {"", "raw", *_PKIX_FORMATS}:
+        raise BadRequest(f"invalid format: {key_format[:32]}; use raw, der or pem")
     if export_type == "certificate-chain":  # always PEM, as in OpenBao
         return
     is_symmetric = export_type == "hmac-key" or not key.key_type.signs
@@ -146,7 +148,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "name": Text("Name of the key.", values_from="keys"),
     "format": Text(
         "Key format: raw, or der or pem for a SubjectPublicKeyInfo or PKCS#8. The default depends on the key type.",
-        choices=("", "raw", "der", "pem"),
+        options=("raw", "der", "pem"),
         query=True,
     ),
 }
