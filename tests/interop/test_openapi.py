@@ -1,4 +1,4 @@
-"""Compare our routes and fields with those in Vault's OpenAPI document."""
+"""Compare our routes and fields with those in the OpenAPI documents of Vault 2.0, Vault 1.19 and OpenBao."""
 
 import re
 import sys
@@ -19,12 +19,72 @@ from strongroom_node.http.decode import SNAPSHOT_HEADERS, SNAPSHOT_PARAMETERS
 pytestmark = pytest.mark.interop
 
 VERBS = ("get", "post", "patch", "delete")
-EXCEPTIONS = {
-    "/sys/init": ({"stored_shares"}, "Vault overrides the value too"),
-    "/sys/rekey/init": ({"stored_shares", "nonce"}, "as above; a rekey may be cancelled without its nonce"),
-    "/sys/rekey-recovery-key/init": ({"stored_shares"}, "Vault overrides the value too"),
+COMPATIBILITY_PAGE = Path(__file__).parents[2] / "docs" / "compatibility.md"
+UNDECLARED_FIELDS = {
+    "Vault overrides the value too": {
+        "/sys/init": "stored_shares",
+        "/sys/rekey/init": "stored_shares",
+        "/sys/rekey-recovery-key/init": "stored_shares",
+    },
+    "a rekey may be cancelled without its nonce": {"/sys/rekey/init": "nonce"},
+    "belongs to another operation, whose schema has the same name": {
+        "/auth/jwt/role/{}": "cel_program message",
+        "/auth/oidc/role/{}": "cel_program message",
+    },
+    "selects the SCAN operation before routing": {
+        "/kv/{}": "scan",
+        "/secret/metadata/{}": "scan",
+        "/sys/namespaces": "scan",
+        "/secret/detailed-metadata/{}": "scan",
+    },
+    "applies only to a listing": {"/sys/raw/{}": "limit"},
+    "is part of the longer form of the URL": {
+        **dict.fromkeys(
+            ("/sys/tools/hash", "/transit/hash", "/transit/hmac/{}", "/transit/sign/{}", "/transit/verify/{}"),
+            "urlalgorithm",
+        ),
+        **dict.fromkeys(("/sys/tools/random", "/transit/random"), "urlbytes"),
+    },
+    "is part of the response": {"/totp/code/{}": "expire_time generated period"},
 }
-"""The fields that we do not declare, by path, with the reason."""
+"""The fields that we do not declare, by reason and path. Declare any other one, if only as `Unsupported`."""
+MISSING_OPERATIONS = {
+    "CEL roles": r"\w+ /(auth/jwt|auth/oidc|pki)/cel/.+",
+    "Managed keys": r"\w+ /sys/managed-keys/.+",
+    "Plugin runtimes": r"\w+ /sys/plugins/runtimes/.+",
+    "a seal per namespace": r"\w+ /sys/namespaces/\{\}/(seal|unseal|seal-status|delete-sealed)",
+    "Performance replication": r"\w+ /sys/replication/((performance|primary|secondary)/.+|recover|reindex)",
+    "DR maintenance paths": r"\w+ /sys/replication/dr/secondary/(config/reload/\{\}|generate-public-key|recover|reindex)",
+    "Sentinel": r"\w+ /sys/policies/[er]gp(/\{\})?",
+    "lease count quotas": r"\w+ /sys/quotas/lease-count(/\{\})?",
+    "seal wrapping": r"\w+ /sys/sealwrap/rewrap",
+    "licenses": r"get /sys/(replication/dr/secondary/)?license/status",
+    "client counts": r"\w+ /sys/(internal/counters/(activity.*|config|requests)|billing/overview|reporting/scan)",
+    "activation flags": r"post /sys/activation-flags/(activation-test|enable-scim|force-identity-deduplication)/activate",
+    "OAuth resource server": r"\w+ /sys/(config|activation-flags)/oauth-resource-server.*",
+    "custom messages": r"get /sys/internal/ui/(un)?authenticated-messages",
+    "`sys/mfa/method`": r"\w+ /sys/mfa/method.*",
+    "`sys/config/group-policy-application`": r"\w+ /sys/config/group-policy-application",
+    "`sys/plugins/reload/backend/status`": r"get /sys/plugins/reload/backend/status",
+    "`sys/well-known`": r"get /sys/well-known(/\{\})?",
+    "`identity/persona`": r"\w+ /identity/persona.*",
+    "Workload identity": r"get /identity/oidc/\{\}/\.well-known/(keys|openid-configuration)",
+    "experiments": r"get /sys/(experiments|internal/ui/feature-flags)",
+    "`sys/internal/inspect`": r"get /sys/internal/inspect/.+",
+    "Go's own profiles": r"get /sys/pprof/(block|cmdline|mutex|symbol|trace)",
+    "workflows": r"\w+ /sys/workflows/.+",
+    "`sys/policies/detailed`": r"get /sys/policies/detailed/acl(/\{\})?",
+    "PATCH of a policy": r"patch /sys/policies/acl/\{\}",
+    "`sys/rotate/root` without shares": r"post /sys/rotate/root",
+}
+"""The operations that we do not serve, by the words with which `docs/compatibility.md` lists them."""
+DOCUMENT_ARTIFACTS = re.compile(
+    r"\w+ /sys/generate-root"  # the servers route only `attempt` and `update` below it
+    r"|(post|delete) /sys/raw"  # these need a key
+    r"|get /ldap/(library|role|static-role)\{\}"  # the parameter includes its slash
+    r"|(post|delete) /sys/plugins/catalog/\{\}"  # registration without a type, which shares its pattern with a listing
+)
+"""Operations that differ only in how a document describes them."""
 UNLISTED_VAULT_PATHS = re.compile(
     r"/sys/(raw|storage/raft/(configuration|remove-peer|autopilot/\w+|snapshot|snapshot-force))"
     r"|/pki/keys/generate/\{\}|/secret/(data|metadata|\{\})"
@@ -86,40 +146,55 @@ async def test_every_route_that_vault_lacks_declares_what_it_reaches(theirs):
     assert undeclared == [], "set `reaches` on these paths: a wildcard in a policy for Vault covers them"
 
 
-def test_every_request_field_in_vaults_openapi_is_declared_or_a_listed_exception(theirs):
-    """No field is ignored silently."""
+@pytest.fixture(scope="module")
+def ours():
     with running_dev() as strongroom:
-        ours = read_operations(strongroom)
-    missing, compared = {}, 0
-    for (path, verb), (fields, _) in theirs.items():
-        if operation := find_operation(ours, path, verb):
-            compared += 1
+        return read_operations(strongroom)
+
+
+@pytest.fixture(scope="module")
+def references(theirs):
+    """Return the operations of each server that we compare with, by its name."""
+    with running_dev({"CHECKPOINT_DISABLE": "1"}, find_program("vault-1.19", "vault")) as vault:
+        older = read_operations(vault, ignore_missing_types=True)
+    with running_dev(binary=Path(sys.executable).with_name("bao")) as openbao:
+        return {
+            "Vault 2.0": theirs,
+            "Vault 1.19": older,
+            "OpenBao": read_operations(openbao, ignore_missing_types=True),
+        }
+
+
+def test_every_request_field_of_a_reference_is_declared_or_has_a_decision(ours, references):
+    """No field is ignored silently."""
+    missing = set()
+    for name, operations in references.items():
+        shared = {key: operation for key in operations if (operation := find_operation(ours, *key))}
+        assert len(shared) > (400 if name == "OpenBao" else 700 if name == "Vault 2.0" else 600), name
+        for (path, verb), (fields, captures) in shared.items():
             # The snapshot parameters are rejected by name on every path, before routing.
-            if undeclared := fields - operation[0] - operation[1] - SNAPSHOT_PARAMETERS - SNAPSHOT_HEADERS:
-                missing.setdefault(path, set()).update(undeclared)
-    assert compared > 700
-    assert missing == {path: fields for path, (fields, _reason) in EXCEPTIONS.items()}
+            undeclared = operations[path, verb][0] - fields - captures - SNAPSHOT_PARAMETERS - SNAPSHOT_HEADERS
+            missing |= {(path, field) for field in undeclared}
+    assert missing == {
+        (path, field)
+        for paths in UNDECLARED_FIELDS.values()
+        for path, names in paths.items()
+        for field in names.split()
+    }
 
 
-OPENBAO_EXCEPTIONS = {
-    "permits more than our behavior": {
-        *("allow_commas_in_identity_templates", "allow_slashes_in_identity_templates", "skip_jwks_validation"),
-        *("allow_wildcards_in_identity_templates", "client_credentials", "scope"),
-    },
-    "belongs to another operation, whose schema has the same name": {"cel_program", "message"},
-    "is part of the URL or of the response": {
-        *("path", "scan", "urlalgorithm", "urlbytes", "expire_time", "generated", "period"),
-    },
-    "neither restricts access nor guards a write": {"error_description", "error_uri", "issuer_name", "oci", "limit"},
-}
-"""The fields of OpenBao that we do not declare, by reason. Declare any other one, if only as `Unsupported`."""
-
-
-def test_every_request_field_in_openbaos_openapi_is_declared_or_restricts_nothing():
-    with running_dev(binary=Path(sys.executable).with_name("bao")) as openbao, running_dev() as strongroom:
-        theirs, ours = read_operations(openbao, ignore_missing_types=True), read_operations(strongroom)
-    exceptions = set().union(*OPENBAO_EXCEPTIONS.values())
-    shared = {key: operation for key in theirs if (operation := find_operation(ours, *key))}
-    missing = {key: theirs[key][0] - fields - captures - exceptions for key, (fields, captures) in shared.items()}
-    assert len(shared) > 400
-    assert {key: fields for key, fields in missing.items() if fields} == {}
+def test_every_operation_of_a_reference_is_served_or_listed_in_the_manual(ours, references):
+    missing = {
+        f"{verb} {path}"
+        for operations in references.values()
+        for path, verb in operations
+        if not find_operation(ours, path, verb) and not DOCUMENT_ARTIFACTS.fullmatch(f"{verb} {path}")
+    }
+    decided = {
+        words: {operation for operation in missing if re.fullmatch(pattern, operation)}
+        for words, pattern in MISSING_OPERATIONS.items()
+    }
+    assert sorted(missing.difference(*decided.values())) == [], "serve these, or add them to MISSING_OPERATIONS"
+    assert [words for words, operations in decided.items() if not operations] == [], "these decisions are obsolete"
+    page = COMPATIBILITY_PAGE.read_text()
+    assert [words for words in MISSING_OPERATIONS if words not in page] == []

@@ -180,6 +180,8 @@ _NAMESPACE_RESPONSE_FIELDS: Final[dict[str, Field]] = {
     "tainted": Bool("Whether the namespace is being deleted."),
     "leases_left": Int("During deletion, the number of leases that are not revoked yet."),
 }
+_NO_PATH_FIELDS: Final[dict[str, Field]] = {"path": Unsupported("name the descendant namespace in the URL")}
+"""Ignoring a `path` in the body would lock or unlock the request's own namespace instead."""
 _LOCK_HELP: Final = "Reject all requests to a namespace and its descendants."
 _UNLOCK_HELP: Final = "Unlock a namespace with its key, or with sudo."
 
@@ -191,7 +193,13 @@ PATHS: Final = allow_in_namespaces(
         scan=scan_descendants,
         help="List the child namespaces, or scan all descendants.",
     ),
-    Path("namespaces/api-lock/lock", update=lock_namespace, response_fields=_UNLOCK_KEY_FIELDS, help=_LOCK_HELP),
+    Path(
+        "namespaces/api-lock/lock",
+        fields=_NO_PATH_FIELDS,
+        update=lock_namespace,
+        response_fields=_UNLOCK_KEY_FIELDS,
+        help=_LOCK_HELP,
+    ),
     Path(
         "namespaces/api-lock/lock/{path+}",
         fields=_DESCENDANT_PATH_FIELDS,
@@ -199,7 +207,12 @@ PATHS: Final = allow_in_namespaces(
         response_fields=_UNLOCK_KEY_FIELDS,
         help=_LOCK_HELP,
     ),
-    Path("namespaces/api-lock/unlock", fields=_UNLOCK_KEY_FIELDS, update=unlock_namespace, help=_UNLOCK_HELP),
+    Path(
+        "namespaces/api-lock/unlock",
+        fields={**_NO_PATH_FIELDS, **_UNLOCK_KEY_FIELDS},
+        update=unlock_namespace,
+        help=_UNLOCK_HELP,
+    ),
     Path(
         "namespaces/api-lock/unlock/{path+}",
         fields={**_DESCENDANT_PATH_FIELDS, **_UNLOCK_KEY_FIELDS},

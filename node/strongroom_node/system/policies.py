@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.rules import Policy
 from strongroom_node.sdk.errors import NotFound, format_multierror
-from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, CasePreservingName, Text, Unsupported
+from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, CasePreservingName, Ignored, Text, Unsupported
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_top_level_response, listing
@@ -133,6 +133,8 @@ _CASE_INSENSITIVE_NAME = {"name": CasePreservingName("Name of the policy.")}
 _NO_EXPIRY = "a policy cannot expire; set expiration in its rules instead"
 _NO_CHECK_AND_SET = "policies have no versions for check-and-set"
 _POLICY_FIELDS = {
+    "allow_slashes_in_identity_templates": Ignored("it does not change which values a template accepts"),
+    "allow_wildcards_in_identity_templates": Ignored("a template's value is never a wildcard"),
     "policy": Text("The policy in HCL or JSON, optionally base64-encoded.", max_length=BASE64_LENGTH_MAX),
     "ttl": Unsupported(_NO_EXPIRY),
     "expiration": Unsupported(_NO_EXPIRY),

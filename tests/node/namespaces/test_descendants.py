@@ -2,7 +2,9 @@
 
 import asyncio
 
+import pytest
 from support.harness.namespaces import create_namespaces, create_token, list_keys, run_due_work
+from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound
 
@@ -134,3 +136,11 @@ async def test_namespace_can_look_up_only_itself_and_its_descendants(node):
         assert [name for name, each in node.ids.items() if descendants.find_within(each)] == ["a", "a/c"]
         assert [name for name, token in tokens.items() if descendants.lookup_token(token)] == ["a", "a/c"]
         assert descendants.find_within("root") is None
+
+
+@pytest.mark.parametrize("route", [LOCK, UNLOCK])
+async def test_path_in_the_body_is_rejected_instead_of_applying_to_the_requests_namespace(route):
+    async with running_node() as node:
+        await node.request("update", "sys/namespaces/team")
+        await node.request("update", "team/sys/namespaces/child")
+        assert "in the URL" in str(await node.expect_error("update", f"team/{route}", path="child"))

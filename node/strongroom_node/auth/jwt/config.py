@@ -197,6 +197,7 @@ PATHS = CONFIG.paths(
     "config",
     fields={
         **_FIELDS,
+        "skip_jwks_validation": Ignored("the configuration is validated as if it were false"),
         "override_allowed_server_names": Unsupported("the provider's certificate must name the host of its URL"),
     },
     describe=_describe_config,

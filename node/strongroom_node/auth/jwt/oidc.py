@@ -12,7 +12,7 @@ from strongroom_node.auth.jwt import exchange, polling, state
 from strongroom_node.auth.jwt.engine import JWTEngine
 from strongroom_node.auth.jwt.record import CALLBACK_MODE_CLIENT, CALLBACK_MODE_DEVICE, CALLBACK_MODE_DIRECT
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UnsupportedOperation
-from strongroom_node.sdk.fields import Field, Text
+from strongroom_node.sdk.fields import Field, Ignored, Text
 from strongroom_node.sdk.parsing.encoding import encode_base64url
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -127,6 +127,8 @@ _STATE_FIELDS: Final[dict[str, Field]] = {
     "client_nonce": Text("The client_nonce that was passed to auth_url.", secret=True),
     "nonce": Text("Ignored: some clients send the nonce of the authorization URL."),
     "error": Text("The provider's error code, in the direct callback mode."),
+    "error_description": Ignored("only the provider's error code is reported"),
+    "error_uri": Ignored("only the provider's error code is reported"),
     "confirmation": Text("Set by the page on which the user confirms a login in the direct callback mode."),
 }
 

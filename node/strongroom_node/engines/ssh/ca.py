@@ -21,7 +21,7 @@ from strongroom_node.engines.ssh.issuer_store import (
 )
 from strongroom_node.engines.ssh.keypair import PrivateKey
 from strongroom_node.sdk.errors import BadRequest, RequestError
-from strongroom_node.sdk.fields import Bool, Field, Int, Text, Unsupported
+from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -186,6 +186,7 @@ PATHS = (
         watchable=True,
         fields={
             **KEY_FIELDS,
+            "issuer_name": Ignored("set the name at issuer/default, or use issuers/import"),
             "read_snapshot_id": _UNSUPPORTED_SNAPSHOT_FIELD,
             "recover_snapshot_id": _UNSUPPORTED_SNAPSHOT_FIELD,
         },

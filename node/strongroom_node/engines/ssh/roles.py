@@ -18,7 +18,7 @@ from strongroom_node.engines.ssh.engine import (
 from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, require_multi_issuer_support
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Field, FieldInvalid, Int, KeyValue, Map, Text
+from strongroom_node.sdk.fields import Bool, Duration, Field, FieldInvalid, Ignored, Int, KeyValue, Map, Text
 from strongroom_node.sdk.parsing.cidr import CIDRS_MAX, is_address_allowed
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -146,6 +146,8 @@ _FIELDS: Final[dict[str, Field]] = {
         "Whether user certificates are allowed. A `ca` role needs user or host certificates.", common=True
     ),
     "allow_host_certificates": Bool("Whether host certificates are allowed."),
+    "allow_commas_in_identity_templates": Ignored("a template's value never adds a principal"),
+    "allow_wildcards_in_identity_templates": Ignored("a template's value is never a wildcard"),
     "allow_empty_principals": Bool(
         "Whether a certificate may have no principals, which makes it valid for any principal."
     ),

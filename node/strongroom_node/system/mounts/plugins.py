@@ -19,7 +19,7 @@ from strongroom_node.core.mounts.external import (
 from strongroom_node.core.mounts.plugins import PluginCatalog
 from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.sdk.errors import BadRequest, RootNamespaceOnly
-from strongroom_node.sdk.fields import Field, FieldInvalid, StringList, Text, Unsupported
+from strongroom_node.sdk.fields import Field, FieldInvalid, Ignored, StringList, Text, Unsupported
 from strongroom_node.sdk.mount import RUNNING_VERSION
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
@@ -240,6 +240,7 @@ PATHS = (
             "allowed_namespaces": StringList(
                 "Paths of the namespaces that may use any version of the plugin; * is a wildcard. Unchanged if omitted."
             ),
+            "oci": Ignored("the binary must be in plugin_directory"),
             "oci_image": Unsupported(_NO_CONTAINERS),
             "runtime": Unsupported(_NO_CONTAINERS),
             "download": Unsupported("plugins are not downloaded; place the binary in plugin_directory"),

@@ -10,7 +10,7 @@ from strongroom_node.engines.identity.oidc.records import DAY_SECONDS, OIDCClien
 from strongroom_node.engines.identity.oidc.store import ALLOW_ALL, CLIENT_IDS, CLIENTS, DEFAULT
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Duration, StringList, Text, Unsupported
+from strongroom_node.sdk.fields import Duration, Ignored, StringList, Text, Unsupported
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -99,6 +99,7 @@ PATHS = CLIENTS.paths(
         ),
         "id_token_ttl": Duration("TTL of ID tokens.", default=DAY_SECONDS),
         "access_token_ttl": Duration("TTL of access tokens.", default=DAY_SECONDS),
+        "client_credentials": Ignored("the provider supports only the authorization code flow"),
         "authorization_code": Unsupported("this flow is always on; remove the client's assignments", default=True),
     },
     describe=_describe_with_secret,

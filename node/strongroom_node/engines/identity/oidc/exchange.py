@@ -16,7 +16,7 @@ from strongroom_node.engines.identity.oidc.keyring import get_unix_time
 from strongroom_node.engines.identity.oidc.providers import build_issuer_url, find_provider
 from strongroom_node.engines.identity.oidc.records import Grant, OIDCClient, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import SCOPES
-from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.fields import Ignored, Text
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64, encode_base64url
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -199,6 +199,7 @@ PATHS = (
             "redirect_uri": Text("The redirect URI of the authorization request.", required=True),
             "client_id": Text("ID of the client, if it does not authenticate by HTTP Basic."),
             "client_secret": Text("Secret of the client.", secret=True),
+            "scope": Ignored("the scopes are those of the authorization request"),
             "code_verifier": Text("PKCE code verifier.", secret=True),
         },
         update=handle_token,
