@@ -1,5 +1,6 @@
 """A share link is audited under its secret's path, tells its holder nothing about it, and can be withdrawn."""
 
+import asyncio
 import json
 
 import pytest
@@ -157,3 +158,23 @@ async def test_open_links_are_limited_and_expired_ones_leave_the_index(node, mon
     await share(node, await create_token(node, SENDER))
     assert await list_open(node) == [lasting.accessor]
     assert len(node.core.components.barrier.root_view.walk("shares/")) == 4  # two entries for each open link
+
+
+async def test_withdrawal_fails_if_the_link_is_being_opened(node):
+    link = await share(node)
+    wrapper = node.core.components.wrapping
+    sender = node.core.components.tokens.compute_key("root")
+    opened, withdrawn = await asyncio.gather(
+        wrapper.rewrap(link.token), wrapper.withdraw_share(sender, link.accessor), return_exceptions=True
+    )
+    assert await list_open(node) == [opened.wrap_info.accessor]
+    assert isinstance(withdrawn, BadRequest)
+
+
+@pytest.mark.parametrize("name", ["wrapinfo", "shared-response"])
+async def test_link_whose_record_is_missing_is_rejected(node, name):
+    link, components = await share(node), node.core.components
+    with components.barrier.root_view.transaction() as tx:
+        tx.delete(f"cubbyhole/{components.tokens.compute_key(link.token)}/{name}")
+    await tx.commit()
+    assert str(await node.expect_error("update", UNWRAP, token=link.token)) == wrapping.NO_WRAP_INFO_MESSAGE
