@@ -4,10 +4,11 @@ A takeover creates a cluster from a Vault or OpenBao backup. Until that cluster 
 that it does not modify external systems.
 """
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from strongroom_node.core.denied_objects import find_denied_paths
 from strongroom_node.expiration.tasks import HOLD_RECHECK_SECONDS
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.names._equivalents import Reach
@@ -22,20 +23,35 @@ if TYPE_CHECKING:
 
 _log = structlog.get_logger("core")
 
+_SECTIONS_WITH_PATHS: Final = ("omitted", "changed")
 
-async def read_takeover(engine: "SystemEngine", _request: Request) -> Response:
-    """Return the state and the report. Raises NotFound if no takeover created this cluster."""
+
+async def read_takeover(engine: "SystemEngine", request: Request) -> Response:
+    """Return the state and the report, except the paths that the caller's policies deny.
+
+    Raises NotFound if no takeover created this cluster.
+    """
     hold = engine.components.takeover_hold
     state = hold.get_state()
     if state is None:
         raise NotFound
+    report = hold.read_report()
+    warnings = []
+    if not (await engine.components.authorizers.load(request)).is_root:
+        sections = {name: report[name] for name in _SECTIONS_WITH_PATHS if name in report}
+        paths = (entry["path"] for entries in sections.values() for entry in entries)
+        if denied := await find_denied_paths(engine.components.descendants, request, paths):
+            for name, entries in sections.items():
+                report[name] = [entry for entry in entries if entry["path"] not in denied]
+            warnings.append(f"{len(denied)} path(s) are not shown, because the token's policies deny them")
     return Response(
         data={
             "state": "active" if state.activated_at else "held",
             "converted_at": format_micros(seconds_to_micros(int(state.converted_at))),
             "activated_at": format_micros(seconds_to_micros(int(state.activated_at))) if state.activated_at else None,
-            **hold.read_report(),
-        }
+            **report,
+        },
+        warnings=warnings,
     )
 
 
@@ -52,7 +68,7 @@ PATHS = (
     Path(
         "takeover",
         read=read_takeover,
-        reaches=Reach.OWN_OBJECTS,
+        reaches=Reach.CHECKED_BY_HANDLER,
         help="Show whether a takeover is on hold, and its report.",
     ),
     Path(

@@ -35,6 +35,18 @@ async def test_takeover_report_may_exceed_the_maximum_record_size(node):
     assert (await node.request("read", "sys/takeover")).data["omitted"] == report["omitted"]
 
 
+async def test_takeover_report_omits_the_paths_that_the_callers_policies_deny(node):
+    entries = [{"path": f"secret/{name}", "reason": "r"} for name in ("board/x", "metadata/board/y", "boardroom/x")]
+    await node.core.components.takeover_hold.start({"omitted": entries, "changed": entries}, node.time)
+    await node.policy("reader", 'path "*" { capabilities = ["read"] }')
+    await node.policy("no-board", 'path "secret/data/board/*" { capabilities = ["deny"] }')
+    response = await node.request("read", "sys/takeover", await node.token("reader"))
+    assert (response.data["omitted"], response.data["changed"], list(response.warnings)) == (entries, entries, [])
+    response = await node.request("read", "sys/takeover", await node.token("reader", "no-board"))
+    assert response.data["omitted"] == response.data["changed"] == entries[2:]
+    assert response.warnings == ["2 path(s) are not shown, because the token's policies deny them"]
+
+
 async def test_activation_needs_sudo_in_the_root_namespace_and_can_be_repeated(node):
     hold = node.core.components.takeover_hold
     await hold.start({}, node.time)
