@@ -1,5 +1,6 @@
 """One keystroke undoes a change, unless the data has changed again."""
 
+import itertools
 from dataclasses import dataclass, field
 
 import pytest
@@ -93,7 +94,9 @@ def apply_change(tab, api, change):
         api.write(path, **change.initial)
     before = read()
     tab.go(change.route.replace("@", mount))
-    for step in change.steps:
+    for previous, step in itertools.pairwise([None, *change.steps]):
+        if step == previous:  # the confirmation has the name of the button that opens it, which may first load data
+            tab.page.wait_for_selector("dialog")
         tab.click(step) if isinstance(step, str) else tab.fill(*step)
     tab.expect_status("Undo")
     tab.page.wait_for_selector("main[aria-busy=false] h1:focus")
