@@ -1,19 +1,16 @@
 """KV v2: OpenBao's listing of secrets with their metadata."""
 
-import asyncio
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any
 
 from strongroom_node.engines.kv.engine import LIST_FIELDS, METADATA, KVEngine
 from strongroom_node.engines.kv.upgrade import require_upgraded
+from strongroom_node.sdk.concurrency.pacing import SLICE_RECORDS, Pacer, pre_encode_if_many_records
 from strongroom_node.sdk.fields import PAGE_FIELDS
 from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
-
-BATCH_KEYS: Final = 100
-"""Number of secrets that are authorized and described before the listing yields to other requests."""
 
 
 async def list_details(engine: KVEngine, request: Request) -> Response | None:
@@ -33,16 +30,17 @@ async def _describe_secrets(
     folder = request.fields["path"] + "/" if request.relative.rstrip("/") != "detailed-metadata" else ""
     after, limit = request.page
     key_info: dict[str, Any] = {}
-    while batch := read_page(METADATA + folder, after, BATCH_KEYS):
+    pacer = Pacer()
+    while batch := read_page(METADATA + folder, after, SLICE_RECORDS):
         for name in batch:
             if name.endswith("/"):
                 key_info[name] = {}
             elif is_visible(folder + name) and (secret := engine.get_secret(folder + name)) is not None:
-                key_info[name] = secret.describe()
+                key_info[name] = pre_encode_if_many_records(secret.describe(), len(key_info))
             if 0 < limit <= len(key_info):
                 return listing(list(key_info), key_info)
+            await pacer.add_work()
         after = batch[-1]
-        await asyncio.sleep(0)
     return listing(list(key_info), key_info)
 
 

@@ -49,3 +49,9 @@ async def test_denied_folder_is_neither_listed_nor_scanned(node):
     assert isinstance(await node.expect_error("list", DETAILS + "d/", token), PermissionDenied)
     token = await create_token(node, rules | {DETAILS + "*": "scan"})
     assert (await node.request("scan", DETAILS, token)).data["keys"] == ["a", "b"]
+
+
+async def test_secret_whose_metadata_needs_a_second_factor_is_omitted(node):
+    rule = 'path "secret/metadata/a" {\n capabilities = ["read"]\n mfa_methods = ["otp"]\n}'
+    token = await create_token(node, {DETAILS + "*": "list"}, rule)
+    assert (await node.request("list", DETAILS, token)).data["keys"] == ["b", "d/"]
