@@ -59,7 +59,9 @@ def format_static_headers(*layers: Mapping[str, str]) -> str:
 def format_header_line(name: str, value: str) -> str:
     """Format a header line. Return an empty string for an invalid header or a framing header."""
     line = f"{name}: {value}"
-    return f"{line}\r\n" if _HEADER_LINE.fullmatch(line) is not None and name.lower() not in _FRAMING_HEADERS else ""
+    # On the wire, a name ends at its first colon, so "Content-Type: text/html; a" would be a framing header.
+    is_valid = ":" not in name and _HEADER_LINE.fullmatch(line) is not None
+    return f"{line}\r\n" if is_valid and name.lower() not in _FRAMING_HEADERS else ""
 
 
 DEFAULT_HEADERS: Final = StaticHeaders(format_static_headers())

@@ -6,7 +6,7 @@ import pytest
 from support.harness.edge import FakeCore, edge
 
 from strongroom_node.core.mounts.response_headers import filter_response_headers
-from strongroom_node.http.response import encode_response
+from strongroom_node.http.response import encode_response, serialize_response
 from strongroom_node.sdk.response import EncodedResponse, Response
 
 CSP, SNIFF = "Content-Security-Policy", "X-Content-Type-Options"
@@ -60,3 +60,10 @@ async def test_custom_policy_of_a_listener_does_not_remove_the_sandbox():
     async with edge(FakeCore(respond), custom_headers={"default": {CSP: "default-src *"}}) as node:
         reply = await (await node.connect()).get("/v1/fake/page")
     assert [value for name, value in reply.headers if name == CSP] == ["default-src *", "sandbox"]
+
+
+@pytest.mark.parametrize("name", ["Content-Type", "Content-Type: text/html; a", "Content-Length: 0, a"])
+def test_plugin_cannot_turn_a_json_envelope_into_a_page(name):
+    """An envelope has no sandbox, and a browser uses the last Content-Type."""
+    head = serialize_response(encode_from_mount({name: "text/html"}, raw=None)).partition(b"\r\n\r\n")[0]
+    assert b"text/html" not in head
