@@ -63,7 +63,10 @@ def test_url_selects_the_tls_mode(url, mode):
 
 @pytest.mark.parametrize(
     "suffix",
-    ["?ssl", "?tls=&w=1", "?ssl=true&ssl=false", "?authSource=admin,ssl=true", "?w=1?tls=true", "&ssl=true"],
+    [
+        *("?ssl", "?tls=&w=1", "?ssl=true&ssl=false", "?authSource=admin,ssl=true", "?w=1?tls=true", "&ssl=true"),
+        *("?sslmode=require", "?ssl-mode=VERIFY_IDENTITY", "?tlsMode=requireTLS"),
+    ],
 )
 def test_url_that_mentions_tls_without_enabling_it_is_rejected(suffix):
     with pytest.raises(BadRequest, match="mentions TLS but does not enable it"):

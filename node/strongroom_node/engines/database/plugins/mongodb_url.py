@@ -39,8 +39,10 @@ _TLS_OPTIONS: Final = ("tls", "ssl")
 _INSECURE_OPTIONS: Final = ("tlsinsecure", "sslinsecure", "tlsallowinvalidcertificates")
 _OCSP_OPTION: Final = "tlsdisableocspendpointcheck"
 """The Go driver enables TLS for any value of this option. It has no other effect here."""
-_TLS_REQUEST: Final = re.compile(r"(?:ssl|tls)=true|[?&;](?:ssl|tls)=?(?:[&;]|$)", re.IGNORECASE)
-"""Matches a request for TLS anywhere in a URL, even after a wrong separator or without its value."""
+_TLS_REQUEST: Final = re.compile(
+    r"(?:ssl|tls)(?:=true|[-_]?mode=(?:require|verify))|[?&;](?:ssl|tls)=?(?:[&;]|$)", re.IGNORECASE
+)
+"""Matches a request for TLS anywhere in a URL: even after a wrong separator, without a value, or as SQL drivers do."""
 
 _BOOLEAN_PATTERN: Final = "true|false"
 _NUMBER_PATTERN: Final = "[0-9]{1,9}"
