@@ -161,6 +161,32 @@ def diagnose_stanzas(path, environ=ENVIRONMENT):
     return [finding for finding in diagnose([path], environ, skipped=CHECKS) if finding.about == "initialize"]
 
 
+APPROLE = (
+    format_request("sys/policies/acl/admin", policy='path "*" { capabilities = ["update"] }')
+    + format_request("sys/auth/a", type="approle")
+    + format_request("auth/a/role/r", token_policies=["admin"])
+)
+ROLE_ID = format_request("auth/a/role/r/role-id", role_id="chosen-role-id")
+SECRET_ID = format_request("auth/a/role/r/custom-secret-id", secret_id="chosen-secret-id")
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    ("stanzas", "message"),
+    [
+        (APPROLE + ROLE_ID, "an AppRole role needs"),
+        (APPROLE + SECRET_ID, "an AppRole role needs"),
+        (APPROLE + ROLE_ID + SECRET_ID, None),
+        (format_request("auth/token/create-orphan", id="admin\n", policies=["root"]), "id ends in a line break"),
+        (format_request("auth/token/create-orphan", id="a\\b", policies=["root"]), None),
+    ],
+    ids=["no secret ID", "generated role ID", "both IDs", "token with a line break", "token with a backslash"],
+)
+async def test_self_init_needs_credentials_that_a_client_knows_and_can_send(tmp_path, stanzas, message):
+    async with running_node(write_config(tmp_path, stanzas)) as node:
+        assert message in (node.self_init_failure or "") if message else not node.self_init_failure
+
+
 @pytest.mark.integration
 @pytest.mark.parametrize(
     ("stanzas", "password", "message"),

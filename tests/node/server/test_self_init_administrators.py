@@ -8,6 +8,7 @@ from strongroom_node.server.self_init.administrators import explain_lockout
 
 EVERYTHING = 'path "*" { capabilities = ["update", "sudo"] }'
 DENIAL = 'path "sys/*" { capabilities = ["deny"] }'
+NO_SECRET_ID = {"bind_secret_id": False, "secret_id_bound_cidrs": "127.0.0.1/32"}
 
 
 @pytest.fixture
@@ -21,7 +22,7 @@ async def cluster():
 
 
 async def is_administrable(node, tokens=()):
-    return not await explain_lockout(node.core.components, tokens)
+    return not await explain_lockout(node.core.components, tokens, is_known=lambda _credential: True)
 
 
 @pytest.mark.parametrize(
@@ -42,14 +43,14 @@ async def test_role_or_token_must_be_able_to_grant_access(cluster, policy, is_en
     await cluster.request("update", "sys/policies/acl/p", policy=policy)
     token = (await cluster.request("update", "auth/token/create", policies=["p"])).auth.client_token
     assert await is_administrable(cluster, [token]) is is_enough
-    await cluster.request("update", "auth/approle/role/r", token_policies=["p"])
+    await cluster.request("update", "auth/approle/role/r", token_policies=["p"], **NO_SECRET_ID)
     assert await is_administrable(cluster) is is_enough
 
 
 @pytest.mark.parametrize(
     ("path", "data"),
     [
-        ("auth/approle/role/r", {"token_policies": ["admin", "root"]}),
+        ("auth/approle/role/r", {"token_policies": ["admin", "root"], **NO_SECRET_ID}),
         ("auth/token/roles/r", {"allowed_policies": ["admin"]}),
         ("identity/entity", {"policies": ["admin"]}),
         ("identity/group", {"policies": ["admin"]}),

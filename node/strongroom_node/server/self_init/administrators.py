@@ -1,11 +1,13 @@
 """Check that a client can administer a new cluster, which has neither a root token nor recovery keys."""
 
-from collections.abc import AsyncGenerator, Collection, Iterator
+from collections.abc import AsyncGenerator, Callable, Collection, Iterator
 from contextlib import aclosing
 from typing import Final, cast
 
 import structlog
 
+from strongroom_node.auth.approle.engine import AppRoleEngine
+from strongroom_node.auth.approle.secret_id_store import SECRET_ID_PREFIX
 from strongroom_node.core.components import Components
 from strongroom_node.identity import groups
 from strongroom_node.policy.acl_cache import PolicyLimitExceeded
@@ -24,17 +26,17 @@ _DESCRIBED_CLIENTS_MAX: Final = 5
 _log = structlog.get_logger("server")
 
 
-async def explain_lockout(components: Components, tokens: Collection[str]) -> str:
-    """Return why no client can administer the cluster, or "" if one can. `tokens` are those that a client knows."""
+async def explain_lockout(components: Components, tokens: Collection[str], *, is_known: Callable[[str], bool]) -> str:
+    """Return why no client can administer the cluster, or "" if one can. `is_known` tests a token or a role ID."""
     auth_mounts = [mount for mount in components.mounts.all().values() if mount.is_auth and mount.type != "token"]
-    entries = [entry for entry in map(components.tokens.lookup, tokens) if entry is not None]
+    entries = [entry for entry in map(components.tokens.lookup, filter(is_known, tokens)) if entry is not None]
     if not auth_mounts and not entries:
         return (
             "no client could log in after the initialize requests, because the root token is revoked with its"
             " children: enable an auth method in the root namespace, or create an orphan token with an id"
         )
     clients = []
-    async with aclosing(_iter_clients(components, entries)) as candidates:
+    async with aclosing(_iter_clients(components, entries, is_known)) as candidates:
         async for name, entry in candidates:
             if await _can_administer(components, entry):
                 return ""
@@ -46,12 +48,13 @@ async def explain_lockout(components: Components, tokens: Collection[str]) -> st
     return (
         "no user, role or token could administer the cluster after the initialize requests"
         f" ({'; '.join(clients[:_DESCRIBED_CLIENTS_MAX]) or 'none has a policy'}): give one a policy that may"
-        f" write to sys/policies/acl/*, or with sudo to sys/auth/* or {_RECOVERY_KEYS_PATH}; a login cannot have root"
+        f" write to sys/policies/acl/*, or with sudo to sys/auth/* or {_RECOVERY_KEYS_PATH}; a login cannot have root,"
+        " and an AppRole role needs a role_id that a request sets, and a secret ID"
     )
 
 
 async def _iter_clients(
-    components: Components, entries: Collection[TokenEntry]
+    components: Components, entries: Collection[TokenEntry], is_known: Callable[[str], bool]
 ) -> AsyncGenerator[tuple[str, TokenEntry], None]:
     """Yield the name of each token, user, role, entity and group, and a token with its policies."""
     for entry in entries:
@@ -61,7 +64,7 @@ async def _iter_clients(
     request = Request(Operation.READ, "")
     async with aclosing(iter_holders(engine, request, components.policies.list_names())) as holders:
         async for holder in holders:
-            if _can_log_in(components, holder):
+            if _can_log_in(components, holder) and not _lacks_approle_credentials(components, holder.path, is_known):
                 yield holder.path, TokenEntry(key="", policies=holder.policy_names)
 
 
@@ -76,6 +79,17 @@ def _can_log_in(components: Components, holder: PolicyHolder) -> bool:
     return group is not None and bool(
         group.alias or groups.count_members(identity.view, group.id) or groups.list_children(identity.view, group.id)
     )
+
+
+def _lacks_approle_credentials(components: Components, path: str, is_known: Callable[[str], bool]) -> bool:
+    """Return whether a path is that of an AppRole role whose role ID no client knows, or that lacks a secret ID."""
+    route = components.router.find(path)
+    if route is None or not isinstance(engine := route.engine, AppRoleEngine):
+        return False
+    role = engine.get_role(path.rpartition("/")[2])
+    if role is None or not is_known(role.role_id):
+        return True
+    return role.bind_secret_id and not engine.view.list_page(f"{SECRET_ID_PREFIX}{role.secret_id_prefix}/", "", 1)
 
 
 async def _can_administer(components: Components, entry: TokenEntry) -> bool:

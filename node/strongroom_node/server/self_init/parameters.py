@@ -28,13 +28,16 @@ def find_parameter_problems(
         hint = f"did you mean {matches[0]}?" if matches else "remove it"
         yield ParameterProblem(f"{request.locate_parameter(name)}: unknown parameter {name}; {hint}", is_required)
     for name, value in (fields.get("data") or {}).items():
-        if name in declaration.fields and declaration.fields[name].secret and _is_line_with_line_break(value):
-            # Other secrets often come from a file that their users read in the same way, but a password is typed.
-            is_login_password = name == "password" and "auth" in fields["path"].split("/")
+        field = declaration.fields.get(name)
+        is_token = name == "id" and "auth/token/create" in fields["path"]
+        if field is not None and (field.secret or is_token) and _is_line_with_line_break(value):
+            # Other secrets often come from a file that their users read in the same way. But a password is typed, and
+            # a token is sent in a header.
+            prevents_login = is_token or (name == "password" and "auth" in fields["path"].split("/"))
             yield ParameterProblem(
                 f"{request.locate_parameter(name)}: {name} ends in a line break, which becomes part of the secret;"
                 " write it without one, as with printf %s",
-                is_required and is_login_password,
+                is_required and prevents_login,
             )
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+import json
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -42,13 +43,24 @@ class _Exchange(NamedTuple):
     warnings: Sequence[str]
 
 
+class RequestResults(NamedTuple):
+    """The tokens that the requests created, and each request's data as JSON."""
+
+    tokens: list[str]
+    bodies: list[str]
+
+    def is_known(self, credential: str) -> bool:
+        """Return whether a client can know a credential. No client sees a response, so a request must contain it."""
+        escaped = json.dumps(credential)[1:-1]
+        return any(escaped in body for body in self.bodies)
+
+
 async def run_requests(
     core: Core, requests: Sequence[SelfInitRequest], evaluator: ValueEvaluator, root_token: str, *, is_strict: bool
-) -> list[str]:
-    """Run the requests in order, and return the new tokens that a client can know. Raises ConfigInvalid at a failure.
+) -> RequestResults:
+    """Run the requests in order. Raises ConfigInvalid at the first failure.
 
-    No client sees the responses, so it knows only a token that a request chose or passed on in its data. Without
-    `is_strict`, a problem with a parameter is only logged.
+    Without `is_strict`, a problem with a parameter is only logged.
     """
     tokens = []
     bodies = []
@@ -70,9 +82,9 @@ async def run_requests(
             raise ConfigInvalid("; ".join(errors))
         if token := (exchange.body.get("auth") or {}).get("client_token"):
             tokens.append(token)
-        bodies.append(repr(fields.get("data")))
+        bodies.append(json.dumps(fields.get("data"), default=str))
         evaluator.record_response(request, exchange.body)
-    return [token for token in tokens if any(token in body for body in bodies)]
+    return RequestResults(tokens, bodies)
 
 
 def _find_problems(request: SelfInitRequest, fields: Mapping[str, Any], exchange: _Exchange) -> list[ParameterProblem]:

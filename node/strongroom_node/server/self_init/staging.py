@@ -118,13 +118,13 @@ async def _configure_core(core: Core, requests: Sequence[SelfInitRequest], evalu
         await core.audit_manager.declared.apply()
     except BadRequest as error:
         raise ConfigInvalid(str(error)) from error
-    tokens = await run_requests(core, requests, evaluator, root_token, is_strict=True)
+    results = await run_requests(core, requests, evaluator, root_token, is_strict=True)
     with suppress(RequestFailed):  # a request may have revoked it already
         await send_request(core, {"operation": "update", "path": "auth/token/revoke-self", "token": root_token})
     components = core.components
     if core.seal_manager.is_sealed or components.tokens.lookup(root_token) is not None:
         raise ConfigInvalid(f"{location}: the root token could not be revoked after the initialize requests")
-    if reason := await explain_lockout(components, tokens):
+    if reason := await explain_lockout(components, results.tokens, is_known=results.is_known):
         raise ConfigInvalid(f"{location}: {reason}")
     if undelivered := await _wait_for_audit_devices(core.audit_manager):
         raise ConfigInvalid(f"{location}: the initialize requests could not be audited: {undelivered}")
