@@ -89,6 +89,8 @@ async def _sample_mount(components: Components, mount: Mount) -> int:
         return 0  # a plugin's reads may reach an external system, and a cubbyhole needs its token
     reads = 0
     for path in route.table.paths:
+        if path.equivalents:  # a second way to the same records, which may filter them by a caller's policies
+            continue
         literal_prefix, _, pattern_suffix = path.pattern.partition("{")
         if path.setting and not pattern_suffix:
             reads += await _send_request(route, Operation.READ, literal_prefix) is not None

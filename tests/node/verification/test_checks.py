@@ -221,7 +221,7 @@ def test_verification_succeeds_with_unseal_key_shares(verify, shamir):
 
 def test_verify_with_the_boot_flag_reads_records_through_the_engines(verify, sample):
     verdict = verify(sample.archive, "-boot")
-    assert (verdict.result, verdict.booted_mounts) == ("good", 5)
+    assert (verdict.result, verdict.booted_mounts) == ("good", 5), verdict.error
     assert verdict.boot_reads >= 1 + 2 * 3
 
 
