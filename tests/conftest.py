@@ -49,7 +49,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--quick", action="store_true", help="fail a test that starts a process; use few Hypothesis examples"
     )
-    parser.addoption("--in-process", action="store_true", help="skip a test as soon as it starts a process")
+    parser.addoption("--in-process", action="store_true", help="skip a test when it starts a foreground process")
     parser.addoption("--costs", metavar="FILE", help="append each test's CPU time to FILE; list the costliest files")
 
 

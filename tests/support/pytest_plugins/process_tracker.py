@@ -1,14 +1,30 @@
 """A pytest plugin that knows which tests start a process, themselves or through a fixture.
 
-`make quick` fails for such a test, `--in-process` skips it, and CI reruns no other kind.
+`make quick` fails for such a test, `--in-process` skips it if it can, and CI reruns no other kind.
 """
 
+import asyncio
 import sys
+import threading
 
 import pytest
 
 PROCESS_EVENTS = frozenset({"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system"})
 CACHE_KEY = "process_tracker/in_process_failures"
+
+
+def is_in_background() -> bool:
+    """Return whether the caller is a thread, callback or task whose exceptions may never reach pytest."""
+    if threading.current_thread() is not threading.main_thread():
+        return True
+    try:
+        task = asyncio.current_task()
+    except RuntimeError:  # no event loop is running
+        return False
+    frame = task and getattr(task.get_coro(), "cr_frame", None)
+    is_test = frame and frame.f_code.co_name.startswith("test_")
+    is_fixture = frame and frame.f_globals["__name__"].startswith("pytest_asyncio.")
+    return not (is_test or is_fixture)
 
 
 class ProcessTracker:
@@ -23,8 +39,9 @@ class ProcessTracker:
 
     def _count_process(self, event: str, _arguments: tuple) -> None:
         if event in PROCESS_EVENTS:
-            if self._is_skipping:
+            if self._is_skipping and not is_in_background():
                 pytest.skip("starts a process")
+            self._is_skipping = False  # the test would wait in vain for a background process, so it runs to its end
             self.started += 1
 
     @pytest.hookimpl(tryfirst=True)
@@ -32,8 +49,9 @@ class ProcessTracker:
         self._started_before_test = self.started
         self._is_skipping = self._config.option.in_process
 
-    def pytest_runtest_logfinish(self) -> None:
-        self._is_skipping = False
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_teardown(self) -> None:
+        self._is_skipping = False  # stopping a server may take a process
 
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef):
