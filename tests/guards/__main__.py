@@ -66,20 +66,28 @@ def run_trials(switch: Switch, groups: list[set[Path]], pytest_arguments: list[s
     return trials
 
 
+def describe_verdict(trials: Trials, index: int) -> str:
+    if index in trials.timeouts:
+        return f"undecided, because {trials.timeouts[index]} times out"
+    if trials.triggering[index]:
+        return f"survives {trials.survived[index]} of {trials.triggering[index]} test(s)"
+    return "never rejects"
+
+
 def print_report(switch: Switch, trials: Trials) -> None:
     survivors = sorted(set(range(len(switch.guards))) - trials.noticed)
     for index in survivors:
         guard = switch.guards[index]
-        verdict = f"survives {trials.tried[index]} test(s)" if trials.tried[index] else "never rejects"
-        print(f"{guard.path}:{guard.line}: {verdict}: {guard.text[:TEXT_LENGTH_MAX]}")
+        print(f"{guard.path}:{guard.line}: {describe_verdict(trials, index)}: {guard.text[:TEXT_LENGTH_MAX]}")
     for test, outcome in trials.outcomes.items():
         if outcome == "failed":
             print(f"ignored, because it fails with all guards: {test}")
     outcomes = Counter(trials.outcomes.values())
-    tried = sum(1 for index in survivors if trials.tried[index])
+    tried = sum(1 for index in survivors if trials.triggering[index])
+    undecided = len(trials.timeouts.keys() - trials.noticed)
     print(
-        f"{len(switch.guards)} guards: {len(trials.noticed)} tested, {tried} survive when disabled, "
-        f"{len(survivors) - tried} never reject. "
+        f"{len(switch.guards)} guards: {len(trials.noticed)} tested, {tried - undecided} survive when disabled, "
+        f"{undecided} undecided, {len(survivors) - tried} never reject. "
         f"Ran {outcomes['passed']} tests; skipped {outcomes['skipped']}, such as those that start a process."
     )
 

@@ -8,8 +8,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.pytest_plugins.process_tracker import PROCESS_EVENTS
+from support.pytest_plugins.process_tracker import PROCESS_EVENTS, is_in_background
 
+BACKGROUND_PROCESS_STATUS = 77
+"""The exit status after a test tried to start a process from where a skip would not reach pytest."""
 WRITE_FLAGS = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC
 # For each audit event that changes a file, the positions of its paths among the arguments.
 CHANGED_PATHS = {
@@ -25,6 +27,8 @@ def confine(directory: Path) -> None:
 
     def check_event(event: str, arguments: tuple) -> None:
         if event in PROCESS_EVENTS:
+            if is_in_background():
+                os._exit(BACKGROUND_PROCESS_STATUS)
             pytest.skip("starts a process")
         positions = (0,) if event == "open" and arguments[2] & WRITE_FLAGS else CHANGED_PATHS.get(event, ())
         for position in positions:

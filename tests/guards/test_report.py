@@ -89,12 +89,12 @@ def report_guards(*arguments):
 
 def test_area_report_lists_the_guards_that_no_passing_in_process_test_needs(project):
     assert report_guards("--area", "door.py") == [
-        f"{MODULE}:7: survives 1 test(s): if age < 0",
+        f"{MODULE}:7: survives 1 of 1 test(s): if age < 0",
         f"{MODULE}:7: never rejects: if age > 200",
         f"{MODULE}:13: never rejects: and hour < 17",
         f"ignored, because it fails with all guards: {TEST_FILE}::test_broken",
         (
-            "7 guards: 4 tested, 1 survive when disabled, 2 never reject. "
+            "7 guards: 4 tested, 1 survive when disabled, 0 undecided, 2 never reject. "
             "Ran 5 tests; skipped 1, such as those that start a process."
         ),
     ]
@@ -108,3 +108,50 @@ def test_guard_is_reported_after_its_only_test_was_removed(project):
 def test_only_changed_lines_are_tried_by_default(project):
     MODULE.write_text(SOURCE.replace("age < 18", "age <= 17"))
     assert report_guards()[-1].startswith("1 guards: 1 tested,")
+
+
+def report_age_guard(tests):
+    """Return the report on the guard against minors, with only the given tests."""
+    TEST_FILE.write_text(f"import os, pytest, signal\nfrom strongroom_node.door import enter\n{tests}")
+    return [line for line in report_guards("--area", "door.py") if line.endswith("if age < 18")]
+
+
+def test_guard_is_tested_if_only_the_most_expensive_of_many_tests_needs_it(project):
+    indifferent = "def test_{}():\n try: enter('right', 17)\n except ValueError: pass\n"
+    expensive = f"{TEST_OF_MINOR}    sum(range(3_000_000))\n"
+    assert report_age_guard("".join(map(indifferent.format, range(12))) + expensive) == []
+
+
+@pytest.mark.parametrize(
+    ("statement", "verdict"),
+    [
+        ("signal.raise_signal(signal.SIGALRM)", f"undecided, because {TEST_FILE}::test_unreliable times out"),
+        ("pytest.fail('the machine is busy')", "survives 0 of 1 test(s)"),
+        ("os._exit(1)", "survives 0 of 1 test(s)"),
+    ],
+)
+def test_timeout_or_unrelated_failure_does_not_count_as_a_test_of_the_guard(project, statement, verdict):
+    tests = f"""
+def test_unreliable():
+    if os.path.exists("has-run"):
+        {statement}
+    open("has-run", "w").close()
+    with pytest.raises(ValueError):
+        enter("right", 17)
+"""
+    assert report_age_guard(tests) == [f"{MODULE}:9: {verdict}: if age < 18"]
+
+
+def test_process_in_the_background_skips_its_test(project):
+    TEST_FILE.write_text(f"""
+import subprocess, threading, pytest
+from strongroom_node.door import enter
+
+def test_background():
+    has_run = threading.Event()
+    threading.Thread(target=lambda: (subprocess.run(["true"]), has_run.set())).start()
+    assert has_run.wait(5)
+{TEST_OF_MINOR}""")
+    assert report_guards("--area", "door.py")[-1].endswith(
+        "Ran 1 tests; skipped 1, such as those that start a process."
+    )

@@ -15,10 +15,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from guards.confinement import confine
+from guards.confinement import BACKGROUND_PROCESS_STATUS, confine
 from guards.switch import Switch
 
-TESTS_PER_GUARD_MAX = 8  # for each group of test files
+# For each guard and group of test files. Only a guard that survives uses it up; most fail their first test.
+TRIAL_CPU_SECONDS_MAX = 10
 # Without its guard, a test may never finish. The limit allows for fixtures and imports on a busy machine.
 TIMEOUT_BASE_SECONDS = 20
 TIMEOUT_FACTOR = 5
@@ -30,6 +31,7 @@ class Observation:
 
     item: pytest.Item
     seconds: float
+    cpu_seconds: float
     triggered: frozenset[int]
 
 
@@ -38,7 +40,9 @@ class Trials:
 
     def __init__(self, switch: Switch, groups: Sequence[set[Path]], directory: Path) -> None:
         self.noticed: set[int] = set()
-        self.tried: Counter[int] = Counter()
+        self.triggering: Counter[int] = Counter()
+        self.survived: Counter[int] = Counter()
+        self.timeouts: dict[int, str] = {}
         self.outcomes: dict[str, str] = {}
         self._switch = switch
         self._groups = groups
@@ -72,20 +76,23 @@ class Trials:
             paths = {path.resolve() for path in group}
             items = [item for item in session.items if item.path in paths]
             if items and len(self.noticed) < len(self._switch.guards):
-                self._try_guards(self._observe(items))
+                observations = self._observe(items)
+                for index in sorted(set(range(len(self._switch.guards))) - self.noticed):
+                    self._try_guard(index, [observed for observed in observations if index in observed.triggered])
         return True
 
     def _observe(self, items: list[pytest.Item]) -> list[Observation]:
         observations = []
         while items:
-            results = self._run_in_child(self._record, items)
-            for item, (outcome, seconds, triggered, modules) in zip(items, results, strict=False):
+            results, status = self._run_in_child(self._record, items)
+            for item, (outcome, seconds, cpu_seconds, triggered, modules) in zip(items, results, strict=False):
                 self.outcomes[item.nodeid] = outcome
                 if outcome == "passed":
-                    observations.append(Observation(item, seconds, frozenset(triggered)))
+                    observations.append(Observation(item, seconds, cpu_seconds, frozenset(triggered)))
                 _import_all(modules)
-            if len(results) < len(items):
-                self.outcomes[items[len(results)].nodeid] = "failed"  # it ended the child
+            if len(results) < len(items):  # a test ended the child
+                outcome = "skipped" if status == BACKGROUND_PROCESS_STATUS else "failed"
+                self.outcomes[items[len(results)].nodeid] = outcome
             items = items[len(results) + 1 :]
         return observations
 
@@ -94,35 +101,49 @@ class Trials:
             self._switch.triggered.clear()
             modules = set(sys.modules)
             start = time.monotonic()
+            cpu_start = time.process_time()
             outcome = self._run_test(item, next_item)
             imported = [name for name in sys.modules.keys() - modules if name.startswith("strongroom_")]
-            yield outcome, time.monotonic() - start, list(self._switch.triggered), imported
+            cpu_seconds = time.process_time() - cpu_start
+            yield outcome, time.monotonic() - start, cpu_seconds, list(self._switch.triggered), imported
 
-    def _try_guards(self, observations: list[Observation]) -> None:
-        for index in sorted(set(range(len(self._switch.guards))) - self.noticed):
-            if chosen := choose_tests([observed for observed in observations if index in observed.triggered]):
-                self.tried[index] += len(chosen)
-                if self._run_in_child(self._run_without_guard, index, chosen) != ["survived"]:
-                    self.noticed.add(index)
+    def _try_guard(self, index: int, observations: list[Observation]) -> None:
+        """Run tests without the guard, until one fails that passes with it. A timeout may be load, so it is no proof."""
+        self.triggering[index] += len(observations)
+        pending = choose_tests(observations)
+        while pending:
+            outcomes, status = self._run_in_child(self._run_until_failure, index, pending)
+            survived = len(outcomes) - outcomes.count("failed")
+            self.survived[index] += survived
+            if survived == len(pending):
+                return
+            suspect = pending[survived]
+            if status == -signal.SIGALRM:
+                self.timeouts[index] = suspect.item.nodeid
+                return  # the other tests would probably wait as long
+            if "failed" in outcomes and self._run_in_child(self._run_until_failure, None, [suspect])[0] == ["passed"]:
+                self.noticed.add(index)
+                return
+            pending = pending[survived + 1 :]
 
-    def _run_without_guard(self, index: int, chosen: list[Observation]) -> Iterator[object]:
-        self._switch.disabled = index
+    def _run_until_failure(self, disabled: int | None, chosen: list[Observation]) -> Iterator[object]:
+        self._switch.disabled = disabled
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
         items = [observed.item for observed in chosen]
         for observed, next_item in zip(chosen, [*items[1:], None], strict=True):
             observed.item.add_marker(pytest.mark.timeout(0), append=False)  # pytest-timeout would replace the alarm
             signal.alarm(int(TIMEOUT_BASE_SECONDS + TIMEOUT_FACTOR * observed.seconds))
-            if self._run_test(observed.item, next_item) == "failed":
+            yield (outcome := self._run_test(observed.item, next_item))
+            if outcome == "failed":
                 return
-        yield "survived"
 
     def _run_test(self, item: pytest.Item, next_item: pytest.Item | None) -> str:
         self._outcome = "passed"
         item.config.hook.pytest_runtest_protocol(item=item, nextitem=next_item)
         return self._outcome
 
-    def _run_in_child(self, produce: Callable[..., Iterator[object]], *arguments: object) -> list:
-        """Return what `produce` yields in a child. This process runs no test, so every child starts from one state."""
+    def _run_in_child(self, produce: Callable[..., Iterator[object]], *arguments: object) -> tuple[list, int]:
+        """Return what `produce` yields in a child, and the exit status. Every child starts from the same state."""
         with tempfile.TemporaryFile("w+", buffering=1) as results:
             if (pid := os.fork()) == 0:
                 try:
@@ -133,20 +154,26 @@ class Trials:
                     traceback.print_exc()
                 finally:
                     os._exit(0)
-            os.waitpid(pid, 0)
+            status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
             results.seek(0)
-            return [json.loads(line) for line in results]
+            return [json.loads(line) for line in results], status
 
 
 def choose_tests(observations: list[Observation]) -> list[Observation]:
-    """Return the cheapest tests, and prefer another function to another parameter of the same function."""
+    """Return the cheapest tests within the budget, and prefer another function to another case of the same one."""
     cases: Counter[str] = Counter()
     ranked = []
-    for observed in sorted(observations, key=lambda observed: observed.seconds):
+    for observed in sorted(observations, key=lambda observed: observed.cpu_seconds):
         function = observed.item.nodeid.partition("[")[0]
         cases[function] += 1
         ranked.append((cases[function], observed))
-    return [observed for _, observed in sorted(ranked, key=lambda pair: pair[0])[:TESTS_PER_GUARD_MAX]]
+    chosen = []
+    cpu_seconds = 0.0
+    for _, observed in sorted(ranked, key=lambda pair: pair[0]):
+        if cpu_seconds < TRIAL_CPU_SECONDS_MAX:
+            chosen.append(observed)
+            cpu_seconds += observed.cpu_seconds
+    return chosen
 
 
 def _import_all(modules: list[str]) -> None:
