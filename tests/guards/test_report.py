@@ -142,6 +142,21 @@ def test_unreliable():
     assert report_age_guard(tests) == [f"{MODULE}:9: {verdict}: if age < 18"]
 
 
+@pytest.mark.parametrize("is_recurring", [True, False])
+def test_timeout_counts_only_if_it_recurs_without_the_guard(project, is_recurring):
+    tests = f"""
+def test_waiting():
+    try:
+        enter("right", 17)
+    except ValueError:
+        return
+    if {is_recurring} or not os.path.exists("has-run"):
+        open("has-run", "w").close()
+        signal.raise_signal(signal.SIGALRM)
+"""
+    assert bool(report_age_guard(tests)) is not is_recurring
+
+
 def test_process_in_the_background_skips_its_test(project):
     TEST_FILE.write_text(f"""
 import subprocess, threading, pytest

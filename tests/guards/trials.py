@@ -20,9 +20,10 @@ from guards.switch import Switch
 
 # For each guard and group of test files. Only a guard that survives uses it up; most fail their first test.
 TRIAL_CPU_SECONDS_MAX = 10
-# Without its guard, a test may never finish. The limit allows for fixtures and imports on a busy machine.
-TIMEOUT_BASE_SECONDS = 20
+# Without its guard, a test may never finish. The limit allows for fixtures and imports.
+TIMEOUT_BASE_SECONDS = 10
 TIMEOUT_FACTOR = 5
+TIMEOUT_STATUS = -signal.SIGALRM
 
 
 @dataclass(frozen=True)
@@ -108,7 +109,7 @@ class Trials:
             yield outcome, time.monotonic() - start, cpu_seconds, list(self._switch.triggered), imported
 
     def _try_guard(self, index: int, observations: list[Observation]) -> None:
-        """Run tests without the guard, until one fails that passes with it. A timeout may be load, so it is no proof."""
+        """Run tests without the guard, until one fails that passes with it."""
         self.triggering[index] += len(observations)
         pending = choose_tests(observations)
         while pending:
@@ -117,14 +118,18 @@ class Trials:
             self.survived[index] += survived
             if survived == len(pending):
                 return
-            suspect = pending[survived]
-            if status == -signal.SIGALRM:
-                self.timeouts[index] = suspect.item.nodeid
-                return  # the other tests would probably wait as long
-            if "failed" in outcomes and self._run_in_child(self._run_until_failure, None, [suspect])[0] == ["passed"]:
+            suspect, *pending = pending[survived:]
+            has_timed_out = status == TIMEOUT_STATUS
+            # Load can cause a timeout, so it counts only if it recurs after the test has passed with the guard.
+            is_needed = (has_timed_out or "failed" in outcomes) and self._run_alone(None, suspect) == (["passed"], 0)
+            if is_needed and (not has_timed_out or self._run_alone(index, suspect)[1] == TIMEOUT_STATUS):
                 self.noticed.add(index)
                 return
-            pending = pending[survived + 1 :]
+            if has_timed_out:
+                self.timeouts[index] = suspect.item.nodeid
+
+    def _run_alone(self, disabled: int | None, observed: Observation) -> tuple[list, int]:
+        return self._run_in_child(self._run_until_failure, disabled, [observed])
 
     def _run_until_failure(self, disabled: int | None, chosen: list[Observation]) -> Iterator[object]:
         self._switch.disabled = disabled
