@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 DEPTH_MAX: Final = 16
 """Maximum nesting depth of ASN.1 values. An identity document needs eight levels."""
 
+_DSA_OID: Final = x509.ObjectIdentifier("1.2.840.10040.4.1")
 _SIGNED_DATA_OID: Final = bytes.fromhex("2a864886f70d010702")
 _MESSAGE_DIGEST_OID: Final = bytes.fromhex("2a864886f70d010904")
 _HASHES_BY_OID: Final[dict[bytes, hashes.HashAlgorithm]] = {
@@ -78,7 +79,7 @@ def is_signed_by(certificate: x509.Certificate, signature: bytes, data: bytes, a
         key: Any = certificate.public_key()
         if isinstance(key, RSAPublicKey):
             key.verify(signature, data, PKCS1v15(), algorithm)
-        elif certificate.public_key_algorithm_oid == x509.PublicKeyAlgorithmOID.DSA:
+        elif certificate.public_key_algorithm_oid == _DSA_OID:
             key.verify(signature, data, algorithm)
         else:
             return False

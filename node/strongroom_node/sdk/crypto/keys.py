@@ -35,7 +35,7 @@ _SIGNING_ALGORITHMS: Final = frozenset(
         PublicKeyAlgorithmOID.EC_PUBLIC_KEY,
         PublicKeyAlgorithmOID.ED25519,
         PublicKeyAlgorithmOID.ED448,
-        PublicKeyAlgorithmOID.DSA,
+        x509.ObjectIdentifier("1.2.840.10040.4.1"),  # DSA, whose names `cryptography` may remove
         PublicKeyAlgorithmOID.ML_DSA_44,
         PublicKeyAlgorithmOID.ML_DSA_65,
         PublicKeyAlgorithmOID.ML_DSA_87,

@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from strongroom_node.auth.aws import pkcs7
 from strongroom_node.auth.aws.documents import COMMERCIAL_REGIONS_CERTIFICATE, load_certificate
 from strongroom_node.auth.aws.pkcs7 import is_signed_by, verify_signed_data
+from strongroom_node.sdk.crypto import keys
 
 RECORDED = json.loads((Path(__file__).parents[3] / "vectors" / "pkcs7.json").read_text())
 CONTENT = RECORDED["content"].encode()
@@ -64,12 +65,15 @@ def test_rsa_signatures_verify_with_a_library_that_has_no_dsa(monkeypatch):
     load_key = x509.Certificate.public_key
 
     def load_key_unless_dsa(certificate):
-        if certificate.public_key_algorithm_oid == x509.PublicKeyAlgorithmOID.DSA:
+        if certificate.public_key_algorithm_oid == dsa_oid:
             raise UnsupportedAlgorithm("unknown key type")
         return load_key(certificate)
 
+    dsa_oid = x509.PublicKeyAlgorithmOID.DSA
+    monkeypatch.delattr(x509.PublicKeyAlgorithmOID, "DSA")
     monkeypatch.setattr(x509.Certificate, "public_key", load_key_unless_dsa)
     monkeypatch.setitem(sys.modules, "cryptography.hazmat.primitives.asymmetric.dsa", None)
+    runpy.run_path(keys.__file__)  # the server cannot start without this module
     verify = runpy.run_path(pkcs7.__file__)["verify_signed_data"]
     (dsa_data, dsa_certificate), (rsa_data, rsa_certificate) = VECTORS["dsa-sha1"], VECTORS["rsa-sha256"]
     assert verify(rsa_data, [dsa_certificate, rsa_certificate]) == CONTENT
