@@ -13,6 +13,7 @@ pytestmark = [
     pytest.mark.skipif(not (shutil.which("unshare") and shutil.which("ip")), reason="needs `unshare` and `ip`"),
 ]
 
+IDENTITY = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
 MODULE = Path("node/strongroom_node/door.py")
 TEST_FILE = Path("tests/node/test_door.py")
 SOURCE = """\
@@ -73,8 +74,7 @@ def project(tmp_path, monkeypatch):
     for path, text in {MODULE: SOURCE, MODULE.with_name("__init__.py"): "", TEST_FILE: TESTS + TEST_OF_MINOR}.items():
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
-    identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
-    for arguments in (["init", "--initial-branch=main"], ["add", "."], [*identity, "commit", "--message=start"]):
+    for arguments in (["init", "--initial-branch=main"], ["add", "."], [*IDENTITY, "commit", "--message=start"]):
         subprocess.run(["git", *arguments], check=True, capture_output=True)
 
 
@@ -103,6 +103,15 @@ def test_area_report_lists_the_guards_that_no_passing_in_process_test_needs(proj
 def test_guard_is_reported_after_its_only_test_was_removed(project):
     TEST_FILE.write_text(TESTS)
     assert f"{MODULE}:9: never rejects: if age < 18" in report_guards()
+
+
+def test_removed_test_also_selects_the_sibling_modules_without_own_tests(project):
+    sibling = MODULE.with_name("lock.py")
+    sibling.write_text(SOURCE)
+    subprocess.run(["git", "add", "."], check=True)
+    subprocess.run(["git", *IDENTITY, "commit", "--message=lock"], check=True, capture_output=True)
+    TEST_FILE.write_text(TESTS)
+    assert f"{sibling}:9: never rejects: if age < 18" in report_guards()
 
 
 def test_only_changed_lines_are_tried_by_default(project):

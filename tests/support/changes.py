@@ -58,13 +58,13 @@ def find_layer(path: Path) -> str | None:
 
 
 def find_tested_modules(test_file: Path) -> set[Path]:
-    """Return the module that a test file mirrors, or else all modules of the package that its directory mirrors."""
+    """Return the module that a test file mirrors and its siblings without own tests, or else the whole package."""
     _, layer, *parts = test_file.parts
     if layer not in PACKAGES:
         return set()
     mirror = PACKAGES[layer].joinpath(*parts).with_name(test_file.name.removeprefix("test_"))
     if mirror.exists():
-        return {mirror}
+        return {mirror, *(sibling for sibling in mirror.parent.glob("*.py") if not find_own_tests(sibling))}
     return set(mirror.with_suffix("").rglob("*.py")) or set(mirror.parent.glob("*.py"))
 
 
