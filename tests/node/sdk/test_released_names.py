@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from support.suites.sdk_names import SDK_DIRECTORY, list_current_definitions, read_released_definitions
 
+from strongroom_node.sdk import api
 from strongroom_node.sdk.deprecation import MOVED_MODULES
 
 PROJECT = Path(__file__).parents[3]
@@ -42,27 +43,36 @@ def test_released_names_and_keywords_are_still_available():
 
 
 def find_undescribed_names(current, guide):
-    """Return the unreleased names that the guide does not have in its code or in backticks."""
+    """Return the unreleased names that the guide does not have in its code or in backticks.
+
+    A word such as `read` may mean something else there, so a name that `sdk.api` lacks must come with its module.
+    """
     described = set(re.findall(r"\w+", " ".join(re.findall(r"(?s)```.*?```|`[^`]+`", guide))))
     undescribed = []
     for module, definitions in current.items():
         released = {definition.partition("(")[0] for definition in DEFINITIONS_BY_MODULE.get(module, ())}
         new_names = {definition.partition("(")[0] for definition in definitions} - released
-        undescribed += [f"{module}.{name}" for name in sorted(new_names) if name.rpartition(".")[2] not in described]
+        for name in sorted(new_names):
+            is_importable = "." in name or name in api.__all__ or module.removeprefix("strongroom_node.") in guide
+            if not is_importable or name.rpartition(".")[2] not in described:
+                undescribed.append(f"{module}.{name}")
     return undescribed
 
 
 def test_plugin_guide_describes_every_name_that_the_next_release_would_pin():
     undescribed = find_undescribed_names(list_current_definitions(), GUIDE.read_text())
-    assert not undescribed, f"start the name or its module with an underscore, or describe it in {GUIDE.name}"
+    assert not undescribed, (
+        f"start the name or its module with an underscore, or export it from sdk.api and describe it in {GUIDE.name}"
+    )
 
 
 @pytest.mark.parametrize(
     ("module", "guide", "undescribed"),
     [
         ("tool.py", "A Tool can help.", ["Tool", "Tool.help"]),
-        ("tool.py", "Use `Tool`.", ["Tool.help"]),
-        ("tool.py", "Use `Tool.help`.", []),
+        ("tool.py", "Use `Tool` from `sdk.tool`.", ["Tool.help"]),
+        ("tool.py", "Use `Tool.help`.", ["Tool"]),
+        ("tool.py", "Use `sdk.tool.Tool.help`.", []),
         ("_tool.py", "", []),
     ],
 )
