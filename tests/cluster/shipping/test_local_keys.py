@@ -19,7 +19,8 @@ LOCAL = {
 }
 SHARED = {
     *("audit/devices", "auth/", "mounts/", "trash/", "usage-began", "wrapping-key"),
-    *("plugins/", "takeover/", "takeover/lockouts/"),
+    *("plugins/", "takeover/", "takeover/lockouts/", "takeover/report/", "takeover/state"),
+    *("continuity/", "continuity/enabled", "continuity/markers/"),
     *("config/audited-headers", "config/cors", "config/ui-headers", "config/versions"),
 }
 NEVER_STORED = {"shamir-kek"}
