@@ -20,13 +20,14 @@ FILTER_CHARACTERS_MAX: Final = 1024
 DEPTH_MAX: Final = 16
 
 REGEXES_MAX: Final = 4
-REGEX_INSTRUCTIONS_MAX: Final = 256
-"""Maximum size of a compiled regular expression.
+REGEX_INSTRUCTIONS_MAX: Final = 4096
+"""Maximum total size of a filter's compiled regular expressions. Each repetition of `.` or `[^/]` takes 9 instructions.
 
-At worst, RE2 runs each instruction for each byte in about 10 ns: 1 ms for a path of 400 bytes.
+At worst, RE2 runs each instruction for each byte in about 10 ns: 16 ms for a path of 400 bytes. Ordinary patterns of
+this size take 0.1 ms.
 """
 
-_REGEX_BYTES_MAX: Final = 64 << 10
+_REGEX_BYTES_MAX: Final = 128 << 10
 
 Predicate = Callable[[Event], bool]
 
@@ -75,6 +76,7 @@ class _Parser:
     def __init__(self, tokens: deque[str]) -> None:
         self._tokens = tokens
         self._regex_count = 0
+        self._instruction_count = 0
 
     def parse(self) -> Predicate:
         predicate = self._parse_expression(0)
@@ -140,7 +142,14 @@ class _Parser:
             self._regex_count += 1
             if self._regex_count > REGEXES_MAX:
                 raise _build_error(f"it has more than {REGEXES_MAX} regular expressions")
-            return _compile_regex(value)
+            test, instruction_count = _compile_regex(value)
+            self._instruction_count += instruction_count
+            if self._instruction_count > REGEX_INSTRUCTIONS_MAX:
+                raise _build_error(
+                    f"its regular expressions are too large: {self._instruction_count} RE2 instructions exceed the "
+                    f"limit of {REGEX_INSTRUCTIONS_MAX}; use + or * instead of a counted repetition"
+                )
+            return test
         if operator == "contains":
             return lambda text: value in text
         return value.__eq__ if operator == "==" else value.__ne__
@@ -165,8 +174,8 @@ def _parse_value(token: str) -> str:
         raise _build_error("a string has an invalid escape; use `backquotes` for backslashes") from None
 
 
-def _compile_regex(pattern: str) -> Callable[[str], bool]:
-    """Compile a pattern with RE2, which has Go's syntax and matches in linear time."""
+def _compile_regex(pattern: str) -> tuple[Callable[[str], bool], int]:
+    """Return a pattern's test and its number of instructions. RE2 has Go's syntax and matches in linear time."""
     import re2  # noqa: PLC0415 -- few servers need it
 
     options = re2.Options()
@@ -175,6 +184,4 @@ def _compile_regex(pattern: str) -> Callable[[str], bool]:
         regex = re2.compile(pattern.encode(errors="replace"), options)
     except re2.error:
         raise _build_error(f"the regular expression {pattern!r} is invalid or too large") from None
-    if regex.programsize > REGEX_INSTRUCTIONS_MAX:
-        raise _build_error(f"the regular expression {pattern!r} is too large")
-    return lambda text: regex.search(text.encode()) is not None
+    return (lambda text: regex.search(text.encode()) is not None), regex.programsize

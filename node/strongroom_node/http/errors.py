@@ -8,6 +8,7 @@ import msgspec
 from strongroom_client.retry import OUTCOME_HEADER
 from strongroom_node.audit.broker import RequestAuditTimedOut
 from strongroom_node.sdk import errors as sdk
+from strongroom_node.sdk.internal.handshake_error import WEBSOCKET_VERSION, WebSocketHandshakeInvalid
 from strongroom_storage import errors as storage
 
 _REQUEST_STATUS: Final[dict[type[BaseException], int]] = {
@@ -91,6 +92,8 @@ def get_error_headers(error: BaseException) -> dict[str, str] | None:
         return error.headers
     if isinstance(error, sdk.UnsupportedOperation) or (isinstance(error, HTTPLayerError) and error.status == 405):
         return {"Allow": ", ".join(error.verbs)}  # required by RFC 9110, section 15.5.6
+    if isinstance(error, WebSocketHandshakeInvalid):
+        return {"Sec-WebSocket-Version": WEBSOCKET_VERSION}  # required by RFC 6455, section 4.4
     return None
 
 

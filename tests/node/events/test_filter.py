@@ -25,6 +25,10 @@ MATCHES = {
     "namespace is empty": True,
     "namespace is not empty": False,
     r"data_path matches `^secret/\w+/a\s`": True,
+    r"data_path matches `^secret/data/[\w-]{1,64}/[\w-]{1,64}$`": False,
+    "data_path matches `^secret/data/[^/]{1,32}$`": True,
+    "data_path matches `^secret/[^/]{1,128}/.{1,255}$`": True,
+    r"data_path matches `^[\pL\pN/ ]+$`": True,
     'data_path not matches "a.b$"': False,
 }
 
@@ -69,7 +73,8 @@ def test_arbitrary_filter_text_parses_or_raises_bad_request(text):
         ("(" * 500, "nested more than"),
         ("operation == " + "a" * 1024, "longer than"),
         ("operation matches `(`", "is invalid"),
-        ("operation matches `a{999}`", "too large"),
+        ("operation matches `.{999}`", "too large"),
+        (" or ".join(2 * ["operation matches `.{300}`"]), "exceed the limit of 4096"),
         (" or ".join(5 * ["operation matches a"]), "more than 4 regular expressions"),
     ],
     ids=lambda value: value[:30],

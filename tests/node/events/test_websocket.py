@@ -48,6 +48,11 @@ async def test_incomplete_handshake_is_rejected(node, omitted):
     assert (reply.status, "WebSocket" in reply.errors[0]) == (400, True)
 
 
+async def test_handshake_with_another_version_is_told_the_supported_one(node):
+    reply = await (await node.edge.connect()).get(PATH, *(header.replace(": 13", ": 8") for header in HANDSHAKE))
+    assert (reply.status, reply["Sec-WebSocket-Version"]) == (400, "13")
+
+
 @pytest.mark.parametrize(
     ("data", "code"),
     [

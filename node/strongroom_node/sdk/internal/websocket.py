@@ -13,8 +13,8 @@ from wsproto.frame_protocol import FrameProtocol
 from wsproto.utilities import generate_accept_token
 
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.internal.handshake_error import WEBSOCKET_VERSION, WebSocketHandshakeInvalid
 
-_VERSION: Final = "13"
 _KEY_BYTES: Final = 16
 
 _ENCODER: Final = FrameProtocol(client=False, extensions=[])
@@ -27,11 +27,12 @@ def accept_upgrade(headers: Mapping[str, str]) -> dict[str, str]:
     if "upgrade" not in options or headers.get("Upgrade", "").lower() != "websocket":
         raise BadRequest("this path requires a WebSocket connection: use a client such as `events subscribe`")
     key = headers.get("Sec-WebSocket-Key", "")
+    version = headers.get("Sec-WebSocket-Version")
     with suppress(ValueError):
-        if headers.get("Sec-WebSocket-Version") == _VERSION and len(base64.b64decode(key, validate=True)) == _KEY_BYTES:
+        if version == WEBSOCKET_VERSION and len(base64.b64decode(key, validate=True)) == _KEY_BYTES:
             accept_token = generate_accept_token(key.encode()).decode()
             return {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_token}
-    raise BadRequest(f"a WebSocket handshake needs Sec-WebSocket-Version {_VERSION} and a valid Sec-WebSocket-Key")
+    raise WebSocketHandshakeInvalid
 
 
 def encode_message_frame(message: str | bytes) -> bytes:
