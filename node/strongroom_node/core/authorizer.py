@@ -143,9 +143,14 @@ class Authorizer:
         return permission is not None and permission.pattern.endswith(query.canonicalize(query.path))
 
     def may_subscribe(self, path: str, event_type: str) -> bool:
-        """Return whether the caller has `list`, and `subscribe` for an event's type, on its path, as in Vault."""
+        """Return whether the caller has `list`, and `subscribe` for an event's type, on its path, as in Vault.
+
+        For a lease's event, `read` can replace `list`, as in the policy that Vault Secrets Operator is tested with.
+        """
         acl, canonical_path = self.route(Operation.HELP, path).query.canonicalize_acl(self._acl)
         decision = acl.check(Operation.LIST, canonical_path)
+        if not decision.allowed and event_type.startswith("lease/"):
+            decision = acl.check(Operation.READ, canonical_path)
         return decision.allowed and decision.event_types.matches(event_type)
 
     def list_capabilities(self, path: str) -> list[str]:

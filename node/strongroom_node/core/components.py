@@ -28,6 +28,7 @@ from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.engines.identity import declare_identity_engine
 from strongroom_node.events.feed import EventFeed
+from strongroom_node.events.leases import LeaseEventSender
 from strongroom_node.events.sender import ScopedEventSender
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.leases import LeaseStore
@@ -139,7 +140,8 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     plugins = PluginCatalog(scope, services, node.installed_plugins)
     router.on_all_closed.append(services.external_keys.close_backends)
     secrets = LeasedSecrets(mounts, router, node.takeover_hold)
-    leases = LeaseStore(scope, index, tokens, now, secrets)
+    lease_events = LeaseEventSender(node.event_log, namespace, now)
+    leases = LeaseStore(scope, index, tokens, now, secrets, on_deleted=lease_events.emit_deleted)
     task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=secrets.is_on_hold)
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, authorizers, expiration)

@@ -14,8 +14,8 @@ from strongroom_node.sdk.system import EVENT_BYTES_MAX
 from strongroom_storage.transaction import Transaction
 
 _PATH_FIELDS: Final = ("path", "data_path")
-_RESERVED_TYPE_PREFIXES: Final = ("control-group/", "webhook/")
-"""The event types of the core. A mount that could send them could forge an approval request or a loss notice."""
+_RESERVED_TYPE_PREFIXES: Final = ("control-group/", "lease/", "webhook/")
+"""The event types of the core. A mount that could send them could forge an approval, a revocation or a loss notice."""
 
 
 class ScopedEventSender:

@@ -11,7 +11,7 @@ from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
-from strongroom_node.expiration.revocation import LeaseRevoker, SecretRevoker
+from strongroom_node.expiration.revocation import LeaseRevoker, OnDeleted, SecretRevoker
 from strongroom_node.lease_index.index import LeaseIndex
 from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold
@@ -47,10 +47,11 @@ class LeaseStore:
         now: Callable[[], float],
         secrets: SecretRevoker,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+        on_deleted: OnDeleted | None = None,
     ) -> None:
         self.now = now
         self.secrets = secrets
-        self.revoker = LeaseRevoker(index, now, secrets, sleep)
+        self.revoker = LeaseRevoker(index, now, secrets, sleep, on_deleted)
         self._index = index
         self._view = scope.view("lease/")
         self._tokens = tokens

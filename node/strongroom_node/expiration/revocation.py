@@ -52,6 +52,9 @@ T = TypeVar("T")
 Results = Mapping[str, Exception | None]
 """The revocation error of each lease ID, or None if the lease was revoked."""
 
+OnDeleted = Callable[[Transaction, Sequence[Lease]], None]
+"""Called in the transaction that deletes revoked leases."""
+
 
 def is_fatal_error(error: Exception) -> bool:
     """Return whether an error means that this node cannot continue, as opposed to one record being faulty."""
@@ -86,7 +89,9 @@ class LeaseRevoker:
         now: Callable[[], float],
         secrets: SecretRevoker,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+        on_deleted: OnDeleted | None = None,
     ) -> None:
+        self._on_deleted = on_deleted
         self._index = index
         self._now = now
         self._secrets = secrets
@@ -241,6 +246,8 @@ class LeaseRevoker:
                     deleted_leases.append(lease)
             if deleted_leases and not force:
                 self._secrets.delete_records(tx, deleted_leases)
+            if self._on_deleted is not None:
+                self._on_deleted(tx, deleted_leases)
 
         await self._change_in_slices(list(lease_ids), delete_batch)
 

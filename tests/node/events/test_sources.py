@@ -201,6 +201,7 @@ async def plugin_events(node):
         "c\N{CYRILLIC SMALL LETTER O}ntrol-group/request",
         "\tcontrol-group/request",
         "webhook/events-lost",
+        "lease/revoked",
     ],
 )
 async def test_mount_cannot_send_an_event_type_of_the_core_or_a_lookalike(node, plugin_events, event_type):
