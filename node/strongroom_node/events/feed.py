@@ -12,7 +12,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from strongroom_node.events.log import EventLog, EventsLost, LoggedEvent
+import structlog
+
+from strongroom_node.events.log import EventLog, EventsLost, LoggedEvent, RecordingStopped
 from strongroom_node.events.retention import EventRetention
 from strongroom_node.events.selector import EventSelector
 from strongroom_node.events.time_slices import TimeSliceQueue, TimeSliceRequest
@@ -24,6 +26,11 @@ TICK_SECONDS: Final = 1.0
 
 CACHED_EVENTS_MAX: Final = 1024
 _READ_BATCH_EVENTS: Final = 16
+
+_WARNING_INTERVAL_TICKS: Final = 60
+"""A rejected subscriber retries, so its rejection is logged at most once a minute."""
+
+_log = structlog.get_logger("events")
 
 
 class SubscriptionTerminated(Exception):
@@ -51,6 +58,7 @@ class EventFeed:
         self.generation = 0
         """Incremented whenever all subscriptions are terminated."""
         self.tick_count = 0
+        self._next_warning_tick = 0
         self._termination_reason = SEALED
         self._start_recording: Callable[[], Awaitable[None]] | None = None
         """The callback that was passed to `run`; None while subscriptions are rejected."""
@@ -66,6 +74,14 @@ class EventFeed:
         """Make the cluster record events, if it does not yet. Raises RequestError or StorageError."""
         if self._start_recording is None:
             raise Unavailable(SEALED)
+        if self.log.is_stopped:
+            if self.tick_count >= self._next_warning_tick:  # Vault Secrets Operator discards the response's body
+                self._next_warning_tick = self.tick_count + _WARNING_INTERVAL_TICKS
+                _log.warning(
+                    "subscription rejected because an operator stopped event recording",
+                    remedy="write to sys/events/recording in the root namespace",
+                )
+            raise RecordingStopped
         if not self.log.is_recording:
             await self._start_recording()
 

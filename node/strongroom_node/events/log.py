@@ -1,7 +1,7 @@
 """The event log: a ring buffer of the latest events in the store, each written by the transaction that it describes.
 
 The key `events/head` holds the latest event's ID, and the keys `events/ring/<slot>` hold the events. Recording is off
-while `events/head` does not exist.
+while `events/head` does not exist. The key `events/stopped` records that an operator stopped it.
 A *position* is the ID of the last event that a consumer has processed. It is valid on every node, and on every
 site (a cluster that takes part in replication).
 """
@@ -33,12 +33,20 @@ _EVENTS_FORMAT: Final = 4
 """The storage format version that events require, because an older active node would write without recording them."""
 
 _HEAD: Final = "head"
+_STOPPED: Final = "stopped"
 _RING: Final = "ring/"
 _DELETE_BATCH_SIZE: Final = 1024
 
 
 class EventsLost(Exception):
     """The events after a position are unknown: the position was overwritten in the ring, or is from a diverged log."""
+
+
+class RecordingStopped(BadRequest):
+    """An operator stopped the recording, so a subscription may not start it."""
+
+    def __init__(self) -> None:
+        super().__init__("an operator stopped event recording; write to sys/events/recording in the root namespace")
 
 
 class LoggedEvent(NamedTuple):
@@ -69,14 +77,20 @@ class EventLog:
         self.may_be_recording = True
         self._run = generate_run()
 
-    async def start_recording(self) -> None:
-        """Start recording events, unless already started. Raises BadRequest, or NotActive on a standby."""
+    async def start_recording(self, *, is_for_subscriber: bool = False) -> None:
+        """Start recording events, unless already started. Raises BadRequest, or NotActive on a standby.
+
+        With `is_for_subscriber`, raises RecordingStopped instead of overriding `stop_recording`.
+        """
         if not self.view.is_format_readable(_EVENTS_FORMAT):
             raise BadRequest(self.view.explain_format_wait("recording events", _EVENTS_FORMAT))
         with self.view.transaction() as tx:
             self.may_be_recording = True
             head = tx.get(_HEAD)
             if head is None:  # a sentinel event without a type provides the first position, and is never delivered
+                if is_for_subscriber and tx.get(_STOPPED) is not None:
+                    raise RecordingStopped
+                tx.delete(_STOPPED)
                 self._run = generate_run()
                 _put_event(tx, Event(generate_event_id(0, self._run), self._now(), ""))
             else:
@@ -87,12 +101,15 @@ class EventLog:
         """Stop recording and delete all events, which invalidates every position."""
         with self.view.transaction() as tx:
             tx.delete(_HEAD)
+            tx.put(_STOPPED, b"1")
         await tx.commit()
         deleted_count = _DELETE_BATCH_SIZE
         while deleted_count == _DELETE_BATCH_SIZE:
             with self.view.transaction() as tx:
-                is_restarted = tx.get(_HEAD) is not None
-                deleted_count = 0 if is_restarted else tx.delete_tree("", _DELETE_BATCH_SIZE)
+                if tx.get(_HEAD) is not None:  # restarted
+                    return
+                deleted_count = tx.delete_tree("", _DELETE_BATCH_SIZE)
+                tx.put(_STOPPED, b"1")
             await tx.commit()
 
     def append(
@@ -124,6 +141,11 @@ class EventLog:
     def is_recording(self) -> bool:
         """Return whether events are recorded."""
         return self.view.get_modify_index(_HEAD) > 0
+
+    @property
+    def is_stopped(self) -> bool:
+        """Return whether recording is off because an operator stopped it."""
+        return not self.is_recording and self.view.get_modify_index(_STOPPED) > 0
 
     def get_position(self) -> str:
         """Return the position after the latest committed event, or "" if recording is off."""

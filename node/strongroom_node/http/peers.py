@@ -128,7 +128,7 @@ class PeerRequestHandler:
             case usage_service.COUNTERS_KIND:
                 await self._core.usage.handle_peer_counters(forwarded.payload)
             case event_recording.START_MESSAGE_KIND:
-                await self._core.components.node.event_log.start_recording()
+                await self._core.components.node.event_log.start_recording(is_for_subscriber=True)
             case sites.LINK_KIND:  # a replication message from another site
                 return await self._core.replication.handle_forwarded_link_message(forwarded.payload)
             case sites.STATUS_KIND:

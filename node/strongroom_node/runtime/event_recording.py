@@ -11,13 +11,13 @@ START_MESSAGE_KIND: Final = "events-start"
 
 
 async def start_recording(log: EventLog, forwarder: RequestForwarder | None) -> None:
-    """Start recording events, and return once this node has applied the write that enables recording.
+    """Start recording events for a subscriber, and return once this node has applied the write that enables it.
 
     A standby sends a start message to the active node. It cannot forward the client's subscription request instead,
     because that request is a stream.
     """
     try:
-        await log.start_recording()
+        await log.start_recording(is_for_subscriber=True)
     except NotActive:
         if forwarder is None:
             raise

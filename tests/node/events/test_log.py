@@ -61,7 +61,9 @@ async def test_stop_recording_deletes_the_events_and_invalidates_positions(node)
     await node.log.start_recording()
     position = node.log.get_position()
     await node.log.stop_recording()
-    assert node.log.view.walk() == []
+    assert node.log.view.walk() == ["stopped"]
+    with pytest.raises(BadRequest, match="operator stopped"):
+        await node.log.start_recording(is_for_subscriber=True)
     await node.log.start_recording()
     with pytest.raises(EventsLost):
         read_types(node, position)

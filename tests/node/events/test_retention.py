@@ -110,7 +110,7 @@ async def test_restarted_recording_retains_no_event_or_position(node):
     position = await emit_events(node, "", "a")
     await flood(node)
     await node.log.stop_recording()
-    assert node.log.view.walk() == []
+    assert node.log.view.walk() == ["stopped"]
     await node.log.start_recording()
     await flood(node)
     with pytest.raises(EventsLost):

@@ -4,6 +4,7 @@ import json
 
 import pytest
 from aiohttp import WSServerHandshakeError
+from structlog.testing import capture_logs
 from support.harness.clients.subscriber import format_policy
 from support.harness.edge import message
 from support.harness.namespaces import create_namespaces, create_token
@@ -127,10 +128,23 @@ async def test_subscription_without_the_read_capability_is_denied_and_starts_no_
     assert not node.log.is_recording
 
 
-async def test_subscription_in_a_child_namespace_cannot_enable_cluster_wide_event_recording(node):
+async def test_first_subscription_in_a_child_namespace_starts_event_recording(node):
+    await create_namespaces(node, "a")
+    await node.request("update", "a/sys/mounts/secret", **KV_V2)
+    async with node.subscribe(await create_token(node, "a/", format_policy()), prefix="a/") as subscriber:
+        await node.put("app", "a/")
+        assert await subscriber.receive_path() == "a/secret/data/app"
+
+
+async def test_subscriptions_are_rejected_and_logged_once_after_an_operator_stops_recording(node, monkeypatch):
+    monkeypatch.setattr(feed, "_WARNING_INTERVAL_TICKS", 1 << 30)
     await create_namespaces(node, "a")
     token = await create_token(node, "a/", format_policy())
-    assert await get_rejection_status(node, token, prefix="a/") == 400
+    await node.request("delete", "sys/events/recording")
+    with capture_logs() as logs:
+        assert await get_rejection_status(node, token, prefix="a/") == 400
+        assert await get_rejection_status(node, await create_token(node, "", format_policy())) == 400
+    assert ["sys/events/recording" in line["remedy"] for line in logs if "remedy" in line] == [True]
     assert not node.log.is_recording
     await node.request("update", "sys/events/recording")
     async with node.subscribe(token, prefix="a/") as subscriber:

@@ -41,8 +41,6 @@ async def subscribe(engine: "SystemEngine", request: Request) -> Response:
     position: str = request.get("after", "")
     if position and not _can_resume(feed, position, selector):
         raise BadRequest(EVENTS_LOST_MESSAGE)
-    if request.auth.namespace and not feed.log.is_recording:  # recording makes every tenant's writes more expensive
-        raise BadRequest("event recording is disabled: an operator must first write to sys/events/recording")
     await feed.prepare_subscription()
     if not (position := position or feed.log.get_position()):
         raise Unavailable("event recording was stopped during this request; retry")
@@ -86,7 +84,7 @@ async def start_recording(engine: "SystemEngine", _request: Request) -> None:
 
 
 async def stop_recording(engine: "SystemEngine", _request: Request) -> None:
-    """Stop recording events, which closes all subscriptions."""
+    """Stop recording events, which closes all subscriptions and rejects new ones."""
     if webhook_ids := engine.core.webhooks.store.list_ids():  # they would miss events and restart the recording
         raise BadRequest(
             f"cannot stop event recording while webhooks exist; delete them first: {', '.join(webhook_ids)}"
@@ -128,6 +126,6 @@ PATHS = (
             "window": Int("Number of recent events retained for subscribers that resume."),
         },
         reaches=Reach.OWN_OBJECTS,
-        help="Start or stop recording events. A subscription with a token of the root namespace also starts it.",
+        help="Start or stop recording events. A subscription also starts it, unless it was stopped here.",
     ),
 )
