@@ -19,7 +19,7 @@ class LeaseEventSender:
         self._namespace = namespace
         self._now = now
 
-    def emit_deleted(self, tx: Transaction, leases: Sequence[Lease]) -> None:
+    def __call__(self, tx: Transaction, leases: Sequence[Lease]) -> None:
         """Add an event for each lease that a transaction deletes. An intent has none, because no client received it."""
         if not self._log.may_be_recording:
             return

@@ -74,6 +74,6 @@ async def test_failed_revocation_and_an_intent_emit_no_event(node, accounts):
         await revoke(node, lease_id)
     sender = LeaseEventSender(node.log, node.core.components.namespace, node.now)
     with node.log.view.transaction() as tx:
-        sender.emit_deleted(tx, [Lease(id="db/creds/a", path="db/creds", intent=PendingCreation())])
+        sender(tx, [Lease(id="db/creds/a", path="db/creds", intent=PendingCreation())])
     await tx.commit()
     assert node.log.get_position() == position
