@@ -9,6 +9,7 @@ from strongroom_node.config import (
     availability,
     environment,
     listener,
+    plugins,
     registration,
     schema,
     seal,
@@ -61,6 +62,9 @@ def build_configuration_page() -> Iterator[str]:
     yield "## `audit`"
     yield "See [audit logging](../operations/audit-logging.md#declare-devices-in-the-configuration)."
     yield format_parameters(audit._PARAMETERS)
+    yield "## `plugin`"
+    yield "See [external plugins](plugins.md#register-and-mount-a-plugin). A stanza with an `image` is ignored."
+    yield format_parameters(plugins.PARAMETERS)
     yield "## `initialize`"
     yield INITIALIZE
     yield "## `telemetry`"

@@ -35,6 +35,7 @@ TYPES: Mapping[Reader, str] = {
     values.read_size: "size",
     values.read_string: "string",
     values.read_strings: "list",
+    values.read_verbatim_strings: "list",
     values.read_integer: "integer",
     schema._parse_log_format: "`standard` or `json`",
     schema._parse_log_level: "`trace`, `debug`, `info`, `warn` or `error`",

@@ -187,10 +187,14 @@ class _ALPNDispatcher(asyncio.Protocol):
 
 
 def bind_cluster_port(host: str, port: int) -> socket.socket:
-    """Return a non-blocking listening socket. Raises OSError."""
+    """Return a non-blocking listening socket. An empty host means every address, as in Go. Raises OSError."""
+    if not host:
+        host = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"  # noqa: S104 -- as configured
     family, kind, protocol, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
     server_socket = socket.socket(family, kind, protocol)
     try:
+        if host == "::":
+            server_socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         server_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         server_socket.setblocking(False)
         server_socket.bind(address)

@@ -18,7 +18,6 @@ IGNORED_BLOCKS: Final = frozenset(
     {
         "entropy",
         "kms_library",
-        "plugin",
         "replication",
         "reporting",
         "request_limiter",
@@ -51,7 +50,6 @@ IGNORED_SETTINGS: Final = frozenset(
         "license_path",
         "log_requests_level",
         "plugin_auto_download",
-        "plugin_auto_register",
         "plugin_download_behavior",
         "plugin_download_max_size",
         "post_unseal_trace_directory",

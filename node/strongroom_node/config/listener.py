@@ -96,6 +96,10 @@ class ListenerConfig:
     """The PEM file of the certificate, followed by its chain. SIGHUP reloads it."""
     tls_key_file: str = setting(values.read_string, "")
     """The PEM file of the certificate's private key. SIGHUP reloads it."""
+    tls_auto_reload: bool = setting(values.read_boolean, default=False)
+    """Reload the certificate, key and client CA files when their content changes."""
+    tls_auto_reload_interval: float = setting(values.read_duration, 0.0)
+    """How often `tls_auto_reload` reads the files; 0 selects 30 seconds."""
     tls_min_version: str = setting(values.read_string, "tls12")
     """The oldest TLS version to accept: `tls10`, `tls11`, `tls12` or `tls13`. The first two cause a warning."""
     tls_max_version: str = setting(values.read_string, "tls13")

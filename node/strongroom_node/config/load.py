@@ -15,6 +15,7 @@ from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.initialize.stanza import SelfInitRequest, decode_initialize
 from strongroom_node.config.listener import ListenerConfig, decode_listener
 from strongroom_node.config.notices import collect_notices
+from strongroom_node.config.plugins import decode_plugin
 from strongroom_node.config.registration import decode_registration
 from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector, SourceLocation
 from strongroom_node.config.schema import LEASE_TTL_SECONDS_DEFAULT, SCALARS, ServerConfig
@@ -23,6 +24,7 @@ from strongroom_node.config.sources import ConfigSource, read_sources
 from strongroom_node.config.storage import StorageConfig, decode_storage, describe_missing_credentials
 from strongroom_node.config.telemetry import decode_telemetry
 from strongroom_node.hcl import Block, HCLError, ObjectValue
+from strongroom_node.plugin_host.binary import PluginBinary
 
 LISTENERS_MAX: Final = 64
 SEALS_MAX: Final = 8
@@ -39,6 +41,7 @@ _BLOCK_NAMES: Final = frozenset(
         "audit",
         "listener",
         "initialize",
+        "plugin",
         "seal",
         "telemetry",
         "service_registration",
@@ -76,6 +79,7 @@ class _MergedSettings:
     listeners: list[tuple[ListenerConfig, SourceLocation]] = field(default_factory=list)
     seals: list[SealConfig] = field(default_factory=list)
     audit_devices: list[DeviceDeclaration] = field(default_factory=list)
+    plugins: dict[tuple[str, str, str], PluginBinary] = field(default_factory=dict)
     initialize: list[SelfInitRequest] = field(default_factory=list)
     lockout: dict[str, dict[str, Any]] = field(default_factory=dict)
     registrations: dict[str, Mapping[str, Any]] = field(default_factory=dict)
@@ -148,6 +152,7 @@ def _finalize_config(
         listeners=tuple(listener for listener, _ in merged_settings.listeners),
         seals=tuple(merged_settings.seals),
         audit_devices=tuple(merged_settings.audit_devices),
+        plugins=tuple(merged_settings.plugins.values()),
         initialize=tuple(merged_settings.initialize),
         service_registration=merged_settings.registrations,
         user_lockout={**base.user_lockout, **merged_settings.lockout},
@@ -185,6 +190,9 @@ def _merge_document(merged_settings: _MergedSettings, tree: ObjectValue, collect
     merged_settings.audit_devices += [
         decode_audit_device(block, collector) for block in iter_stanzas(tree, "audit", labels=2)
     ]
+    for block in iter_stanzas(tree, "plugin", labels=2):
+        if (plugin := decode_plugin(block, collector)) is not None:
+            merged_settings.plugins[plugin.kind, plugin.name, plugin.version] = plugin
     for block in iter_stanzas(tree, "telemetry", labels=0):
         _set_stanza(merged_settings, "telemetry", decode_telemetry(block.body, collector), collector, block)
     for block in iter_stanzas(tree, "service_registration"):

@@ -36,6 +36,10 @@ def _report_ignored_top_level(config: ServerConfig, locations: Mapping[str, Sour
     if config.ha_storage is not None and not _provides_ha_lock(config):
         location = config.ha_storage.location
         yield ConfigNotice(f'ha_storage "{config.ha_storage.type}" is not available in this version', location)
+    if config.plugins and not config.plugin_auto_register:
+        yield ConfigNotice("plugin stanzas have no effect without plugin_auto_register", locations.get("plugin"))
+    elif config.plugins and not config.plugin_directory:
+        yield ConfigNotice("plugin stanzas cannot run without plugin_directory", locations.get("plugin"))
     for name, location in locations.items():
         if name in availability.IGNORED_BLOCKS:
             yield ConfigNotice(f"{name} is ignored: it is not available in this version", location)

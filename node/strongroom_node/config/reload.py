@@ -16,6 +16,8 @@ RELOADABLE_SETTINGS: Final = frozenset(
         "introspection_endpoint",
         "log_level",
         "log_requests_level",
+        "plugin_auto_register",
+        "plugins",
         "seals",
         "unsafe_allow_api_audit_creation",
         "user_lockout",

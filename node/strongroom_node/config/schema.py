@@ -14,6 +14,7 @@ from strongroom_node.config.seal import SealConfig
 from strongroom_node.config.storage import StorageConfig
 from strongroom_node.config.telemetry import TelemetryConfig
 from strongroom_node.hcl import HCLError, Literal, Value
+from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.telemetry.log import parse_level
 
 LEASE_TTL_SECONDS_DEFAULT: Final = 2_764_800.0
@@ -62,6 +63,7 @@ class ServerConfig:
     listeners: tuple[ListenerConfig, ...] = ()
     seals: tuple[SealConfig, ...] = ()
     audit_devices: tuple[DeviceDeclaration, ...] = ()
+    plugins: tuple[PluginBinary, ...] = ()
     initialize: tuple[SelfInitRequest, ...] = ()
     """The requests of all `initialize` stanzas, in order."""
     telemetry: TelemetryConfig = field(default_factory=TelemetryConfig)
@@ -144,6 +146,7 @@ class ServerConfig:
     """A plugin file or directory that is group- or world-writable is rejected unless it has exactly this mode."""
     plugin_auto_download: bool = setting(values.read_boolean, default=False)
     plugin_auto_register: bool = setting(values.read_boolean, default=False)
+    """Register the plugins of the `plugin` stanzas."""
     plugin_download_behavior: str = setting(values.read_string, "")
     plugin_download_max_size: int = setting(values.read_size, 0)
 

@@ -76,6 +76,12 @@ def read_duration(name: str, value: Value) -> float:
     raise HCLError(literal.position, f'{name} must be a duration such as "90s" or "5d"')
 
 
+def read_verbatim_strings(name: str, value: Value) -> tuple[str, ...]:
+    """Read a list without splitting or trimming its items, because an argument may contain commas and spaces."""
+    items = value.items if isinstance(value, ListValue) else (value,)
+    return tuple(read_string(name, item) for item in items)
+
+
 def read_strings(name: str, value: Value) -> tuple[str, ...]:
     """Read a list of strings, or one comma-separated string."""
     if isinstance(value, ListValue):

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
 from strongroom_node.ha.join.targets import JoinTarget
-from strongroom_node.plugin_host.binary import HostSettings
+from strongroom_node.plugin_host.binary import HostSettings, PluginBinary
 
 SYSTEM_TTL_SECONDS: Final = 768 * 3600.0
 """32 days: Vault's default for default_lease_ttl and max_lease_ttl."""
@@ -39,4 +39,6 @@ class CoreConfig:
     undo_window: float = 0.0
     """How long removed KV v2 secrets and disabled mounts can still be restored."""
     plugin_settings: HostSettings = field(default_factory=HostSettings)
+    declared_plugins: tuple[PluginBinary, ...] = ()
+    """The plugins to register, as the configuration declared them at startup."""
     pkcs11_libraries: dict[str, str] = field(default_factory=dict)

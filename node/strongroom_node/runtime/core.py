@@ -19,6 +19,7 @@ from strongroom_node.core.bootstrap import write_initial_records
 from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.dispatcher import RequestDispatcher
+from strongroom_node.core.mounts.declared_plugins import DeclaredPlugins
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.usage import NamespaceUsage
@@ -97,6 +98,7 @@ class Core:
         self.pipeline = root.pipeline
         self.periodic = root.periodic
         self.background = LoopSupervisor()  # runs while the node is unsealed
+        self.declared_plugins = DeclaredPlugins(self.components.plugins, config.declared_plugins)
         self.duties = LoopSupervisor()  # runs while this node is active
         self.lifetime_tasks = LoopSupervisor()  # runs until the node stops
         self.seal_manager = self._create_seal_manager(seal, old_seal)
@@ -302,6 +304,8 @@ class Core:
         await components.tokens.ensure_keys()
         await write_initial_records(components.mounts, components.settings, self.config.cluster_name, self.now())
         await components.policies.ensure_defaults()
+        await self.declared_plugins.apply_or_log()
+        self.duties.start("plugin stanzas", self.declared_plugins.follow_reloads)
         lossy_timelines = (each.number for each in self.replication.store.state.timelines if not each.is_lossless)
         continuity = Continuity(self.store.barrier, max(lossy_timelines, default=0))
         await continuity.initialize()

@@ -29,6 +29,7 @@ from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.runtime.gauges import UsageCollector, collect_readings_without_scan
 from strongroom_node.runtime.host import HostServices
+from strongroom_node.server.certificate_files import CertificateFileWatcher
 from strongroom_node.server.certificates import ListenerCertificateRenewer, create_bootstrap_certificate
 from strongroom_node.server.cpu_count import compute_default_worker_count
 from strongroom_node.server.listeners import (
@@ -44,6 +45,7 @@ from strongroom_node.server.plan import (
     build_metrics_settings,
     get_storage_directory,
     load_server_plan,
+    select_plugins_to_register,
 )
 from strongroom_node.server.preflight import check_audit_files, check_cluster_prerequisites
 from strongroom_node.server.seals import SealReloader, create_seals
@@ -206,11 +208,7 @@ class ServerNode:
             if self.options.dev_plugin_dir:
                 await register_development_plugins(self.core.components)
         initialize = await self._prepare_self_init()
-        for number, config in enumerate(self.config.listeners):
-            create_bootstrap_certificate(config)
-            listener = Listener(CoreResponder(self.core, self._build_listener_settings(config)))
-            await listener.start(None if self.workers is None else partial(self.workers.assign_connection, number))
-            self.listeners.append(listener)
+        await self._start_listeners()
         if self.core.cluster.peer_handlers is not None and self.core.seal_manager.is_sealed:
             check_cluster_prerequisites(self.config)
         log_unusable_certificates(self.listeners, self.core.now())
@@ -225,6 +223,23 @@ class ServerNode:
         if self.is_memory_locked and self.directory is not None:
             self._background.start("munlock", partial(hardening.keep_file_mappings_unlocked, self.directory))
         return unseal_key
+
+    async def _start_listeners(self) -> None:
+        watchers = []
+        for number, config in enumerate(self.config.listeners):
+            create_bootstrap_certificate(config)
+            if config.tls_auto_reload:
+                watchers.append(
+                    CertificateFileWatcher(partial(self._get_listener_config, number), self._reload_listeners)
+                )
+            listener = Listener(CoreResponder(self.core, self._build_listener_settings(config)))
+            await listener.start(None if self.workers is None else partial(self.workers.assign_connection, number))
+            self.listeners.append(listener)
+        for number, watcher in enumerate(watchers):
+            self._background.start(f"certificate files {number}", watcher.run)
+
+    def _get_listener_config(self, number: int) -> ListenerConfig:
+        return self.config.listeners[number]
 
     async def _prepare_self_init(self) -> Loop | None:
         """Return the task that initializes this node, if it needs one. Raises ConfigInvalid."""
@@ -339,6 +354,7 @@ class ServerNode:
         for setting in reload_plan.needs_restart:
             _log.warning("changed setting requires a restart", setting=setting)
         self.core.audit_manager.reload(build_audit_restrictions(self.config, self.options))
+        self.core.declared_plugins.reload(select_plugins_to_register(self.config))
         is_success = all((self._seal_reloader.reload(self.config.seals), self._reload_listeners()))
         self._certificate_renewer.wake()
         if is_success:

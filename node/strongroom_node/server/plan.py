@@ -17,7 +17,7 @@ from strongroom_node.config.sanitize import sanitize_config
 from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_config
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
-from strongroom_node.plugin_host.binary import HostSettings
+from strongroom_node.plugin_host.binary import HostSettings, PluginBinary
 from strongroom_node.storages import registry as storages
 from strongroom_node.storages.raft_settings import build_join_targets, extract_dial_address
 from strongroom_node.telemetry.log import LogSettings
@@ -88,10 +88,13 @@ def _fill_advertised_addresses(config: ServerConfig) -> ServerConfig:
     if first_listener is None or first_listener.host in WILDCARD_HOSTS:
         return config
     scheme = "http" if first_listener.tls_disable else "https"
+    cluster_address = first_listener.cluster_address
+    if cluster_address.startswith(":"):  # peers cannot dial an empty host
+        cluster_address = first_listener.address.rpartition(":")[0] + cluster_address
     return replace(
         config,
         api_addr=config.api_addr or f"{scheme}://{first_listener.address}",
-        cluster_addr=config.cluster_addr or f"https://{first_listener.cluster_address}",
+        cluster_addr=config.cluster_addr or f"https://{cluster_address}",
     )
 
 
@@ -145,6 +148,11 @@ def build_audit_restrictions(config: ServerConfig, options: ServerOptions) -> De
     )
 
 
+def select_plugins_to_register(config: ServerConfig) -> tuple[PluginBinary, ...]:
+    """Return the plugins of the `plugin` stanzas, if `plugin_auto_register` is set."""
+    return config.plugins if config.plugin_auto_register else ()
+
+
 def build_core_config(config: ServerConfig, options: ServerOptions, root_token: str) -> CoreConfig:
     """Build the core's configuration. `root_token` is empty except for a dev server. Raises ConfigInvalid."""
     raft = config.storage.raft if config.storage is not None else None
@@ -170,6 +178,7 @@ def build_core_config(config: ServerConfig, options: ServerOptions, root_token: 
         data_directory=get_storage_directory(config),
         tracks_usage=not config.disable_usage_tracking,
         pkcs11_libraries=dict(config.pkcs11_libraries),
+        declared_plugins=select_plugins_to_register(config),
         plugin_settings=HostSettings(
             directory=plugin_directory and str(Path(plugin_directory).absolute()),
             tmpdir=config.plugin_tmpdir,

@@ -115,7 +115,7 @@ class WorkerReport(msgspec.Struct, array_like=True):
 
 def build_worker_config(config: CoreConfig) -> CoreConfig:
     """Return the part of the configuration that a worker needs, without secrets or join settings."""
-    return replace(config, sanitized={}, dev_root_token="", retry_join=(), data_directory=None)
+    return replace(config, sanitized={}, dev_root_token="", retry_join=(), declared_plugins=(), data_directory=None)
 
 
 def serialize_listener(settings: ListenerSettings) -> dict[str, Any]:

@@ -3,9 +3,9 @@ import io
 import ssl
 import urllib.error
 import urllib.request
-from contextlib import asynccontextmanager
 
 import pytest
+from support.harness.server_node import running_server_node
 
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_node.config.options import ServerOptions
@@ -16,23 +16,6 @@ from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import build_log_settings, load_server_plan
 from strongroom_node.telemetry.log import ServerLog
 from strongroom_node.telemetry.metrics import get_hostname
-
-
-@asynccontextmanager
-async def running_server_node(options):
-    plan = load_server_plan(options, {})
-    stream = io.StringIO()
-    log = ServerLog(build_log_settings(plan.config), stream)
-    log.install()
-    node = ServerNode(options, plan, log, options.dev_root_token_id)
-    node.stream = stream
-    try:
-        node.share = await node.start()
-        yield node
-    finally:
-        await node.stop()
-        log.uninstall()
-        log.close()
 
 
 @pytest.fixture
