@@ -3,6 +3,9 @@
 # The server reads VAULT_LOCAL_CONFIG itself.
 set -eu
 
+# PID 1 inherits orphans, such as a plugin's children, and must reap them. tini does, and forwards signals.
+[ $$ -ne 1 ] || exec tini -- "$0" "$@"
+
 server() {
     # A -dev server must be reachable from outside the container.
     VAULT_DEV_LISTEN_ADDRESS=${VAULT_DEV_LISTEN_ADDRESS:-0.0.0.0:8200}

@@ -53,6 +53,19 @@ def test_entrypoint_runs_other_programs_unchanged(programs):
     assert run("container/entrypoint.sh", "echo", "a b", programs=programs).stdout == "a b\n"
 
 
+def test_entrypoint_starts_an_init_process_if_it_is_pid_1(programs):
+    as_pid_1 = ["unshare", "--map-root-user", "--pid", "--fork"]
+    if shutil.which("unshare") is None or subprocess.run([*as_pid_1, "true"], check=False).returncode:
+        pytest.skip("NOT TESTED: a PID namespace cannot be created here")
+    (programs / "tini").write_text('#!/bin/sh\necho "init $$"\nshift\n/bin/sh "$@"\nexit $?\n')
+    (programs / "tini").chmod(0o755)
+    command = [*as_pid_1, "/bin/sh", DEPLOY / "container/entrypoint.sh", "status"]
+    environment = {"PATH": f"{programs}:{os.environ['PATH']}"}
+    done = subprocess.run(command, env=environment, check=True, capture_output=True, text=True, timeout=60)
+    assert done.stdout == "init 1\n|vault status\n"
+    assert " tini " in (DEPLOY / "container/Containerfile").read_text()
+
+
 @pytest.mark.parametrize(("status", "health"), [("0", 0), ("2", 0), ("1", 1)])
 def test_healthcheck_passes_when_sealed_and_fails_when_unreachable(programs, status, health):
     assert run("container/healthcheck.sh", programs=programs, STATUS=status).returncode == health

@@ -33,3 +33,8 @@ def expand_template(address: str, list_interfaces: InterfaceLister = list_local_
         return render_address(address, list_interfaces)
     except TemplateError as error:
         raise AddressInvalid(f'the template in "{address}" did not resolve to an address: {error.message}') from error
+    except OSError as error:
+        raise AddressInvalid(
+            f'the template in "{address}" cannot list the network interfaces: {error.strerror};'
+            " under systemd, RestrictAddressFamilies must include AF_NETLINK"
+        ) from error

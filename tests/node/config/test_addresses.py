@@ -45,3 +45,11 @@ def test_address_templates_expand_to_interface_addresses():
 def test_local_addresses_are_valid_ip_addresses():
     addresses = list_local_addresses().values()
     assert [str(ipaddress.ip_address(address)) for address in addresses] == list(addresses)
+
+
+def test_template_error_names_the_address_family_that_a_sandbox_denies():
+    def deny():
+        raise OSError(97, "Address family not supported by protocol")
+
+    with pytest.raises(AddressInvalid, match="must include AF_NETLINK"):
+        expand_template("{{ GetPrivateIP }}", deny)
