@@ -117,12 +117,11 @@ AUTH_KEYS = (
     "mfa_requirement",
 )
 WRAP_KEYS = ("token", "accessor", "ttl", "creation_time", "creation_path", "wrapped_accessor")
-_WRAP_OMITTED_WHEN_EMPTY = "wrapped_accessor"
 
 
 def order_keys(body: Body, names: tuple[str, ...]) -> Body:
-    """Select the named keys in order. An absent key becomes null, unless Vault omits it when empty."""
-    return {name: sort_keys(body.get(name)) for name in names if name != _WRAP_OMITTED_WHEN_EMPTY or body.get(name)}
+    """Select the named keys in order. An absent key becomes null, except `wrapped_accessor`, which is a string."""
+    return {name: sort_keys(body.get(name, "" if name == "wrapped_accessor" else None)) for name in names}
 
 
 def sort_keys(value: Any) -> Any:

@@ -112,5 +112,4 @@ class Sink:
 def _encode_wrap_info(envelope: ResponseEnvelope | None) -> bytes:
     if envelope is None or not envelope.wrap_info:
         raise ResponseInvalid("the server did not wrap the token")
-    wrap_info = {"wrapped_accessor": "", **order_keys(envelope.wrap_info, WRAP_KEYS)}
-    return json.dumps({name: wrap_info[name] for name in WRAP_KEYS}, separators=(",", ":")).encode() + b"\n"
+    return json.dumps(order_keys(envelope.wrap_info, WRAP_KEYS), separators=(",", ":")).encode() + b"\n"

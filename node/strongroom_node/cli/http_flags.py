@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from strongroom_client.common.durations import format_duration, parse_duration
-from strongroom_client.errors import SettingsInvalid
 from strongroom_client.settings import Settings, check_header, settings_from_environment
+from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.flags import Flag, Flags
 
 _SECTION: Final = "HTTP Options"
@@ -64,7 +64,7 @@ _STRING_SETTINGS: Final = {
 
 
 def build_client_settings(flags: Flags, environment: Mapping[str, str]) -> Settings:
-    """Return the settings from the environment, overridden by the flags. Raises SettingsInvalid."""
+    """Return the settings from the environment, overridden by the flags. Raises SettingsInvalid or UsageFailed."""
     settings = settings_from_environment(environment)
     string_settings = {
         field: flags.get_string(name) for name, field in _STRING_SETTINGS.items() if flags.is_provided(name)
@@ -86,7 +86,7 @@ def _normalize_wrap_ttl(text: str) -> str:
     try:
         nanoseconds = parse_duration(text) if text else 0
     except ValueError as error:
-        raise SettingsInvalid(f'invalid value "{text}" for flag -wrap-ttl: {error}') from error
+        raise UsageFailed(f'invalid value "{text}" for flag -wrap-ttl: {error}') from error
     return format_duration(nanoseconds) if nanoseconds > 0 else ""
 
 

@@ -256,7 +256,7 @@ def test_client_flags_set_the_request_headers_and_address(strongroom, vault: Fak
     assert headers["Foo"] == "1"
     assert strongroom("read", f"-address={vault.address}", "-field=a", "x", VAULT_ADDR="http://127.0.0.1:1").out == "b"
     assert strongroom("read", "-header=X-Vault-Foo=1", "x").code == 2
-    assert strongroom("read", "-wrap-ttl=soon", "x").code == 2
+    assert strongroom("read", "-wrap-ttl=soon", "x").code == 1
 
 
 def test_token_with_control_characters_is_not_sent(strongroom, vault: FakeVault) -> None:

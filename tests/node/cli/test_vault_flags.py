@@ -94,3 +94,30 @@ def test_debug_collects_metrics_at_their_own_interval(strongroom, tmp_path, monk
     assert strongroom("debug", *flags, f"-output={tmp_path}/bundle").code == 0
     counts = [len(json.loads((tmp_path / "bundle" / name).read_text())) for name in ("host.json", "metrics.json")]
     assert counts == [3, 5]
+
+
+@pytest.mark.parametrize("field", ["a", "data"])
+def test_field_of_a_deleted_version_exits_with_2(strongroom, vault: FakeVault, field):
+    mount = {"path": "secret/", "type": "kv", "options": {"version": "2"}}
+    vault.add_response("GET", "sys/internal/ui/mounts/secret/a", {"data": mount})
+    vault.add_response("GET", "secret/data/a", {"data": {"data": None, "metadata": {"version": 1}}}, status=404)
+    outcome = strongroom("kv", "get", f"-field={field}", "secret/a")
+    assert (outcome.code, outcome.out, outcome.err) == (2, "", "No data found at secret/data/a\n")
+
+
+def test_json_of_a_wrapped_response_has_an_empty_wrapped_accessor(strongroom, vault: FakeVault):
+    vault.add_response("GET", "x", {"wrap_info": {"token": "t", "ttl": 300}})
+    assert (
+        json.loads(strongroom("read", "-wrap-ttl=5m", "-format=json", "x").out)["wrap_info"]["wrapped_accessor"] == ""
+    )
+
+
+def test_plugin_output_has_vaults_container_fields(strongroom, vault: FakeVault):
+    plugin = {"type": "auth", "name": "a", "version": "v1", "deprecation_status": "supported", "args": None}
+    vault.add_response("GET", "sys/plugins/catalog", {"data": {"detailed": [plugin, plugin | {"oci_image": "i"}]}})
+    header, _, *rows = (line.split() for line in strongroom("plugin", "list", "-detailed").out.splitlines())
+    assert header[3] == "Container"
+    assert [row[3:] for row in rows] == [["false", "supported"], ["true", "supported"]]
+    vault.add_response("GET", "sys/plugins/catalog/auth/a", {"data": plugin})
+    info = json.loads(strongroom("plugin", "info", "-format=json", "auth", "a").out)
+    assert (info["args"], info["oci_image"], info["runtime"]) == (None, "", "")

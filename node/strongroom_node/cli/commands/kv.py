@@ -80,7 +80,9 @@ def _print_versioned(context: Context, path: str, secret: ResponseEnvelope) -> i
     data = body.get("data")
     if field := context.flags.get_string("field"):
         print_warnings(context, secret.warnings)
-        fields = sort_keys(data) if isinstance(data, dict) else {}
+        if not isinstance(data, dict):  # the version is deleted or destroyed
+            raise CommandFailed(f"No data found at {path}")
+        fields = sort_keys(data)
         return print_field(context, fields.get(field, fields or None if field == "data" else None))
     if context.format != "table":
         return print_value(context, secret.to_dict())

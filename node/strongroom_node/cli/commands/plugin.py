@@ -18,7 +18,9 @@ INFO_KEYS: Final = (
     "command",
     "deprecation_status",
     "name",
+    "oci_image",
     "package",
+    "runtime",
     "sha256",
     "version",
 )
@@ -45,9 +47,10 @@ def _list_plugins(context: Context) -> int:
         context.streams.print_stderr("No plugins found")
         return SERVER_ERROR
     if context.flags.get_bool("detailed"):
+        details = [item | {"container": format_go_value(bool(item.get("oci_image")))} for item in details]
         keys, header = (
-            ["name", "type", "version", "deprecation_status"],
-            ["Name", "Type", "Version", "Deprecation Status"],
+            ["name", "type", "version", "container", "deprecation_status"],
+            ["Name", "Type", "Version", "Container", "Deprecation Status"],
         )
     elif kind:
         keys, header = ["name", "version"], ["Name", "Version"]
@@ -65,7 +68,10 @@ def _show_plugin(context: Context) -> int:
         query["version"] = context.flags.get_string("version")
     path = f"sys/plugins/catalog/{kind}/{name}"
     data = context.call(f"Error reading plugin named {name}", "GET", path, query=query).data()
-    data = {key: [] if key == "args" and data[key] is None else data[key] for key in INFO_KEYS if key in data}
+    data = {"deprecation_status": "", "oci_image": "", "runtime": ""} | data
+    if context.format == "table":
+        data["args"] = data.get("args") or []
+    data = {key: data[key] for key in INFO_KEYS if key in data}
     return print_map_field(context, data) if context.flags.get_string("field") else print_map(context, data)
 
 
@@ -148,7 +154,10 @@ LIST: Final = Command(
     "[options] [TYPE]",
     "Lists the plugins in the catalog, optionally of one type: auth, database or secret.",
     _list_plugins,
-    flags=(FORMAT, Flag("detailed", "Also show the deprecation status.", kind="bool", variable="DETAILED")),
+    flags=(
+        FORMAT,
+        Flag("detailed", "Also show the container and deprecation status.", kind="bool", variable="DETAILED"),
+    ),
     arguments_max=1,
 )
 INFO: Final = Command(
