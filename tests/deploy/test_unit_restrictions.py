@@ -92,7 +92,12 @@ def test_documented_features_work_under_the_units_restrictions(tmp_path, launche
             assert root.call("GET", "fake/items/a").data()
 
             snapshots = tmp_path / "data/snapshots"
-            schedule = {"interval": "1h", "storage_type": "local", "path_prefix": str(snapshots)}
+            schedule = {
+                "interval": "1h",
+                "storage_type": "local",
+                "local_max_space": 10**8,
+                "path_prefix": str(snapshots),
+            }
             root.call("POST", "sys/storage/raft/snapshot-auto/config/hourly", schedule)
             wait_for(lambda: list(snapshots.glob("*.snap")), lambda: server.log)
 

@@ -1,6 +1,5 @@
 """Our CLI has the flags that Vault's help lists, on every command that both have, and the server accepts Vault's `-mfa`."""
 
-import re
 import subprocess
 import time
 
@@ -8,12 +7,10 @@ import pytest
 from support.fakes.authenticator import Authenticator
 from support.servers.conda import find_program
 from support.servers.server import clean_environment
+from support.suites.reference_names import REFERENCES, list_commands, load_recording, read_flags, read_names
 
 from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
-from strongroom_node.cli.command import CommandGroup
-from strongroom_node.cli.lookup import load_command
-from strongroom_node.cli.tree import COMMANDS
 
 pytestmark = pytest.mark.interop
 
@@ -28,38 +25,15 @@ EXCEPTIONS = {
 }
 """Flags that are rejected by name, or accepted with a warning."""
 
-FLAG = re.compile(r"^  -([\w-]+)(?:=<(.*)>)?\n((?:      .*\n)*)", re.MULTILINE)
-
-
-def list_commands(nodes=COMMANDS, words=()):
-    for name, node in nodes.items():
-        if isinstance(node, CommandGroup):
-            yield from list_commands(node.children, (*words, name))
-        elif name not in NOT_IMPLEMENTED:
-            yield (*words, name), load_command(node)
-
-
-def read_vault_flags(words, home) -> dict[str, bool]:
-    """Read a command's flags and aliases from Vault's help, each with whether it takes a value."""
-    command = [find_program("vault", "vault"), *words, "-help"]
-    environment = clean_environment(home, {"CHECKPOINT_DISABLE": "1"})
-    result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
-    text = result.stdout + result.stderr
-    if f"vault {' '.join(words)}" not in text:  # the command is ours alone, and this is its group's help
-        return {}
-    return {
-        name: kind not in {"", "*bool"}
-        for flag, kind, description in FLAG.findall(text)
-        for name in (flag, *re.findall(r'aliased\s+as\s+"-([\w-]+)"', description))
-    }
-
 
 @pytest.mark.timeout(300)
 def test_every_flag_of_vault_is_declared_or_a_listed_exception(tmp_path):
     missing, compatibility_flags, compared = [], set(), 0
     for words, command in list_commands():
+        if words[-1] in NOT_IMPLEMENTED:
+            continue
         ours = {name: flag for flag in command.list_flags() for name in (flag.name, *flag.aliases)}
-        for name, takes_value in read_vault_flags(words, tmp_path).items():
+        for name, takes_value in read_flags(find_program("vault", "vault"), words, tmp_path).items():
             compared += 1
             if name not in ours or (ours[name].kind not in {"bool", "*bool"}) != takes_value:
                 missing.append(f"{' '.join(words)} -{name}")
@@ -68,6 +42,12 @@ def test_every_flag_of_vault_is_declared_or_a_listed_exception(tmp_path):
     assert compared > 1500
     assert missing == []
     assert compatibility_flags == set(EXCEPTIONS)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("reference", REFERENCES)
+def test_recording_matches_the_binary(reference, tmp_path):
+    assert load_recording(reference) == read_names(reference, tmp_path)
 
 
 def test_vaults_mfa_flag_satisfies_mfa_methods(dev_server, unique, tmp_path):

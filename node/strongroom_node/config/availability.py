@@ -61,9 +61,10 @@ IGNORED_SETTINGS: Final = frozenset(
 """Top-level settings without effect. Setting one to a non-empty value produces a notice."""
 
 IGNORED_LISTENER_PREFIXES: Final = (
+    "consistency_",
+    "disable_request_limiter",
     "max_request_json_memory",
     "purpose",
-    "redact_",
     "tls_acme_",
     "tls_prefer_server_cipher_suites",
     "x_forwarded_for_client_cert_",

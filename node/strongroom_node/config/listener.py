@@ -106,6 +106,9 @@ class ListenerConfig:
     """The newest TLS version to accept: `tls10`, `tls11`, `tls12` or `tls13`."""
     tls_cipher_suites: tuple[str, ...] = setting(values.read_strings, ())
     """The cipher suites up to TLS 1.2, by IANA name, such as `TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384`."""
+    tls_key_exchange_preferences: tuple[str, ...] = setting(values.read_strings, ())
+    """The only key exchanges to accept, by Go's name, such as `X25519MLKEM768`, `X25519` or `CurveP384`. Those that
+    OpenSSL lacks are skipped; if none remains, the server does not start."""
     tls_prefer_server_cipher_suites: bool = setting(values.read_boolean, default=False)
     tls_require_and_verify_client_cert: bool = setting(values.read_boolean, default=False)
     """Reject clients without a certificate from a CA in `tls_client_ca_file`."""
@@ -127,6 +130,9 @@ class ListenerConfig:
     tls_acme_key_type: str = setting(values.read_string, "")
     tls_acme_email: str = setting(values.read_string, "")
     tls_acme_domains: tuple[str, ...] = setting(values.read_strings, ())
+    tls_acme_challenge_host: str = setting(values.read_string, "")
+    tls_acme_http_challenge_port: int = setting(values.read_integer, 0)
+    tls_acme_alpn_challenge_port: int = setting(values.read_integer, 0)
     tls_acme_disable_http_challenge: bool = setting(values.read_boolean, default=False)
     tls_acme_disable_alpn_challenge: bool = setting(values.read_boolean, default=False)
 
@@ -146,6 +152,7 @@ class ListenerConfig:
     """If proxies are authorized, respond with 400 to `X-Forwarded-For` from any other peer, instead of ignoring it."""
     x_forwarded_for_client_cert_header: str = setting(values.read_string, "")
     x_forwarded_for_client_cert_decoders: tuple[str, ...] = setting(values.read_strings, ())
+    x_forwarded_for_client_cert_header_decoders: tuple[str, ...] = setting(values.read_strings, ())
     x_forwarded_for_client_cert_keep_not_forwarded: bool = setting(values.read_boolean, default=False)
     x_forwarded_for_client_cert_keep_unauthorized: bool = setting(values.read_boolean, default=False)
 
@@ -166,9 +173,17 @@ class ListenerConfig:
     """Turn off the unauthenticated endpoints that generate a root token or a DR operation token."""
     disable_replication_status_endpoints: bool = setting(values.read_boolean, default=False)
     """Turn off the replication status endpoints, which need no token."""
+    disable_request_limiter: bool = setting(values.read_boolean, default=False)
     redact_addresses: bool = setting(values.read_boolean, default=False)
+    """Hide the active node's addresses in `sys/leader`, even from a caller with a token."""
     redact_cluster_name: bool = setting(values.read_boolean, default=False)
+    """Hide the cluster's name in `sys/health` and the seal status."""
     redact_version: bool = setting(values.read_boolean, default=False)
+    """Hide the version and build date in `sys/health` and the seal status."""
+
+    consistency_fallback_behavior: str = setting(values.read_string, "")
+    consistency_max_index_wait: str = setting(values.read_string, "")
+    consistency_missing_header_forward: bool = setting(values.read_boolean, default=False)
 
     socket_mode: int = setting(values.read_file_mode, 0)
     """The mode of a Unix socket; 0 selects 0600."""

@@ -4,6 +4,8 @@ from collections.abc import Callable
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any, Final
 
+import msgspec
+
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.http.decode import parse_query
 from strongroom_node.http.errors import HTTPLayerError
@@ -30,6 +32,7 @@ _HEALTH_STATUS_CODES: Final = {
     "performancestandbycode": 473,
     "perfstandbycode": 473,
 }
+_REDACTED_PATHS: Final = frozenset({"sys/health", "sys/leader", "sys/seal-status", "sys/unseal"})
 _LOOPBACK: Final = (ip_network("127.0.0.0/8"), ip_network("::1/128"))
 _TRUE: Final = frozenset({"", "1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
@@ -87,6 +90,14 @@ def handle_leader(core: "Core", head: RequestHead, _query: str) -> EncodedRespon
     if head.method != "GET":
         raise HTTPLayerError(405, verbs=["GET"])
     return build_json_response(core.build_leader_status())
+
+
+def redact_status(path: str, response: EncodedResponse, fields: tuple[str, ...]) -> EncodedResponse:
+    """Empty the fields of a status response that the listener's `redact_*` settings hide."""
+    if not fields or path not in _REDACTED_PATHS or not response.body:
+        return response
+    status = msgspec.json.decode(response.body)
+    return build_json_response(status | {name: "" for name in fields if name in status}, response.status)
 
 
 def is_local_client(client_address: str, local_address: object) -> bool:

@@ -61,6 +61,8 @@ class TLSSettings:
     version_min: str = "tls12"
     version_max: str = "tls13"
     cipher_suites: tuple[str, ...] = ()
+    key_exchanges: tuple[str, ...] = ()
+    """The allowed key exchange groups by Go's name, or empty for OpenSSL's defaults."""
     client_ca: Path | None = None
     requires_client_certificate: bool = False
     requests_client_certificate: bool = True
@@ -121,6 +123,8 @@ class ListenerSettings:
     rekey_disabled: bool = False
     generate_root_disabled: bool = False
     replication_status_disabled: bool = False
+    redacted_fields: tuple[str, ...] = ()
+    """The fields that are emptied in the responses of the status endpoints."""
     hostname: str = ""
     """Sent as `X-Vault-Hostname` with every response, unless empty."""
     raft_node_id: str = ""

@@ -102,6 +102,15 @@ def build_listener_settings(config: ListenerConfig, default_request_timeout_seco
         rekey_disabled=config.disable_unauthed_rekey_endpoints,
         replication_status_disabled=config.disable_replication_status_endpoints,
         generate_root_disabled=config.disable_unauthed_generate_root_endpoints,
+        redacted_fields=_list_redacted_fields(config),
+    )
+
+
+def _list_redacted_fields(config: ListenerConfig) -> tuple[str, ...]:
+    return (
+        *(("leader_address", "leader_cluster_address") if config.redact_addresses else ()),
+        *(("cluster_name",) if config.redact_cluster_name else ()),
+        *(("version", "build_date") if config.redact_version else ()),
     )
 
 
@@ -112,6 +121,7 @@ def _build_tls_settings(config: ListenerConfig) -> TLSSettings:
         version_min=config.tls_min_version,
         version_max=config.tls_max_version,
         cipher_suites=config.tls_cipher_suites,
+        key_exchanges=config.tls_key_exchange_preferences,
         client_ca=Path(config.tls_client_ca_file) if config.tls_client_ca_file else None,
         requires_client_certificate=config.tls_require_and_verify_client_cert,
         requests_client_certificate=not config.tls_disable_client_certs,

@@ -198,7 +198,7 @@ def test_plugin_commands_list_describe_and_reload_plugins(strongroom, vault: Fak
     )
     assert strongroom("plugin", "list", "auth").out == "Name        Version\n----        -------\nuserpass    v1\n"
     vault.add_response("GET", "sys/plugins/catalog/auth/userpass", {"data": {"args": None, "name": "userpass"}})
-    assert "args    []" in strongroom("plugin", "info", "auth", "userpass").out
+    assert "args                  []" in strongroom("plugin", "info", "auth", "userpass").out
     assert strongroom("plugin", "info", "x", "y").err == '"x" is not a supported plugin type\n'
     vault.add_response("PUT", "sys/plugins/reload/backend", status=204)
     assert strongroom("plugin", "reload", "-plugin=x").out == "Success! Reloaded plugin: x\n"

@@ -15,6 +15,9 @@ from strongroom_node.cli.commands import debug
         ["read", "-snapshot-id=1", "secret/a"],
         ["list", "-snapshot-id=1", "secret/"],
         ["operator", "init", "-consul-auto"],
+        ["namespace", "create", "-seal=seal.hcl", "team"],
+        ["namespace", "create", "-key-shares=3", "team"],
+        ["plugin", "register", "-oci", "secret", "x"],
     ],
 )
 def test_unsupported_flag_fails_the_command_and_is_named_in_the_error(strongroom, vault: FakeVault, words):
@@ -121,3 +124,12 @@ def test_plugin_output_has_vaults_container_fields(strongroom, vault: FakeVault)
     vault.add_response("GET", "sys/plugins/catalog/auth/a", {"data": plugin})
     info = json.loads(strongroom("plugin", "info", "-format=json", "auth", "a").out)
     assert (info["args"], info["oci_image"], info["runtime"]) == (None, "", "")
+
+
+def test_status_and_token_lookup_print_one_field(strongroom, vault: FakeVault):
+    vault.add_response("GET", "sys/seal-status", {"sealed": True, "t": 3})
+    vault.add_response("GET", "sys/leader", {"ha_enabled": False})
+    outcome = strongroom("status", "-field=sealed")
+    assert (outcome.code, outcome.out) == (2, "true")
+    vault.add_response("GET", "auth/token/lookup-self", {"data": {"accessor": "abc"}})
+    assert strongroom("token", "lookup", "-field=accessor").out == "abc"

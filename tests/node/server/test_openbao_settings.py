@@ -17,6 +17,7 @@ from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
+from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.server.development import generate_certificates
 from strongroom_node.server.plan import load_server_plan
 
@@ -137,3 +138,48 @@ def test_unusable_plugin_stanza_is_ignored_with_its_reason(tmp_path, kind, setti
     plan = load_server_plan(write_config(tmp_path, stanza), {})
     assert plan.config.plugins == ()
     assert f"plugin stanza is ignored: {reason}" in str(plan.loaded.notices)
+
+
+@pytest.mark.parametrize(
+    ("setting", "hidden"),
+    [
+        ("redact_addresses", {"leader_address", "leader_cluster_address"}),
+        ("redact_cluster_name", {"cluster_name"}),
+        ("redact_version", {"version", "build_date"}),
+    ],
+)
+async def test_redact_setting_hides_only_its_fields(tmp_path, monkeypatch, setting, hidden):
+    leader = {"leader_address": "https://a:8200", "leader_cluster_address": "https://a:8201"}
+    async with running_server_node(write_config(tmp_path, listener=f"{LISTENER}\n{setting} = true")) as node:
+        call = await initialize(node)
+        monkeypatch.setattr(node.core, "build_leader_status", lambda: leader)
+        responses = [await call("GET", f"sys/{path}") for path in ("health", "leader", "seal-status")]
+        responses.append(await call("PUT", "sys/unseal", {"key": "00" * 32}))
+    names = {*leader, "cluster_name", "version"} | hidden
+    fields = [item for response in responses for item in response.json().items() if item[0] in names]
+    assert {name for name, value in fields if value} == names - hidden
+
+
+async def test_listener_accepts_only_the_configured_key_exchanges(tmp_path):
+    certificates = generate_certificates(str(tmp_path), [])
+
+    def configure(names):
+        files = f'tls_cert_file = "{tmp_path}/vault-cert.pem"\ntls_key_file = "{tmp_path}/vault-key.pem"'
+        return write_config(
+            tmp_path, listener=f'address = "127.0.0.1:0"\n{files}\ntls_key_exchange_preferences = {names}'
+        )
+
+    def connect(curve):
+        context = ssl.create_default_context(cafile=certificates.ca)
+        context.set_ecdh_curve(curve)
+        with socket.create_connection(("127.0.0.1", node.listeners[0].port)) as connection:
+            context.wrap_socket(connection, server_hostname="127.0.0.1").close()
+
+    async with running_server_node(configure('["Future", "CurveP384", "CurveP521"]')) as node:
+        for curve in ("secp384r1", "secp521r1"):
+            await asyncio.to_thread(connect, curve)
+        with pytest.raises((ssl.SSLError, ConnectionError)):
+            await asyncio.to_thread(connect, "prime256v1")
+    with pytest.raises(TLSInvalid, match="supports none of Future"):
+        async with running_server_node(configure('["Future"]')):
+            raise AssertionError("the restriction was ignored")

@@ -126,6 +126,7 @@ def _build_tls_settings(config: ListenerConfig) -> TLSSettings:
         version_min=config.tls_min_version,
         version_max=config.tls_max_version,
         cipher_suites=config.tls_cipher_suites,
+        key_exchanges=config.tls_key_exchange_preferences,
         client_ca=Path(config.tls_client_ca_file) if config.tls_client_ca_file else None,
         requires_client_certificate=config.tls_require_and_verify_client_cert,
         requests_client_certificate=False,

@@ -15,6 +15,13 @@ from strongroom_node.cli.output import print_secret, print_value, print_warnings
 
 METADATA: Final = Flag("custom-metadata", "Metadata as key=value. May be repeated.", kind="key=value")
 
+_NO_NAMESPACE_SEAL: Final = "A namespace cannot have its own seal; use `namespace lock` to block access to it."
+_SEAL_FLAGS: Final = (
+    Flag("key-shares", _NO_NAMESPACE_SEAL, aliases=("n",), compatibility="unsupported"),
+    Flag("key-threshold", _NO_NAMESPACE_SEAL, aliases=("t",), compatibility="unsupported"),
+    Flag("pgp-keys", _NO_NAMESPACE_SEAL, compatibility="unsupported"),
+    Flag("seal", _NO_NAMESPACE_SEAL, compatibility="unsupported"),
+)
 _USAGE_FIELDS: Final = ("bytes", "leases", "mounts", "namespaces")
 _BYTE_UNITS: Final = {"": 1, "kb": 10**3, "mb": 10**6, "gb": 10**9, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30}
 _LIMIT_FLAGS: Final = (
@@ -188,7 +195,7 @@ CREATE: Final = Command(
     $ vault namespace create team
     $ vault namespace create team/staging""",
     _create_namespace,
-    flags=(*OUTPUT, METADATA),
+    flags=(*OUTPUT, METADATA, *_SEAL_FLAGS),
     arguments_min=1,
     arguments_max=1,
 )

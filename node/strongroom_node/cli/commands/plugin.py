@@ -68,7 +68,7 @@ def _show_plugin(context: Context) -> int:
         query["version"] = context.flags.get_string("version")
     path = f"sys/plugins/catalog/{kind}/{name}"
     data = context.call(f"Error reading plugin named {name}", "GET", path, query=query).data()
-    data = {"deprecation_status": "", "oci_image": "", "runtime": ""} | data
+    data = {"deprecation_status": "", "oci_image": "", "runtime": "", **data}
     if context.format == "table":
         data["args"] = data.get("args") or []
     data = {key: data[key] for key in INFO_KEYS if key in data}
@@ -185,6 +185,7 @@ REGISTER: Final = Command(
         Flag("args", "An argument for the plugin. May be repeated.", kind="strings"),
         Flag("command", "Executable in the plugin directory; defaults to the plugin's name."),
         Flag("download", "Have the server download the plugin.", kind="bool"),
+        Flag("oci", "Plugins are not downloaded as images.", kind="bool", compatibility="unsupported"),
         Flag("oci_image", "The container image that runs the plugin."),
         Flag("runtime", "The plugin runtime for -oci_image."),
         Flag("env", "A KEY=value variable for the plugin. May be repeated.", kind="strings"),

@@ -6,10 +6,10 @@ from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
-from strongroom_node.cli.flags import FORMAT
+from strongroom_node.cli.flags import OUTPUT
 from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.formats.table import format_key_value_table
-from strongroom_node.cli.output import print_value
+from strongroom_node.cli.output import print_map_field, print_value
 
 HELP: Final = """Prints whether the server is initialized and sealed, and its HA status.
 
@@ -158,8 +158,11 @@ def _build_ha_rows(status: Body) -> list[tuple[str, str]]:
 
 def _run_status(context: Context) -> int:
     status = read_status(context)
-    print_status(context, status)
+    if context.flags.get_string("field"):
+        print_map_field(context, status)
+    else:
+        print_status(context, status)
     return SERVER_ERROR if status.get("sealed") else OK  # a sealed server exits with 2, like a server error
 
 
-STATUS: Final = Command("[options]", HELP, _run_status, flags=(FORMAT,))
+STATUS: Final = Command("[options]", HELP, _run_status, flags=OUTPUT)

@@ -6,7 +6,7 @@ from strongroom_client.common.durations import SECOND
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
-from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
 from strongroom_node.cli.output import print_secret, print_value
 
 ACCESSOR: Final = Flag("accessor", "The argument is an accessor, not a token.", kind="bool")
@@ -113,7 +113,7 @@ LOOKUP: Final = Command(
     $ vault token lookup
     $ vault token lookup -accessor 9793c9b3-e04a-46f3-e7b8-748d7da248da""",
     _lookup_token,
-    flags=(FORMAT, ACCESSOR),
+    flags=(*OUTPUT, ACCESSOR),
     arguments_max=1,
 )
 RENEW: Final = Command(

@@ -222,13 +222,16 @@ class CoreResponder(Responder):
         if path == local.JOIN_PATH:
             local.require_local_client(self.core, is_client_local=is_client_local)
         handler = self.local_handlers.get(path)
-        return self._run_ceremony(head, body, path, remote) if handler is None else handler(self.core, head, query)
+        if handler is None:
+            return self._run_ceremony(head, body, path, remote)
+        return local.redact_status(path, handler(self.core, head, query), self.settings.redacted_fields)
 
     async def _run_ceremony(
         self, head: RequestHead, body: bytes, path: str, remote: tuple[str, int]
     ) -> EncodedResponse:
         try:
-            return await local.handle_ceremony(self.core, head, body, path, remote)
+            response = await local.handle_ceremony(self.core, head, body, path, remote)
+            return local.redact_status(path, response, self.settings.redacted_fields)
         except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
             return build_exception_response(error)
 

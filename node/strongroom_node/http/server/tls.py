@@ -8,7 +8,11 @@ from cryptography import x509
 
 from strongroom_client.common.pem_files import CERTIFICATE, KEY, diagnose_pem_file
 from strongroom_node.config.cipher_suites import SUPPORTED_SUITES, TLS_13_SUITES
-from strongroom_node.http.server.client_certificates import disable_resumption, request_client_certificate
+from strongroom_node.http.server.client_certificates import (
+    disable_resumption,
+    request_client_certificate,
+    set_key_exchange_groups,
+)
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.sdk.crypto.certificates import load_certificate_files, trust_file
 
@@ -18,6 +22,8 @@ _VERSIONS: Final = {
     "tls12": ssl.TLSVersion.TLSv1_2,
     "tls13": ssl.TLSVersion.TLSv1_3,
 }
+_GROUP_NAMES: Final = {"CurveP256": "P-256", "CurveP384": "P-384", "CurveP521": "P-521"}
+"""The key exchange groups that Go and OpenSSL name differently."""
 
 
 class TLSInvalid(ValueError):
@@ -63,6 +69,7 @@ def _configure_context(context: ssl.SSLContext, settings: TLSSettings) -> None:
     context.options |= ssl.OP_NO_COMPRESSION | ssl.OP_NO_RENEGOTIATION | ssl.OP_CIPHER_SERVER_PREFERENCE
     context.set_alpn_protocols(["http/1.1"])
     _choose_ciphers(context, settings.cipher_suites)
+    _choose_key_exchanges(context, settings.key_exchanges)
     _load_certificate(context, settings)
     _configure_client_auth(context, settings)
 
@@ -74,6 +81,15 @@ def _choose_ciphers(context: ssl.SSLContext, suites: tuple[str, ...]) -> None:
     cipher_list = ":".join(SUPPORTED_SUITES[suite] for suite in suites if suite in SUPPORTED_SUITES)
     if cipher_list:
         context.set_ciphers(cipher_list)
+
+
+def _choose_key_exchanges(context: ssl.SSLContext, names: tuple[str, ...]) -> None:
+    if not names:
+        return
+    groups = dict.fromkeys(_GROUP_NAMES.get(name, name) for name in names)
+    available_groups = [group for group in groups if set_key_exchange_groups(context, [group])]
+    if not available_groups or not set_key_exchange_groups(context, available_groups):
+        raise TLSInvalid(f"tls_key_exchange_preferences: {ssl.OPENSSL_VERSION} supports none of {', '.join(names)}")
 
 
 def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> None:

@@ -1,0 +1,129 @@
+"""Each CLI flag, configuration key and policy key of Vault 1.19 and OpenBao 2.7 works, or has a recorded decision.
+
+Keys are compared by name, without their block. `tests/interop/test_cli_flags.py` checks the recordings of the binaries.
+"""
+
+import dataclasses
+
+from support.suites.reference_names import HCL_KEYS, REFERENCES, list_commands, load_recording
+
+from strongroom_node.agent.config import connections, methods, templates
+from strongroom_node.agent.config import schema as agent_schema
+from strongroom_node.cli.flags import BOOLEAN_KINDS
+from strongroom_node.config import audit, availability, listener, load, plugins, schema, telemetry
+from strongroom_node.config.decode import build_dataclass_readers
+from strongroom_node.config.initialize.stanza import FIELD_TYPES
+from strongroom_node.policy import conditions, parse
+
+FLAGS_WITHOUT_EFFECT = {
+    "Vault Enterprise only.": "disable-upgrade-migration",
+    "Nodes are not discovered through Consul.": "consul-auto consul-service",
+    "`debug` collects profiles, and `operator migrate` logs nothing.": "pprof-dump-dir log-level",
+    "A namespace has no seal of its own.": "key-shares key-threshold pgp-keys seal",
+    "Plugins are not downloaded.": "oci",
+}
+"""Flags that are rejected by name or cause a warning, by reason."""
+
+KEYS_WITHOUT_EFFECT = {
+    "It tunes or debugs a component that we lack, and does not decide who may read or write.": """
+        cache_size detect_deadlocks disable_cache disable_indexing disable_printable_check disable_request_limiter
+        disable_sealwrap disable_sentinel_trace enable_post_unseal_trace experiments imprecise_lease_role_tracking
+        license_path log_requests_level post_unseal_trace_directory purpose""",
+    "It grants access, so ignoring it only denies.": """
+        administrative_namespace_path allow_unauthenticated_workflows introspection_endpoint
+        unsafe_cross_namespace_identity unsafe_relative_paths x_forwarded_for_client_cert_decoders
+        x_forwarded_for_client_cert_header x_forwarded_for_client_cert_header_decoders
+        x_forwarded_for_client_cert_keep_not_forwarded x_forwarded_for_client_cert_keep_unauthorized""",
+    "It avoids stale reads, and a standby's reads are always current.": """
+        consistency_fallback_behavior consistency_max_index_wait consistency_missing_header_forward
+        disable_performance_standby disable_standby_reads""",
+    "The cluster port is required, and always uses mutual TLS.": "cluster_cipher_suites disable_clustering",
+    "Fixed limits on the depth and entries of a JSON body apply instead.": "max_request_json_memory",
+    "Plugins are not downloaded.": """
+        binary_name image plugin_auto_download plugin_download_behavior plugin_download_max_size""",
+    "A listener is no ACME client; it needs certificate files or `tls_pki_path`.": """
+        tls_acme_alpn_challenge_port tls_acme_ca_directory tls_acme_ca_root tls_acme_cache_path tls_acme_challenge_host
+        tls_acme_disable_alpn_challenge tls_acme_disable_http_challenge tls_acme_domains tls_acme_eab_key_id
+        tls_acme_eab_mac_key tls_acme_email tls_acme_http_challenge_port tls_acme_key_type tls_acme_test_ca_directory""",
+}
+"""Server settings that cause a warning with their name, by reason. The ignored `telemetry` sinks need no decision."""
+
+OTHER_KEYS = {
+    "The CLI's own configuration file, which `config/token_helper.py` reads.": "token_helper",
+    "The agent's internal list of its `template` blocks.": "templates",
+    "A policy's parser rejects, by name, any key that it does not enforce.": "list_scan_response_keys_filter_path",
+    "The inputs of OpenBao's workflows, which are not implemented.": "allowed_values default deprecated query required",
+    "Nomad's API client, which is linked into Vault.": """
+        access_mode attachment_mode capability capacity_max capacity_min clone_id context create_index create_time
+        disabled_task_drivers enabled_task_drivers external_id fail_on_error items modify_index modify_time
+        mount_options parameters plugin_id preferred priority secrets segments snapshot_id topology_request""",
+    "Vault's `cloud` stanza links it to HashiCorp's service. It causes the warning for an unknown key.": """
+        client_id client_secret cloud enable_api_capability enable_passthrough_capability resource_id""",
+}
+"""Keys that no table of settings declares, by reason."""
+
+NESTED_BLOCKS = {"api_proxy", "auto_auth", "cache", "options", "persist", "retry", "sinks", "template_config", "vault"}
+"""Blocks that a decoder names itself, instead of listing them in a table."""
+
+
+def list_decided(decisions):
+    return {name for names in decisions.values() for name in names.split()}
+
+
+def list_declared_keys():
+    """Return the keys that the server, the agent and policies accept."""
+    agent_classes = [value for value in vars(agent_schema).values() if dataclasses.is_dataclass(value)]
+    classes = [listener.ListenerConfig, *listener._NESTED_BLOCKS.values(), telemetry.TelemetryConfig, *agent_classes]
+    return NESTED_BLOCKS.union(
+        *map(build_dataclass_readers, classes),
+        *(schema.SCALARS, load._BLOCK_NAMES, load._LOCKOUT_PARAMETERS, listener._NESTED_BLOCKS),
+        *methods.METHODS.values(),
+        *(audit.READERS, plugins.PARAMETERS, FIELD_TYPES),
+        *(connections._API_BLOCKS, connections._API_BLOCK_PARAMETERS, connections._RETRY_PARAMETERS),
+        *(templates._TEMPLATE_READERS, templates._WAIT_PARAMETERS),
+        *(
+            parse._TOP_KEYS,
+            parse._PATH_KEYS,
+            conditions._GROUP_KEYS,
+            conditions._FACTOR_KEYS,
+            conditions._IDENTITY_KEYS,
+        ),
+    )
+
+
+def list_reference_keys():
+    return {key for reference in REFERENCES for key in load_recording(reference)[HCL_KEYS]}
+
+
+def test_every_key_of_the_references_is_declared_or_has_a_decision():
+    assert len(list_reference_keys()) > 250
+    assert list_reference_keys() - list_declared_keys() - list_decided(OTHER_KEYS) == set()
+    assert list_decided(OTHER_KEYS) <= list_reference_keys()
+
+
+def test_every_setting_without_effect_has_a_decision():
+    ignored = {
+        *availability.IGNORED_SETTINGS,
+        *(key for key in listener._READERS if key.startswith(availability.IGNORED_LISTENER_PREFIXES)),
+        *(key for key, parameter in plugins.PARAMETERS.items() if parameter.description is None),
+    }
+    assert ignored & list_reference_keys() == list_decided(KEYS_WITHOUT_EFFECT)
+
+
+def test_every_flag_of_the_references_is_declared_and_works_or_has_a_decision():
+    ours = {
+        (" ".join(words), name + "=" * (flag.kind not in BOOLEAN_KINDS)): flag
+        for words, command in list_commands()
+        for flag in command.list_flags()
+        for name in (flag.name, *flag.aliases)
+    }
+    theirs = {
+        (command, flag)
+        for reference in REFERENCES
+        for command, flags in load_recording(reference).items()
+        if command != HCL_KEYS
+        for flag in flags
+    }
+    assert len(theirs) > 1500
+    assert theirs - ours.keys() == set()
+    assert {ours[key].name for key in theirs if ours[key].compatibility} == list_decided(FLAGS_WITHOUT_EFFECT)
