@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from support.fakes.plugin import install_fake_plugin
+from support.harness.faults import unit_sandbox
 from support.harness.polling import wait_for
-from support.servers import unit_sandbox
 from support.servers.server import BINARY, running_production
 
 from strongroom_client.settings import Settings

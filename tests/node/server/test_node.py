@@ -5,7 +5,7 @@ import urllib.error
 import urllib.request
 
 import pytest
-from support.harness.server_node import running_server_node
+from support.harness.clusters.server_node import running_server_node
 
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_node.config.options import ServerOptions

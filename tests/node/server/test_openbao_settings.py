@@ -9,8 +9,8 @@ import ssl
 
 import pytest
 from support.fakes.plugin import install_fake_plugin
+from support.harness.clusters.server_node import running_server_node
 from support.harness.polling import wait_until
-from support.harness.server_node import running_server_node
 from support.servers.server import free_port
 
 from strongroom_client.settings import Settings

@@ -4,8 +4,7 @@ from collections.abc import Collection
 from typing import Any
 
 from strongroom_node.config.decode import SettingReaders, build_dataclass_readers, decode_block, iter_stanzas
-from strongroom_node.config.hints import suggest_name
-from strongroom_node.config.report import NoticeCollector
+from strongroom_node.config.report import NoticeCollector, suggest_name
 from strongroom_node.hcl import Block, HCLError, Kind, Literal, ObjectValue
 
 

@@ -6,8 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from strongroom_node.config import values
-from strongroom_node.config.hints import suggest_name
-from strongroom_node.config.report import NoticeCollector, SourceLocation
+from strongroom_node.config.report import NoticeCollector, SourceLocation, suggest_name
 from strongroom_node.hcl import HCLError, ListValue, Literal, ObjectValue, Value
 
 _PARAMETERS: Final[Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
