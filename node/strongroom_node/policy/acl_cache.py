@@ -12,7 +12,7 @@ from typing import Any, Final, Protocol, TypeVar
 from strongroom_node.policy.acl import ACL, PolicySet, estimate_parsed_bytes
 from strongroom_node.policy.limits import POLICIES, POLICY_SETS_BYTES_MAX, describe_memory_excess, get_bytes_max
 from strongroom_node.policy.parse import parse_policy
-from strongroom_node.policy.rules import Policy
+from strongroom_node.policy.rules import DEFAULT_SETTINGS, Policy, PolicySettings
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_storage.cache_budget import CacheBudget
@@ -33,6 +33,8 @@ It is enough for the ACLs of 10,000 entities that have the `default` policy.
 
 INLINE_CHARACTERS_MAX: Final = 16 << 10
 """Longer policies are parsed on a thread. A 57-character rule takes 20 us, so the event loop blocks for up to 6 ms."""
+
+_STALE_GENERATION: Final = -1
 
 _NAME_BYTES: Final = 150
 """The memory overhead of one policy name in a cache key, including its share of the cache entry."""
@@ -59,9 +61,11 @@ class PolicyLimitExceeded(PermissionDenied):
 class StoredPolicy:
     """A stored policy text. Its rules are parsed on first use and then cached."""
 
-    __slots__ = ("name", "policy", "text")
+    __slots__ = ("name", "policy", "settings", "text", "version")
 
-    def __init__(self, name: str, text: str) -> None:
+    def __init__(self, name: str, text: str, settings: PolicySettings = DEFAULT_SETTINGS, version: int = 1) -> None:
+        self.settings = settings
+        self.version = version
         self.name = name
         self.text = text
         self.policy: Policy | None = None
@@ -84,9 +88,11 @@ class PolicyCacheBudgets:
 class _CachedSet:
     """A policy set with everything that refers to its rules, so that evicting it frees all of their memory."""
 
-    __slots__ = ("acls", "derived_acl_bytes", "generation", "names", "policy_set")
+    __slots__ = ("acls", "derived_acl_bytes", "expires_at", "generation", "names", "policy_set")
 
-    def __init__(self, policy_set: PolicySet, generation: int) -> None:
+    def __init__(self, policy_set: PolicySet, generation: int, expires_at: float) -> None:
+        self.expires_at = expires_at
+        """Unix time at which the first of the policies expires; 0 for never."""
         self.policy_set = policy_set
         self.names = tuple(policy.name for policy in policy_set.policies)
         self.generation = generation
@@ -123,23 +129,25 @@ class ACLCache:
         """For each list that names an unknown policy: the generation of the lookup, and the names that exist."""
         self._compile_lock = asyncio.Lock()
 
-    def get_acl(self, names: tuple[str, ...], identity: IdentityContext | None = None, *, inline: bool = True) -> ACL:
+    def get_acl(self, names: tuple[str, ...], caller: IdentityContext | None = None, *, inline: bool = True) -> ACL:
         """Return the ACL for a caller's policies and identity. Unknown policy names grant nothing.
 
-        The ACL is cached until the policies change or, with templates, the identity changes. If `inline` is false,
-        raises PolicyNotCompiled instead of compiling large policies inline. Raises PolicyLimitExceeded.
+        The ACL is cached until the policies change or expire or, with templates, the identity changes. If `inline`
+        is false, raises PolicyNotCompiled instead of compiling large policies inline. Raises PolicyLimitExceeded.
         """
         generation = self._get_generation()
         cached = self._sets.get(names)
         if cached is None or cached.generation != generation:
             cached = self._load_set(names, generation, inline=inline)
-        if not cached.policy_set.templated:
-            identity = None
+        identity = caller if cached.policy_set.templated else None
         entry = cached.acls.get("" if identity is None else identity.id)
         if entry is not None and (entry[0] is identity or entry[0] == identity):
             acl = entry[1]
             if not acl.expires_at or self._now() < acl.expires_at:
                 return acl
+        if cached.expires_at and cached.expires_at <= self._now():  # an expiry does not change the store's generation
+            cached.generation = _STALE_GENERATION
+            return self.get_acl(names, caller, inline=inline)
         if not inline and not cached.policy_set.limit_violation:
             _reject_large_inline_compile(cached.policy_set.policies)
             if identity is not None and cached.policy_set.is_slow_to_render(identity):
@@ -162,7 +170,8 @@ class ACLCache:
                 records = self._load_policies(names)
                 cached = self._find_unchanged_set(records, generation)
                 if cached is None:
-                    cached = _CachedSet(await self._offload(_parse_policy_set, records, self.bytes_max), generation)
+                    policy_set = await self._offload(_parse_policy_set, records, self.bytes_max)
+                    cached = _CachedSet(policy_set, generation, _find_first_expiry(records))
                 identity = identity if cached.policy_set.templated else None
                 acl = await self._offload(cached.policy_set.compile_acl, identity, self._now())
                 self._add_acl(cached, identity, acl)
@@ -182,7 +191,7 @@ class ACLCache:
         if cached is None:
             if not inline:
                 _reject_large_inline_compile(records)
-            cached = _CachedSet(_parse_policy_set(records, self.bytes_max), generation)
+            cached = _CachedSet(_parse_policy_set(records, self.bytes_max), generation, _find_first_expiry(records))
         if cached.names != names:
             size_bytes = _NAME_BYTES * (len(names) + 2) + sum(map(len, names))
             self._budgets.lookups.put(self._existing_names, names, (generation, cached.names), size_bytes, self._tenant)
@@ -191,7 +200,7 @@ class ACLCache:
     def _find_unchanged_set(self, records: list[StoredPolicy], generation: int) -> _CachedSet | None:
         """Return the cached set with exactly these policy texts, and mark it as current at `generation`."""
         cached = self._sets.get(tuple(stored.name for stored in records))
-        if cached is None:
+        if cached is None or cached.expires_at != _find_first_expiry(records):
             return None
         if any(policy.text != stored.text for policy, stored in zip(cached.policy_set.policies, records, strict=True)):
             return None
@@ -206,6 +215,8 @@ class ACLCache:
         if acl.is_root:  # all callers share this object
             self._charge_set(cached, 0)
         else:
+            if cached.expires_at:
+                acl.expires_at = min(acl.expires_at or cached.expires_at, cached.expires_at)
             acl.on_growth = partial(self._charge_growth, cached.names)
             added_bytes = acl.own_bytes + (0 if identity is None else identity.estimate_bytes())
             if reason := describe_memory_excess(cached.policy_set.estimate_bytes() + added_bytes, self.bytes_max):
@@ -230,6 +241,10 @@ class ACLCache:
         self._budgets.policy_sets.put(
             self._sets, cached.names, cached, base_bytes + cached.derived_acl_bytes, self._tenant
         )
+
+
+def _find_first_expiry(records: list[StoredPolicy]) -> float:
+    return min((stored.settings.expires_at for stored in records if stored.settings.expires_at), default=0.0)
 
 
 def _reject_large_inline_compile(policies: Iterable[Policy | StoredPolicy]) -> None:

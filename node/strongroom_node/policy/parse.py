@@ -250,15 +250,18 @@ def _parse_page_limit(body: hcl.ObjectValue) -> int:
         raise _ParseError(f'strconv.ParseInt: parsing "{text}": invalid syntax') from None
 
 
+def parse_time(text: str) -> float:
+    """Convert RFC 3339 or Unix seconds to Unix seconds. Raises ValueError or OverflowError."""
+    if text.isascii() and text.isdigit():
+        return float(text)
+    time = datetime.fromisoformat(text)
+    return (time if time.tzinfo else time.replace(tzinfo=UTC)).timestamp()
+
+
 def _parse_expiration(body: hcl.ObjectValue) -> float:
-    """Parse `expiration` (RFC 3339 or Unix seconds) into Unix seconds; return 0 if it is not set."""
+    """Parse `expiration` into Unix seconds; return 0 if it is not set."""
     text = _parse_string(body.find("expiration"), "expiration")
-    if not text:
-        return 0.0
     try:
-        if text.isascii() and text.isdigit():
-            return float(text)
-        expiration = datetime.fromisoformat(text)
-        return (expiration if expiration.tzinfo else expiration.replace(tzinfo=UTC)).timestamp()
+        return parse_time(text) if text else 0.0
     except (ValueError, OverflowError):
         raise _ParseError("invalid expiration time: could not parse string as date and time") from None

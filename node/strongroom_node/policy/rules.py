@@ -92,3 +92,19 @@ class Policy:
     """Warnings for the policy's author about rules that behave differently than in Vault."""
     limit_violation: str = ""
     """The limit on conditions or event types that the text exceeds. If set, the rules with them fail closed."""
+
+
+@dataclass(frozen=True, slots=True)
+class PolicySettings:
+    """A policy's expiry and check-and-set setting, as in OpenBao. Each write replaces both."""
+
+    expires_at: float = 0.0
+    """Unix time from which the policy counts as deleted; 0 for never."""
+    is_cas_required: bool = False
+
+    def is_expired(self, now: float) -> bool:
+        """Return whether the policy has expired at `now` (Unix seconds)."""
+        return 0 < self.expires_at <= now
+
+
+DEFAULT_SETTINGS: Final = PolicySettings()

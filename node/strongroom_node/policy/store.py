@@ -2,9 +2,10 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 from typing import Any, Final
 
 from strongroom_node.policy.acl import ROOT_POLICY, PolicySet
@@ -25,7 +26,7 @@ from strongroom_node.policy.password import (
     PasswordPolicyInvalid,
     parse_password_policy,
 )
-from strongroom_node.policy.rules import Policy
+from strongroom_node.policy.rules import DEFAULT_SETTINGS, Policy, PolicySettings
 from strongroom_node.sdk.errors import BadRequest, NotFound, format_multierror
 from strongroom_storage.codec import pack, unpack
 from strongroom_storage.crypto.entropy import random_bytes
@@ -44,6 +45,14 @@ The length is limited because the policy may be parsed each time a password is g
 
 _CONDITIONS_FORMAT: Final = 4
 """The storage format that introduced `control_group` and `mfa_methods`. Older nodes ignore them and grant access."""
+
+_SETTINGS_FORMAT: Final = 5
+"""The storage format that introduced expiry and check-and-set. Older nodes ignore an expiry and reset the version."""
+
+_CAS_CREATE_ONLY: Final = -1
+
+_EXPIRED_DELETIONS_MAX: Final = 16
+"""A write of a policy that expires deletes this many expired ones, so that those do not accumulate."""
 
 _BUILTIN_POLICIES: Final = {name: StoredPolicy(name, text) for name, text in BUILTIN_POLICY_TEXTS.items()}
 
@@ -69,11 +78,13 @@ class PolicyStore:
         self._has_root = has_root
         self._now = now
         self._acl_policies = scope.view("sys/policy/acl/")
+        self._expiries = scope.view("sys/policy/ttl/")
+        """The expiry of each policy that has one, so that a listing need not read the policies."""
         self._password_policies = scope.view("sys/policy/password/")
         self._generator = PasswordGenerator(random_bytes)
         self.offload = offload
         get_generation = partial(scope.generation, "policy")
-        load_policies = partial(_load_policies, self._acl_policies, has_root=has_root)  # avoids a reference cycle
+        load_policies = partial(_load_policies, self._acl_policies, now, has_root=has_root)  # no reference cycle
         cache = ACLCache(load_policies, get_generation, now, budgets or PolicyCacheBudgets(), offload, tenant)
         self.get_acl = cache.get_acl
         self.precompile = cache.precompile
@@ -85,27 +96,35 @@ class PolicyStore:
     async def ensure_defaults(self) -> None:
         """Store the built-in `default` policy if none is stored, so that an upgrade does not change its rules."""
         if self._acl_policies.get("default") is None:
-            await self._put_policy("default", DEFAULT_TEXT)
+            with self._acl_policies.transaction() as tx:
+                self.put_in_transaction(tx, "default", DEFAULT_TEXT)
+            await tx.commit()
 
     def list_names(self) -> list[str]:
-        """Return the sorted policy names followed by `root`, omitting internal policies."""
-        names = sorted({*self._acl_policies.walk(), "default"} - INTERNAL_POLICIES)
+        """Return the sorted policy names followed by `root`, omitting internal and expired policies."""
+        names = sorted({*self._acl_policies.walk(), "default"} - INTERNAL_POLICIES - set(self._iter_expired_names()))
         return [*names, ROOT_POLICY] if self._has_root else names
+
+    def _iter_expired_names(self) -> Iterator[str]:
+        now = self._now()
+        return (name for name in self._expiries.walk() if 0 < (self._expiries.get_cached(name, float) or 0) <= now)
 
     def exists(self, name: str) -> bool:
         """Return whether a policy with this name exists."""
         return self.read(name) is not None
 
     def read(self, name: str) -> StoredPolicy | None:
-        """Return a policy by its case-insensitive name. The text of `root` is empty."""
-        return _read_policy(self._acl_policies, name, has_root=self._has_root)
+        """Return a policy by its case-insensitive name, unless it has expired. The text of `root` is empty."""
+        return _read_policy(self._acl_policies, self._now, name, has_root=self._has_root)
 
     def get_index(self, name: str) -> int:
         """Return the Raft index of a policy's last change, or 0 if it is not stored."""
         return self._acl_policies.get_modify_index(name.lower())
 
-    async def write(self, name: str, text: str) -> Policy:
-        """Create or replace a policy, given in HCL, JSON or base64. Raises BadRequest."""
+    async def write(
+        self, name: str, text: str, settings: PolicySettings = DEFAULT_SETTINGS, cas: int | None = None
+    ) -> Policy:
+        """Create or replace a policy, given in HCL, JSON or base64. See `_check_cas`. Raises BadRequest."""
         if not text:
             raise BadRequest("'policy' parameter not supplied or empty")
         name = name.lower()
@@ -124,17 +143,54 @@ class PolicyStore:
             rule.has_conditions for rule in policy.rules
         ):
             raise BadRequest(self._acl_policies.explain_format_wait("control_group or mfa_methods", _CONDITIONS_FORMAT))
-        await self._put_policy(name, text)
+        await self._put_policy(name, text, settings, cas)
         return policy
 
-    async def _put_policy(self, name: str, text: str) -> None:
-        with self._acl_policies.transaction() as tx:
-            self.put_in_transaction(tx, name, text)
+    async def _put_policy(self, name: str, text: str, settings: PolicySettings, cas: int | None) -> None:
+        view = self._acl_policies
+        if (settings != DEFAULT_SETTINGS or cas is not None) and not view.is_format_readable(_SETTINGS_FORMAT):
+            raise BadRequest(view.explain_format_wait("ttl, expiration, cas or cas_required", _SETTINGS_FORMAT))
+        with view.transaction() as tx:
+            current = self._read_in_transaction(tx, name)
+            version = 0 if current is None else current.version
+            is_required = settings.is_cas_required or (current is not None and current.settings.is_cas_required)
+            _check_cas(cas, version, is_required=is_required)
+            if settings.expires_at:
+                self._delete_expired(tx)
+            self.put_in_transaction(tx, name, text, settings, version + 1)
         await tx.commit()
 
-    def put_in_transaction(self, tx: Transaction, name: str, text: str) -> None:
+    def _read_in_transaction(self, tx: Transaction, name: str) -> StoredPolicy | None:
+        record = tx.get(name)
+        stored = None if record is None else _decode_policy(record)
+        return None if stored is None or stored.settings.is_expired(self._now()) else stored
+
+    def _delete_expired(self, tx: Transaction) -> None:
+        """Delete some expired policies, except `default`, which the built-in text would replace."""
+        for name in islice(self._iter_expired_names(), _EXPIRED_DELETIONS_MAX):
+            if name != "default" and self._read_in_transaction(tx, name) is None:  # a write may be in flight
+                self._delete_in_transaction(tx, name)
+
+    def put_in_transaction(
+        self, tx: Transaction, name: str, text: str, settings: PolicySettings = DEFAULT_SETTINGS, version: int = 1
+    ) -> None:
         """Store a valid policy in the caller's transaction."""
-        tx.for_view(self._acl_policies).put(name, pack({"name": name, "text": text, "modified": int(self._now())}))
+        fields: dict[str, Any] = {"name": name, "text": text, "modified": int(self._now()), "version": version}
+        if settings != DEFAULT_SETTINGS:
+            fields |= {"expires_at": settings.expires_at, "cas_required": settings.is_cas_required}
+        tx.for_view(self._acl_policies).put(name, pack(fields))
+        self._index_expiry(tx, name, settings.expires_at)
+
+    def _delete_in_transaction(self, tx: Transaction, name: str) -> None:
+        tx.delete(name)
+        self._index_expiry(tx, name, 0.0)
+
+    def _index_expiry(self, tx: Transaction, name: str, expires_at: float) -> None:
+        index_tx = tx.for_view(self._expiries)
+        if expires_at:
+            index_tx.put(name, repr(expires_at).encode())
+        elif index_tx.get(name) is not None:
+            index_tx.delete(name)
 
     async def delete(self, name: str) -> None:
         """Delete a policy if it exists. Raises BadRequest for built-in policies."""
@@ -144,12 +200,12 @@ class PolicyStore:
         if name == "default":
             raise BadRequest("cannot delete default policy")
         with self._acl_policies.transaction() as tx:
-            tx.delete(name)
+            self._delete_in_transaction(tx, name)
         await tx.commit()
 
     def load_policies(self, names: tuple[str, ...]) -> list[StoredPolicy]:
-        """Return the named policies that exist, without parsing them."""
-        return _load_policies(self._acl_policies, names, has_root=self._has_root)
+        """Return the named policies that exist and have not expired, without parsing them."""
+        return _load_policies(self._acl_policies, self._now, names, has_root=self._has_root)
 
     # --- password policies ----------------------------------------------------------------------------
 
@@ -205,6 +261,18 @@ class PolicyStore:
         return self._generator.generate(decoded[1])
 
 
+def _check_cas(cas: int | None, version: int, *, is_required: bool) -> None:
+    """Raise BadRequest unless `cas` permits replacing a version, which is 0 if the policy does not exist."""
+    if cas is None:
+        if is_required:
+            raise BadRequest("check-and-set parameter required for this call")
+    elif cas == _CAS_CREATE_ONLY:
+        if version:
+            raise BadRequest("check-and-set parameter set to -1 on existing entry")
+    elif cas != version:
+        raise BadRequest(f"check-and-set parameter {cas} did not match the current version {version}")
+
+
 def _parse_within_limits(name: str, text: str, bytes_max: int) -> Policy:
     """Parse a new policy. Raises PolicyInvalid, or BadRequest if the policy exceeds a limit."""
     policy = parse_policy(name, text)
@@ -213,18 +281,23 @@ def _parse_within_limits(name: str, text: str, bytes_max: int) -> Policy:
     return policy
 
 
-def _read_policy(view: StorageView, name: str, *, has_root: bool) -> StoredPolicy | None:
+def _read_policy(view: StorageView, now: Callable[[], float], name: str, *, has_root: bool) -> StoredPolicy | None:
     name = name.lower()
     if name in IMMUTABLE_POLICIES:
         return _BUILTIN_POLICIES[name] if has_root or name != ROOT_POLICY else None
-    return view.get_cached(name, _decode_policy) or _BUILTIN_POLICIES.get(name)
+    stored = view.get_cached(name, _decode_policy)
+    if stored is None:
+        return _BUILTIN_POLICIES.get(name)
+    return None if stored.settings.is_expired(now()) else stored
 
 
-def _load_policies(view: StorageView, names: tuple[str, ...], *, has_root: bool) -> list[StoredPolicy]:
+def _load_policies(
+    view: StorageView, now: Callable[[], float], names: tuple[str, ...], *, has_root: bool
+) -> list[StoredPolicy]:
     policies = []
     for name in dict.fromkeys(names):
         with suppress(InputRefused):  # a name that storage rejects is an unknown policy
-            if (stored := _read_policy(view, name, has_root=has_root)) is not None:
+            if (stored := _read_policy(view, now, name, has_root=has_root)) is not None:
                 policies.append(stored)
     return policies
 
@@ -235,7 +308,8 @@ def _decode_policy(record: bytes) -> StoredPolicy:
     An invalid policy causes an error when it is used. Skipping it here would silently drop its deny rules.
     """
     fields: dict[str, Any] = unpack(record)
-    return StoredPolicy(fields["name"], fields["text"])
+    settings = PolicySettings(fields.get("expires_at", 0.0), fields.get("cas_required", False))
+    return StoredPolicy(fields["name"], fields["text"], settings, fields.get("version", 1))
 
 
 def _decode_password_policy(record: bytes) -> tuple[str, PasswordPolicy]:

@@ -59,7 +59,7 @@ _OMITTED_PREFIXES: Final = (
     *(f"identity/group/{index}/" for index in ("name", "member", "size", "child", "parent")),
     *("identity/alias/", "identity/group-alias/"),
     *("sync/queue/", "sync/secrets/", "sync/remote/"),
-    *("core/trash/", "core/continuity/", "sys/quota/changes"),
+    *("core/trash/", "core/continuity/", "sys/quota/changes", "sys/policy/ttl/"),
     *("events/", "webhooks/state/", "webhooks/queue/"),
     *("core/takeover/report/", "core/takeover/lockouts/"),
 )

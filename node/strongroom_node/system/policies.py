@@ -5,9 +5,12 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.identity.store import IdentityStore
-from strongroom_node.policy.rules import Policy
-from strongroom_node.sdk.errors import NotFound, format_multierror
-from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, CasePreservingName, Ignored, Text, Unsupported
+from strongroom_node.policy.parse import parse_time
+from strongroom_node.policy.rules import Policy, PolicySettings
+from strongroom_node.policy.store import StoredPolicy
+from strongroom_node.sdk.errors import BadRequest, NotFound, format_multierror
+from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Bool, CasePreservingName, Duration, Ignored, Int, Text
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_top_level_response, listing
@@ -18,6 +21,9 @@ if TYPE_CHECKING:
 
 _NAMES_CHECKED_MAX: Final = 100
 """When a policy is written, at most this many of its groups are looked up and unknown MFA methods are reported."""
+
+_EXPIRY_MAX: Final = 253_402_300_799
+"""The last second of the year 9999, which is the latest time that RFC 3339 can express."""
 
 _ENTROPY_SOURCE_NOTE = "passwords are always generated from the kernel's CSPRNG."
 
@@ -40,16 +46,28 @@ async def list_policies_legacy(engine: "SystemEngine", _request: Request) -> Res
     return build_top_level_response({"keys": names, "policies": names})
 
 
+def _describe_policy(policy: StoredPolicy, text_key: str) -> dict[str, Any]:
+    data = {
+        "name": policy.name,
+        text_key: policy.text,
+        "version": policy.version,
+        "cas_required": policy.settings.is_cas_required,
+    }
+    if policy.settings.expires_at:
+        data["expiration"] = format_micros(seconds_to_micros(policy.settings.expires_at))
+    return data
+
+
 async def read_policy(engine: "SystemEngine", request: Request) -> Response | None:
     """Return an ACL policy."""
     policy = engine.components.policies.read(request.get("name"))
-    return None if policy is None else Response(data={"name": policy.name, "policy": policy.text})
+    return None if policy is None else Response(data=_describe_policy(policy, "policy"))
 
 
 async def read_policy_legacy(engine: "SystemEngine", request: Request) -> Response | None:
     """Return an ACL policy in the legacy format, with its text under `rules`."""
     policy = engine.components.policies.read(request.get("name"))
-    return None if policy is None else build_top_level_response({"name": policy.name, "rules": policy.text})
+    return None if policy is None else build_top_level_response(_describe_policy(policy, "rules"))
 
 
 def _list_unknown_name_warnings(identity: IdentityStore, policy: Policy) -> list[str]:
@@ -68,6 +86,25 @@ def _list_unknown_name_warnings(identity: IdentityStore, policy: Policy) -> list
     ]
 
 
+def _parse_expiry(request: Request, now: float) -> float:
+    """Return the Unix time that `ttl` or `expiration` sets, or 0. Raises BadRequest."""
+    ttl: float = request.get("ttl", 0.0)
+    expiration: str = request.get("expiration", "")
+    if ttl and expiration:
+        raise BadRequest("cannot supply both 'expiration' and 'ttl' for policies")
+    if not (ttl or expiration):
+        return 0.0
+    try:
+        expires_at = now + ttl if ttl else parse_time(expiration)
+    except (ValueError, OverflowError):
+        raise BadRequest('"expiration" must be an RFC 3339 time, such as 2030-01-02T15:04:05Z') from None
+    if expires_at <= now:
+        raise BadRequest("refusing to update policy as expiration time has already elapsed")
+    if expires_at > _EXPIRY_MAX:
+        raise BadRequest("a policy must expire before the year 10000")
+    return expires_at
+
+
 async def write_policy(engine: "SystemEngine", request: Request) -> Response | None:
     """Create or replace a policy."""
     response = Response()
@@ -76,7 +113,9 @@ async def write_policy(engine: "SystemEngine", request: Request) -> Response | N
         text = request.get("rules")
         response.warn("'rules' is deprecated, please use 'policy' instead")
     name: str = request.get("name")
-    policy = await engine.components.policies.write(name, text)
+    settings = PolicySettings(_parse_expiry(request, engine.components.now()), request.get("cas_required", False))
+    cas = None if request.data.get("cas") in ("", None) else request.get("cas")  # both would be converted to 0
+    policy = await engine.components.policies.write(name, text, settings, cas)
     response.warnings += [*policy.warnings, *_list_unknown_name_warnings(engine.components.identity, policy)]
     if name != name.lower():
         response.warn(f"policy name was converted to {name.lower()}")
@@ -130,16 +169,14 @@ def _get_policy_index(engine: "SystemEngine", captures: Mapping[str, str]) -> in
 
 _NAME = {"name": Text("Name of the policy.")}
 _CASE_INSENSITIVE_NAME = {"name": CasePreservingName("Name of the policy.")}
-_NO_EXPIRY = "a policy cannot expire; set expiration in its rules instead"
-_NO_CHECK_AND_SET = "policies have no versions for check-and-set"
 _POLICY_FIELDS = {
     "allow_slashes_in_identity_templates": Ignored("it does not change which values a template accepts"),
     "allow_wildcards_in_identity_templates": Ignored("a template's value is never a wildcard"),
     "policy": Text("The policy in HCL or JSON, optionally base64-encoded.", max_length=BASE64_LENGTH_MAX),
-    "ttl": Unsupported(_NO_EXPIRY),
-    "expiration": Unsupported(_NO_EXPIRY),
-    "cas": Unsupported(_NO_CHECK_AND_SET),
-    "cas_required": Unsupported(_NO_CHECK_AND_SET),
+    "ttl": Duration("Time until the policy expires. Default: never."),
+    "expiration": Text("Time at which the policy expires, in RFC 3339 or Unix seconds.", max_length=64),
+    "cas": Int("Write only if this is the current version. With -1, only create the policy."),
+    "cas_required": Bool("Whether this write and the next one need `cas`."),
 }
 
 PATHS = allow_in_namespaces(

@@ -44,3 +44,18 @@ def test_deleted_version_can_be_undeleted_and_cas_is_still_required(server, secr
     assert server.get("kv2/data/a/b?version=4")["data"] == {"number": 4}
     assert server.get("kv2/data/a/b?version=3") is None
     assert server.status("POST", "kv2/data/a/b", data={"number": 6}) == 400
+
+
+@estate(products=("openbao",))
+def temporary_policy(source):
+    path = "sys/policies/acl/temporary"
+    rules = 'path "temporary/*" { capabilities = ["read"] }'
+    source.post(path, policy=rules)
+    source.post(path, policy=rules, expiration="2099-01-01T00:00:00Z", cas=1, cas_required=True)
+    return source.get(path)
+
+
+def test_policy_keeps_its_expiry_and_version(server, temporary_policy):
+    after = server.get("sys/policies/acl/temporary")
+    for name in ("policy", "expiration", "version", "cas_required"):
+        assert after[name] == temporary_policy[name], name

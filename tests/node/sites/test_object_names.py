@@ -42,6 +42,7 @@ DECISIONS = {
     "sys/control-group/config": "sys/config/control-group",
     "sys/policy/acl/x": "sys/policies/acl/x",
     "sys/policy/password/x": "sys/policies/password/x",
+    "sys/policy/ttl/x": OMITTED,  # changes only with its policy
     "sys/quota/config": "sys/quotas/config",
     "token/accessor/x": OMITTED,
     "token/id/x": OMITTED,  # repeated

@@ -5,19 +5,10 @@ from support.harness.node import running_node
 
 from strongroom_node.sdk.errors import BadRequest
 
-POLICY = {"policy": 'path "a" {}'}
-POLICY_FIELDS = [
-    ("ttl", ["2s", 2], [0, "0", "0s"]),
-    ("expiration", ["2030-01-01T00:00:00Z"], []),
-    ("cas", [1, -1], [0]),
-    ("cas_required", [True, "true"], [False, "false"]),
-]
-
 
 @pytest.mark.parametrize(
     ("path", "body", "field", "rejected", "accepted"),
     [
-        *((path, POLICY, *case) for path in ("sys/policies/acl/p", "sys/policy/p") for case in POLICY_FIELDS),
         ("secret/config", {}, "metadata_cas_required", [True], [False]),
         ("secret/metadata/a", {}, "metadata_cas_required", [True], [False]),
         ("secret/metadata/a", {}, "metadata_cas", [0, "0", 1], [-1, "-1"]),

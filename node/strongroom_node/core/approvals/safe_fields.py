@@ -183,13 +183,14 @@ _NAMES_BY_TYPE: Final = {
         absolute_rate_limit_exempt_paths accessor after algorithm allow_credentials allowed_headers
         allowed_ipv4_addresses allowed_ipv6_addresses allowed_namespaces allowed_origins allowed_ports
         allowed_response_headers audit_non_hmac_request_keys audit_non_hmac_response_keys backup batched block_interval
-        bytes ca_cert ca_file ca_path caller cleanup_dead_servers client_id cloud command
+        bytes ca_cert ca_file ca_path caller cas_required cleanup_dead_servers client_id cloud command
         config.allowed_response_headers config.audit_non_hmac_request_keys config.audit_non_hmac_response_keys
         config.default_lease_ttl config.listing_visibility config.max_lease_ttl config.passthrough_request_headers
         config.plugin_name config.plugin_version config.token_type copy daily days dead_server_last_contact_threshold
         debug default_lease_ttl description device disable_strict_networking disable_upgrade_migration disabled dry_run
         enable enable_rate_limit_audit_logging enable_rate_limit_response_headers enabled encoding entropy_source
-        event_types external_entropy_access file_prefix filter force force_delete format from global_kms_key granularity
+        event_types expiration external_entropy_access file_prefix filter force force_delete format from global_kms_key
+        granularity
         hmac id include_child_namespaces increment inheritable interval json keep_log_bytes keep_tokens key_vault_uri
         kind last_contact_threshold leader_changes lease_id level limit listing_visibility local local_max_space
         log_format log_level max_bytes max_lease_ttl max_leases max_mounts max_namespaces max_operations max_staleness

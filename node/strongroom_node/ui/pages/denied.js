@@ -13,6 +13,7 @@ import { h } from "../render.js";
 import { link } from "../router.js";
 import { offerRevert, requireUnchanged } from "../undo.js";
 import { PEOPLE, readLoginPolicies } from "./people/directory.js";
+import { replaceText } from "./policies/store.js";
 
 const PATH = "sys/explain";
 const POLICIES = "sys/policies/acl/";
@@ -98,7 +99,7 @@ async function preview(state) {
 	];
 	async function run() {
 		await requireUnchanged(readText, before, name);
-		await write(POLICIES + name, { policy: after });
+		await replaceText(name, after);
 		await offerRevert({
 			name,
 			path: POLICIES + name,
@@ -106,7 +107,7 @@ async function preview(state) {
 			text: `Saved policy ${name}.`,
 			effect: "Undo restores the previous text.",
 			read: readText,
-			revert: () => write(POLICIES + name, { policy: before }),
+			revert: () => replaceText(name, before),
 			afterUndo: () => state.signal.aborted || explain(state),
 		});
 	}

@@ -3,7 +3,7 @@
 from strongroom_node.policy.acl import PolicySet
 from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT, IMMUTABLE_POLICIES
 from strongroom_node.policy.parse import parse_policy
-from strongroom_node.policy.rules import Policy
+from strongroom_node.policy.rules import Policy, PolicySettings
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.converters.core.added_routes import AddedRoute, list_added_routes, list_gained_paths
 from strongroom_node.takeover.errors import Omitted, omit_on_error
@@ -21,9 +21,12 @@ def convert_policies(namespace: SourceNamespace) -> None:
     for record in namespace.scan("sys/policy/"):
         path = f"sys/policies/acl/{record.name}"
         with namespace.item(path, "policies") as item:
-            policy = _read_policy(item, record.name, item.read_json(record))
+            fields = item.read_json(record)
+            settings = PolicySettings(fields.time("Expiration"), fields.boolean("CASRequired"))
+            version = max(1, fields.integer("DataVersion"))
+            policy = _read_policy(item, record.name, fields)
             _report_changed_rules(item, policy, policies.bytes_max, added_routes)
-            policies.put_in_transaction(item.tx, record.name, policy.text)
+            policies.put_in_transaction(item.tx, record.name, policy.text, settings, version)
         if not item.is_converted:
             with namespace.item(path, is_essential=True) as item:  # a failure stops the takeover
                 policies.put_in_transaction(item.tx, record.name, DENY_ALL_TEXT)
@@ -31,12 +34,10 @@ def convert_policies(namespace: SourceNamespace) -> None:
 
 
 def _read_policy(item: Item, name: str, fields: JSONFields) -> Policy:
-    fields.ignore("Version", "DataVersion", "Templated")
+    fields.ignore("Version", "Templated")
     item.report_write_time(fields.time("Modified"))
     if name != name.lower():
         raise Omitted("its name is not in lower case")
-    if fields.time("Expiration"):
-        raise Omitted("policies that expire are not supported")
     for setting in ("AllowWildcardsInIdentityTemplates", "AllowSlashesInIdentityTemplates"):
         if fields.boolean(setting):
             item.report_change("a template grants nothing if its value contains /, + or *")

@@ -12,19 +12,29 @@ export const readText = async (name) => (await read(BASE + name))?.policy ?? nul
 export const buildCrumbs = (name) => [[BASE, BASE], ...(name ? [[name, BASE + name]] : [])];
 export const isParseError = (error) => error.status === 400 && error.message.includes("failed to parse policy");
 
+/** Write a policy with the expiry and `cas_required` of `stored`, which a write of only the text would remove. */
+function writeWithSettings(name, policy, stored) {
+	const expiry = stored?.expiration ? { expiration: stored.expiration } : {};
+	const guard = stored?.cas_required ? { cas_required: true, cas: stored.version } : {};
+	return write(BASE + name, { policy, ...expiry, ...guard });
+}
+
+/** Replace the text of a policy that the token may read, and keep its settings. */
+export const replaceText = async (name, text) => writeWithSettings(name, text, await read(BASE + name));
+
 /** Save a policy unless its stored text differs from `before`, which is null for a new one. */
 export async function savePolicy(name, before, text) {
 	const path = BASE + name;
 	const can = await loadCapabilities([path]);
 	const readCurrent = () => readText(name);
 	if (can(path, "read")) await requireUnchanged(readCurrent, before, name);
-	const { warnings } = await write(path, { policy: text });
+	const { warnings } = await (before === null ? write(path, { policy: text }) : replaceText(name, text));
 	const message = { name, path, text: [`Saved policy ${name}.`, ...(warnings ?? [])].join(" "), read: readCurrent };
 	if (before !== null) {
 		await offerRevert({
 			...message,
 			effect: "Undo restores the previous text.",
-			revert: () => write(path, { policy: before }),
+			revert: () => replaceText(name, before),
 		});
 	} else if (can(path, "read", "delete")) {
 		await offerRevert({
@@ -40,7 +50,7 @@ export async function savePolicy(name, before, text) {
 
 /** Delete a policy. `isReversible` says whether the token may write it again. */
 export async function deletePolicy(name, isReversible) {
-	const before = await readText(name);
+	const stored = await read(BASE + name);
 	await remove(BASE + name);
 	if (!isReversible) return announce(`Deleted policy ${name}.`);
 	await offerRevert({
@@ -49,7 +59,7 @@ export async function deletePolicy(name, isReversible) {
 		text: `Deleted policy ${name}.`,
 		effect: "Undo writes it again.",
 		read: () => readText(name),
-		revert: () => write(BASE + name, { policy: before }),
+		revert: () => writeWithSettings(name, stored?.policy, { ...stored, version: 0 }),
 		afterUndo: () => navigate(BASE + name),
 	});
 }

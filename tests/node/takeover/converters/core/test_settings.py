@@ -122,6 +122,17 @@ def test_policy_whose_wildcard_gains_a_route_is_reported_as_changed(tmp_path):
     assert not {"sys/import", "sys/undo"} & gained["writer"]
 
 
+async def test_policy_keeps_its_expiry_and_its_check_and_set_settings(tmp_path):
+    storage = SourceStorage()
+    fields = {"Raw": 'path "a" {}', "CASRequired": True, "DataVersion": 7}
+    storage.put("sys/policy/current", fields | {"Expiration": "2099-01-01T00:00:00Z"})
+    storage.put("sys/policy/expired", fields | {"Expiration": "2001-01-01T00:00:00Z"})
+    async with taken_over(storage, tmp_path) as node:
+        data = (await node.request("read", "sys/policies/acl/current")).data
+        assert (data["expiration"], data["version"], data["cas_required"]) == ("2099-01-01T00:00:00Z", 7, True)
+        assert (await node.request("list", "sys/policies/acl")).data["keys"] == ["current", "default", "root"]
+
+
 def test_policy_whose_name_cannot_be_stored_stops_the_takeover(tmp_path):
     """Its tokens would be converted, and have whatever it denied them."""
     storage = SourceStorage()
