@@ -157,3 +157,7 @@ full-initialize: $(READY) ## Start clusters from `initialize` stanzas, with kill
 .PHONY: full-tenant
 full-tenant: $(READY) ## Count the work and memory of requests in a tenant that has reached all limits on policies
 	@$(BIN)/pytest -m slow $(ARGS) tests/node/policy/test_full_tenant.py
+
+.PHONY: full-auto-join
+full-auto-join: $(READY) ## Form clusters through a real Kubernetes API server, with and without `initialize` (needs micromamba)
+	@$(BIN)/pytest -m interop -rs $(ARGS) tests/interop/test_auto_join.py

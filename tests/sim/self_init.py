@@ -2,6 +2,7 @@
 
 The real `BootstrapElection` decides. Each query of a poll, each write and each step of a join is a separate event, and
 between any two a node may be killed, lose its disk or be partitioned. A cluster is modelled as its ID on a disk.
+Some nodes may lack the stanzas, and an operator may try to initialize one of those.
 """
 
 import random
@@ -11,7 +12,7 @@ from collections.abc import Iterator
 
 from sim.history import Violation
 
-from strongroom_node.ha.join.bootstrap_election import BootstrapElection, NodeState
+from strongroom_node.ha.join.bootstrap_election import BootstrapElection, NodeReport, NodeState, is_deferral_requested
 
 HOSTILE_STEPS = 600
 CALM_STEPS = 3000
@@ -22,17 +23,21 @@ class SimNode:
         self.world = world
         self.address = address
         self.tasks: list[Iterator[None]] = []  # empty while the process is down
+        self.has_stanzas = True
         self.wipe_disk()
 
     def wipe_disk(self) -> None:
         self.tasks = []
         self.has_log = False
+        self.has_deferred = False
         self.cluster: int | None = None
         # Without a configured node_id, an empty node generates a new one.
         self.node_id = f"{self.world.rng.random()}" if self.world.generates_ids else self.address
 
     def start(self) -> None:
-        self.election = self.world.election_type(self.node_id, f"{self.world.rng.random()}")
+        self.election = self.world.election_type(
+            self.node_id, f"{self.world.rng.random()}", has_stanzas=self.has_stanzas
+        )
         self.is_invited = False
         self.tasks = [self._initialize(), self._join()]
 
@@ -41,6 +46,13 @@ class SimNode:
         if self.cluster is not None or self.is_invited:
             return NodeState.MEMBER
         return NodeState.CLAIMED if self.has_log else NodeState.EMPTY
+
+    @property
+    def accepts_init(self) -> bool:
+        return not self.has_stanzas and not self.has_deferred and self.storage is NodeState.EMPTY
+
+    def build_report(self) -> NodeReport:
+        return NodeReport(NodeState.UNDECIDED) if self.accepts_init else self.election.build_report(self.storage)
 
     def _list_targets(self) -> list["SimNode"]:
         targets = [node for node in self.world.nodes if node is not self or self.world.lists_itself]
@@ -51,10 +63,10 @@ class SimNode:
             poll_results = {}
             for target in self._list_targets():
                 is_reachable = self.world.can_reach(self, target)
-                poll_results[target.address] = (
-                    target.election.build_report(target.storage) if is_reachable else "timeout"
-                )
+                poll_results[target.address] = target.build_report() if is_reachable else "timeout"
                 yield
+            if self.accepts_init and is_deferral_requested(poll_results):
+                self.has_deferred = True
             if self.election.decide(self.storage, poll_results).is_bootstrap_node:
                 yield  # the requests run
                 self.has_log = True
@@ -85,6 +97,11 @@ class SelfInitWorld:
         self.nodes = [SimNode(self, f"http://n{number}") for number in range(rng.choice([1, 2, 3, 3, 3, 5]))]
         # A list of one address blocks the election.
         self.lists_itself = len(self.nodes) == 2 or (len(self.nodes) > 2 and rng.random() < 0.5)
+        if rng.random() < 0.5:
+            for node in rng.sample(self.nodes, rng.randrange(len(self.nodes))):
+                node.has_stanzas = False
+        # The operator tries until one node accepts, but not on a replaced disk, which has forgotten its cluster.
+        self.operator_targets = list(self.nodes)
         self.cut_links: set[tuple[str, str]] = set()
         self.paused: SimNode | None = None
         self.counts: Counter[str] = Counter()
@@ -121,13 +138,18 @@ class SelfInitWorld:
 
     def _inject_fault(self) -> None:
         node = self.rng.choice(self.nodes)
-        fault = self.rng.choice(["kill", "wipe", "wipe", "partition", "heal", "pause"])
+        fault = self.rng.choice(["kill", "wipe", "wipe", "partition", "heal", "pause", "init", "init"])
         self.counts[fault] += 1
         match fault:
             case "kill":
                 node.tasks = []
             case "wipe":
                 node.wipe_disk()
+                self.operator_targets = [target for target in self.operator_targets if target is not node]
+            case "init" if node in self.operator_targets and node.tasks and node.accepts_init:
+                node.cluster = self.create_cluster(node)
+                self.operator_targets = []
+                self.counts["operator"] += 1
             case "partition":
                 self.cut_links.add((node.address, self.rng.choice(self.nodes).address))
             case "heal":

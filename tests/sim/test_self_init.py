@@ -2,7 +2,7 @@ import pytest
 from sim.history import Violation
 from sim.self_init import SelfInitWorld
 
-from strongroom_node.ha.join.bootstrap_election import BootstrapElection
+from strongroom_node.ha.join.bootstrap_election import BootstrapElection, NodeReport, NodeState
 
 
 def run_schedules(seeds, election_type=BootstrapElection):
@@ -30,8 +30,15 @@ class IgnoresUnreachableNodes(BootstrapElection):
         )
 
 
+class IgnoresUndecidedNodes(BootstrapElection):
+    def decide(self, storage, poll_results):
+        undecided = NodeReport(NodeState.UNDECIDED)
+        others = {address: report for address, report in poll_results.items() if report != undecided}
+        return super().decide(storage, others)
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("election_type", [IgnoresOtherCandidates, IgnoresUnreachableNodes])
+@pytest.mark.parametrize("election_type", [IgnoresOtherCandidates, IgnoresUnreachableNodes, IgnoresUndecidedNodes])
 def test_simulator_detects_a_second_cluster_if_the_bootstrap_election_is_weakened(election_type):
     with pytest.raises(Violation, match="second cluster"):
         run_schedules(range(20_000), election_type)

@@ -245,7 +245,7 @@ class ServerNode:
         """Return the task that initializes this node, if it needs one. Raises ConfigInvalid."""
         evaluator, self._evaluator = self._evaluator, None  # do not retain the evaluator: it may hold passwords
         if evaluator is None:
-            return None
+            return self._prepare_follower()
         from strongroom_node.server.self_init import initializer, polling, requests  # noqa: PLC0415 -- rarely needed
 
         if self.options.dev:
@@ -256,6 +256,17 @@ class ServerNode:
             return None
         await polling.check_stanzas_unless_joining(self.config, evaluator)
         return partial(initializer.SelfInitializer(self.core, self.config, evaluator).run, self._fail_self_init)
+
+    def _prepare_follower(self) -> Loop | None:
+        """Return the task that lets another node initialize the cluster, if this node could join it unattended."""
+        seal_manager = self.core.seal_manager
+        directory = self.core.config.data_directory
+        can_join = bool(self.core.config.retry_join) and seal_manager.uses_auto_unseal
+        if seal_manager.is_initialized or not can_join or directory is None:
+            return None
+        from strongroom_node.server.self_init.follower import SelfInitFollower  # noqa: PLC0415 -- rarely needed
+
+        return SelfInitFollower(self.core, directory).run
 
     def _fail_self_init(self, reason: str) -> None:
         self.self_init_failure = reason

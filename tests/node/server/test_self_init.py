@@ -24,7 +24,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.server.diagnosis import CHECKS, diagnose
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import build_log_settings, load_server_plan
-from strongroom_node.server.self_init import initializer, staging
+from strongroom_node.server.self_init import follower, initializer, staging
 from strongroom_node.server.self_init.polling import poll_nodes, precheck_stanzas
 from strongroom_node.server.self_init.requests import RequestFailed, send_request
 from strongroom_node.telemetry.log import ServerLog
@@ -61,7 +61,7 @@ async def running_node(path, environ=ENVIRONMENT, *, waits=True, stream=None, **
     """Start a node, and wait until it is unsealed or has failed."""
     options = ServerOptions(config_paths=(path,), **flags)
     plan = load_server_plan(options, environ)
-    evaluator = await precheck_stanzas(plan.config, environ)
+    evaluator = await precheck_stanzas(plan.config, environ) if plan.config.initialize else None
     stream = stream or io.StringIO()
     log = ServerLog(build_log_settings(plan.config), stream)
     node = ServerNode(options, plan, log, options.dev_root_token_id, evaluator)
@@ -303,7 +303,7 @@ async def test_commit_with_an_unknown_outcome_does_not_rerun_the_initialize_requ
             raise CommitUnknown("timed out")
 
     monkeypatch.setattr(Barrier, "import_records", lose_first_result)
-    monkeypatch.setattr(initializer, "RETRY_INTERVAL_SECONDS", 0)
+    monkeypatch.setattr(initializer, "POLL_INTERVAL_SECONDS", 0)
     async with running_node(write_config(tmp_path, TOKEN)) as node:
         assert (await call(node, "read", "auth/token/lookup-self"))["data"]["id"] == "admin"
         assert attempts == [attempts[0]] * (1 if is_applied else 2)
@@ -339,6 +339,31 @@ async def test_initialized_peer_counts_as_a_cluster_member_regardless_of_its_sel
     async with ScriptedServer() as peer:
         peer.script("sys/seal-status", respond(200, {"initialized": is_initialized, "self_init": {"state": "empty"}}))
         assert await poll_nodes([JoinTarget(peer.address)]) == {peer.address: NodeReport(state)}
+
+
+@pytest.mark.integration
+async def test_node_without_stanzas_defers_once_all_nodes_are_empty_and_remembers_that(tmp_path, monkeypatch):
+    poll_results = {"peer": NodeReport(NodeState.EMPTY)}
+    polls = []
+
+    async def poll(*_arguments):
+        polls.append(None)
+        return dict(poll_results)
+
+    monkeypatch.setattr(follower, "poll_nodes", poll)
+    monkeypatch.setattr(follower, "POLL_INTERVAL_SECONDS", 0.005)
+    retry_join = f'retry_join {{ leader_api_addr = "http://127.0.0.1:{free_port()}" }}'
+    path = write_config(tmp_path, "", "raft", storage_settings=retry_join)
+    async with running_node(path, waits=False) as node:
+        await wait_until(lambda: len(polls) > 1)
+        assert "self_init" not in node.core.seal_manager.get_seal_status()
+        poll_results["peer"] = NodeReport(NodeState.EMPTY, requests_deferral=True)
+        await wait_until(lambda: "self_init" in node.core.seal_manager.get_seal_status())
+    poll_results["peer"] = "timeout"
+    async with running_node(path, waits=False) as node:
+        assert node.core.seal_manager.get_seal_status()["self_init"]["has_stanzas"] is False
+        with pytest.raises(BadRequest, match="has an initialize stanza"):
+            await node.core.seal_manager.initialize(InitBody())
 
 
 def format_token_source(source):

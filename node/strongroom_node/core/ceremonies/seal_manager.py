@@ -167,11 +167,6 @@ class SealManager:
 
     async def initialize(self, body: InitBody) -> dict[str, Any]:
         """Generate the first keys and a root token. With a Shamir seal the node is then sealed, as in Vault."""
-        if self.describe_self_init is not None and not self.is_initialized:
-            raise BadRequest(
-                "this node has an initialize stanza, and will initialize itself or join its cluster; its log and"
-                " sys/seal-status show what it is waiting for"
-            )
         return await self.key_store.run_exclusive(lambda: self._initialize_cluster(body))
 
     async def unseal(self, body: UnsealBody) -> dict[str, Any]:
@@ -265,6 +260,11 @@ class SealManager:
             raise BadRequest("Vault is not initialized, and no member of a cluster has invited this node yet") from None
 
     async def _initialize_cluster(self, body: InitBody) -> dict[str, Any]:
+        if self.describe_self_init is not None and not self.is_initialized:
+            raise BadRequest(
+                "this node or one in its retry_join has an initialize stanza, so it will initialize itself or join its"
+                " cluster; its log and sys/seal-status show what it is waiting for"
+            )
         if self._share_unsealer.is_invited:
             raise BadRequest("Vault is already initialized")
         init_request = await validate_init(body, self.key_store)

@@ -4,6 +4,9 @@ Each uninitialized node repeatedly polls all nodes in `retry_join`. If all are e
 publishes a claim, which announces that it intends to initialize the cluster, and polls again. If the same processes
 respond, and all are still empty and have no claim, that node is the bootstrap node and initializes the cluster.
 ADR 0064 explains why there is at most one bootstrap node, and none while a cluster exists.
+
+A node without `initialize` stanzas is no candidate. It blocks the election until it has *deferred*, after which it
+rejects `sys/init` (ADR 0083).
 """
 
 from collections.abc import Mapping
@@ -17,6 +20,8 @@ class NodeState(StrEnum):
     """Whether a node is empty, is initializing a cluster, or belongs to one."""
 
     EMPTY = "empty"
+    UNDECIDED = "undecided"
+    """The node is empty but publishes no report, so an operator could initialize it at any time."""
     CLAIMED = "claimed"
     """The node may be initializing. Storage is in this state if it has no keys, and its log names no other member."""
     MEMBER = "member"
@@ -33,6 +38,9 @@ class NodeReport(msgspec.Struct, frozen=True):
     is_non_voter: bool = False
     peers: tuple[str, ...] = ()
     """The sorted IDs of all nodes in its last complete poll, including itself."""
+    has_stanzas: bool = True
+    requests_deferral: bool = False
+    """Whether this node has stanzas, and its last poll found all nodes empty but some undecided."""
 
 
 PollResults = Mapping[str, NodeReport | str]
@@ -49,8 +57,10 @@ class ElectionDecision(NamedTuple):
 class BootstrapElection:
     """One process's part in the election. A poll must start after the previous one was passed to `decide`."""
 
-    def __init__(self, node_id: str, incarnation: str, *, is_non_voter: bool = False) -> None:
-        self._identity = NodeReport(NodeState.EMPTY, node_id, incarnation, is_non_voter)
+    def __init__(self, node_id: str, incarnation: str, *, is_non_voter: bool = False, has_stanzas: bool = True) -> None:
+        self.incarnation = incarnation
+        self._identity = NodeReport(NodeState.EMPTY, node_id, incarnation, is_non_voter, has_stanzas=has_stanzas)
+        self._requests_deferral = False
         self._peers: tuple[str, ...] = ()
         self._claim_incarnations: frozenset[str] | None = None  # the incarnations in the poll that led to the claim
 
@@ -58,17 +68,27 @@ class BootstrapElection:
         """Return this node's report, given the state of its storage."""
         is_claimed = storage_state is NodeState.EMPTY and self._claim_incarnations is not None
         return msgspec.structs.replace(
-            self._identity, state=NodeState.CLAIMED if is_claimed else storage_state, peers=self._peers
+            self._identity,
+            state=NodeState.CLAIMED if is_claimed else storage_state,
+            peers=self._peers,
+            requests_deferral=self._requests_deferral,
         )
 
     def decide(self, storage_state: NodeState, poll_results: PollResults) -> ElectionDecision:
         """Evaluate a poll, and publish or withdraw this node's claim. The winner keeps its claim until it exits."""
         claim_incarnations, self._claim_incarnations = self._claim_incarnations, None
+        self._requests_deferral = False
         if storage_state is NodeState.MEMBER:
             return ElectionDecision(reason="this node has started to join a cluster")
         if reason := _find_possible_existing_cluster(poll_results):
             return ElectionDecision(reason=reason)
         reports = {address: report for address, report in poll_results.items() if isinstance(report, NodeReport)}
+        if undecided := [address for address, report in reports.items() if report.state is NodeState.UNDECIDED]:
+            self._requests_deferral = self._identity.has_stanzas
+            return ElectionDecision(
+                reason=f"an operator could still initialize {', '.join(undecided)}: a node without initialize stanzas"
+                " needs this version, the same seal, and all nodes in its retry_join"
+            )
         others = [report for report in reports.values() if report.incarnation != self._identity.incarnation]
         self._peers = tuple(sorted([self._identity.node_id, *(report.node_id for report in others)]))
         if reason := self._find_ambiguity(reports) or self._find_reason_to_defer(storage_state, others):
@@ -102,10 +122,13 @@ class BootstrapElection:
 
         If this node's log already has entries, it does not defer to an empty node with a lower ID.
         """
+        if not self._identity.has_stanzas:
+            return "this node has no initialize stanza"
         for report in others:
             if report.state is not NodeState.EMPTY:
                 return f"node {report.node_id} is initializing the cluster"
-        first = min([self._identity, *others], key=lambda report: (report.is_non_voter, report.node_id))
+        candidates = [self._identity, *(report for report in others if report.has_stanzas)]
+        first = min(candidates, key=lambda report: (report.is_non_voter, report.node_id))
         if first is not self._identity and storage_state is NodeState.EMPTY:
             return f"node {first.node_id} has the lowest ID, and will initialize the cluster"
         return ""
@@ -117,6 +140,11 @@ def find_member(poll_results: PollResults) -> str | None:
         if isinstance(report, NodeReport) and report.state is NodeState.MEMBER:
             return address
     return None
+
+
+def is_deferral_requested(poll_results: PollResults) -> bool:
+    """Return whether a node with stanzas has found all nodes empty, and needs the others to reject `sys/init`."""
+    return any(isinstance(report, NodeReport) and report.requests_deferral for report in poll_results.values())
 
 
 def _find_possible_existing_cluster(poll_results: PollResults) -> str:

@@ -8,7 +8,8 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from strongroom_client.common.tls import Verification, create_client_context
-from strongroom_cluster.network.tcp_ports import parse_port
+from strongroom_node.ha.join.queries import Endpoint, PodQuery, parse_auto_join
+from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.crypto.certificates import load_certificate, trust_certificates
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.secret import SecretBytes
@@ -59,26 +60,31 @@ class JoinTarget:
             raise BadRequest(f"the certificates for joining cannot be used: {error}") from error
         return context
 
+    @property
+    def pod_query(self) -> PodQuery | None:
+        """Return the `auto_join` query if it selects Kubernetes pods."""
+        query = parse_auto_join(self.discovery) if self.discovery else None
+        return query if isinstance(query, PodQuery) else None
+
     async def resolve_addresses(self) -> list[str]:
-        """Return the URLs to try, in order. Raises OSError if a name cannot be resolved."""
+        """Return the URLs to try, in order. Raises OSError if the discovery fails."""
         if not self.discovery:
             return [self.api_address]
-        name, port = parse_auto_join(self.discovery)
-        loop = asyncio.get_running_loop()
-        address_infos = await loop.getaddrinfo(name, port or self.port, type=socket.SOCK_STREAM)
-        hosts = dict.fromkeys((str(address[0]), int(address[1])) for *_, address in address_infos)
-        return [f"{self.scheme}://{_bracket_ipv6(host)}:{host_port}" for host, host_port in list(hosts)[:ADDRESSES_MAX]]
+        query = parse_auto_join(self.discovery)
+        if isinstance(query, PodQuery):
+            await import_in_thread("strongroom_node.ha.join.pods")
+            from strongroom_node.ha.join.pods import find_ready_pods  # noqa: PLC0415 -- loaded above; rarely needed
 
+            endpoints = await find_ready_pods(query)
+        else:
+            loop = asyncio.get_running_loop()
+            address_infos = await loop.getaddrinfo(query.name, query.port or self.port, type=socket.SOCK_STREAM)
+            endpoints = [Endpoint(str(address[0]), int(address[1])) for *_, address in address_infos]
+        return list(dict.fromkeys(map(self.build_url, endpoints)))[:ADDRESSES_MAX]
 
-def parse_auto_join(text: str) -> tuple[str, int]:
-    """Parse `provider=dns name=... [port=...]` into a name and a port (0 for the default). Raises BadRequest."""
-    pairs = dict(part.partition("=")[::2] for part in text.split())
-    provider, name, port = pairs.pop("provider", ""), pairs.pop("name", ""), parse_port(pairs.pop("port", "0"))
-    if provider != "dns":
-        raise BadRequest(f'auto_join provider "{provider[:40]}" is not supported; the only supported provider is dns')
-    if not name or pairs or port is None:
-        raise BadRequest("auto_join must have the form provider=dns name=NAME [port=PORT]")
-    return name, port
+    def build_url(self, endpoint: Endpoint) -> str:
+        """Return the URL of a discovered node."""
+        return f"{self.scheme}://{_bracket_ipv6(endpoint.host)}:{endpoint.port or self.port}"
 
 
 def _require_url(address: str) -> None:

@@ -1,1 +1,1 @@
-"""Initialization from the `initialize` stanzas (ADR 0064). Imported only if the configuration has such stanzas."""
+"""Initialization from the `initialize` stanzas (ADR 0064). Imported only by a node that may take part."""

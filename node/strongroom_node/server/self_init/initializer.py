@@ -19,14 +19,17 @@ from strongroom_node.runtime.cluster.database import DatabaseBackend
 from strongroom_node.runtime.core import Core
 from strongroom_node.sdk.errors import RequestError, Unavailable
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
-from strongroom_node.server.self_init.polling import REPORT_FIELD, check_stanzas, poll_nodes
+from strongroom_node.server.self_init.polling import (
+    POLL_INTERVAL_SECONDS,
+    REPORT_FIELD,
+    check_stanzas,
+    poll_nodes,
+    read_storage_state,
+)
 from strongroom_node.server.self_init.staging import remove_staging_directory, stage_records
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.errors import StorageError
 from strongroom_storage.log import Operation
-
-RETRY_INTERVAL_SECONDS: Final = 1.0
-"""The delay after a poll or an attempt that could not initialize."""
 
 _NOTHING_STORED: Final = "nothing was stored: correct the configuration of every node, and start this one again"
 
@@ -66,27 +69,19 @@ class SelfInitializer:
             self._core.seal_manager.describe_self_init = None  # lets passwords and responses be garbage collected
 
     def _build_status_fields(self) -> dict[str, Any]:
-        report = msgspec.to_builtins(self._election.build_report(self._read_storage_state()))
+        report = msgspec.to_builtins(self._election.build_report(read_storage_state(self._core)))
         return {
             REPORT_FIELD: report,
             "warnings": [f"Waiting to initialize: {self._waiting_reason}"] if self._waiting_reason else [],
         }
-
-    def _read_storage_state(self) -> NodeState:
-        """Classify the storage. `CLAIMED` means that this node has bootstrapped a Raft log but has no keys yet."""
-        store = self._core.store
-        members = set(store.log.members.addresses) if isinstance(store, RaftStore) else set()
-        if self._core.seal_manager.is_initialized or members - {self._core.cluster.node_id}:
-            return NodeState.MEMBER
-        return NodeState.CLAIMED if members else NodeState.EMPTY
 
     async def _wait_for_election(self) -> bool:
         """Return True once this node is elected to initialize, or False once it has joined. Only Raft storage waits."""
         if not isinstance(self._core.store, RaftStore):
             return True
         while not self._key_store.is_initialized:
-            poll_results = await poll_nodes(self._core.config.retry_join)
-            decision = self._election.decide(self._read_storage_state(), poll_results)
+            poll_results = await poll_nodes(self._core.config.retry_join, self._election.incarnation)
+            decision = self._election.decide(read_storage_state(self._core), poll_results)
             if decision.is_bootstrap_node:
                 return True
             if decision.reason and not self._key_store.is_initialized:
@@ -96,7 +91,7 @@ class SelfInitializer:
     async def _wait_to_retry(self, reason: str) -> None:
         self._waiting_reason = reason
         self._log_limiter.log(_log.warning, "waiting to initialize", reason=reason)
-        await asyncio.sleep(RETRY_INTERVAL_SECONDS)
+        await asyncio.sleep(POLL_INTERVAL_SECONDS)
 
     async def _initialize_until_done(self) -> None:
         while not self._key_store.is_initialized:
@@ -115,7 +110,7 @@ class SelfInitializer:
         if self._records is None:
             # Become the leader first, because the storage may be initialized already: by another node of a shared
             # database, or by an unapplied entry of a non-empty Raft log.
-            if not isinstance(core.store, RaftStore) or self._read_storage_state() is NodeState.CLAIMED:
+            if not isinstance(core.store, RaftStore) or read_storage_state(self._core) is NodeState.CLAIMED:
                 await self._key_store.run_exclusive(self._make_log_writable)
             if self._key_store.is_initialized:
                 return

@@ -2,15 +2,20 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 import msgspec
 
+from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.ha.join.bootstrap_election import NodeReport, NodeState, PollResults, find_member
 from strongroom_node.ha.join.client import JoinUnavailable, request_seal_status
-from strongroom_node.ha.join.targets import JoinTarget
+from strongroom_node.ha.join.queries import PodQuery
+from strongroom_node.ha.join.targets import ADDRESSES_MAX, JoinTarget
+from strongroom_node.runtime.core import Core
+from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.server.plan import get_storage_directory
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
 from strongroom_node.storages.raft_settings import build_join_targets
@@ -18,28 +23,74 @@ from strongroom_node.storages.raft_settings import build_join_targets
 REPORT_FIELD: Final = "self_init"
 """The field of `sys/seal-status` that holds a `NodeReport`."""
 
-AUTO_JOIN_UNSUPPORTED_REASON: Final = (
-    "discovery cannot prove that it has found every node; to initialize, list each one with leader_api_addr"
+POLL_INTERVAL_SECONDS: Final = 1.0
+"""The delay after a poll or an attempt that could not initialize."""
+
+DNS_UNSUPPORTED_REASON: Final = (
+    "DNS cannot prove that it has found every node; to initialize, list each one with leader_api_addr"
 )
 
 
-async def poll_nodes(targets: Sequence[JoinTarget]) -> PollResults:
-    """Return the report of each target, or the reason why there is none."""
+def read_storage_state(core: Core) -> NodeState:
+    """Classify a node's storage. `CLAIMED` means that the node has bootstrapped a Raft log but has no keys yet."""
+    members = set(core.store.log.members.addresses) if isinstance(core.store, RaftStore) else set()
+    if core.seal_manager.is_initialized or members - {core.cluster.node_id}:
+        return NodeState.MEMBER
+    return NodeState.CLAIMED if members else NodeState.EMPTY
+
+
+async def poll_nodes(targets: Sequence[JoinTarget], own_incarnation: str = "") -> PollResults:
+    """Return the report of each listed or discovered node, or the reason why there is none."""
+    pod_results: dict[str, NodeReport | str] = {}
+    for target in targets:
+        if (query := target.pod_query) is not None:
+            pod_results |= await _poll_pods(target, query)
+    listed_results = await _request_reports([target for target in targets if target.pod_query is None])
+    if all(target.pod_query is None for target in targets):
+        return listed_results
+    incarnations = set(map(_get_incarnation, pod_results.values())) - {""}
+    if own_incarnation not in incarnations:  # a selector such as vault-active=true hides the other empty nodes too
+        pod_results.setdefault("auto_join", "this node is not among the responding pods that the selectors match")
+    # A pod may also be listed, by its name or behind a Service.
+    results = {
+        address: result for address, result in listed_results.items() if _get_incarnation(result) not in incarnations
+    } | pod_results
+    # The only pod of a complete inventory is this node, and not a load balancer.
+    return {} if len(results) == 1 and own_incarnation in incarnations else results
+
+
+def _get_incarnation(result: NodeReport | str) -> str:
+    return result.incarnation if isinstance(result, NodeReport) else ""
+
+
+async def _poll_pods(target: JoinTarget, query: PodQuery) -> dict[str, NodeReport | str]:
+    await import_in_thread("strongroom_node.ha.join.pods")
+    from strongroom_node.ha.join.pods import list_all_pods  # noqa: PLC0415 -- loaded above; rarely needed
+
+    try:
+        endpoints, gap = await list_all_pods(query)
+    except OSError as error:
+        return {"auto_join": str(error)}
+    if len(endpoints) > ADDRESSES_MAX:
+        return {"auto_join": f"more than {ADDRESSES_MAX} pods match"}
+    pods = [replace(target, discovery="", api_address=target.build_url(endpoint)) for endpoint in endpoints]
+    return await _request_reports(pods) | ({"auto_join": gap} if gap else {})
+
+
+async def _request_reports(targets: Sequence[JoinTarget]) -> dict[str, NodeReport | str]:
     reports = await asyncio.gather(*(_request_report(target) for target in targets))
-    return {target.api_address or "auto_join": report for target, report in zip(targets, reports, strict=True)}
+    return {target.api_address or "auto_join (dns)": report for target, report in zip(targets, reports, strict=True)}
 
 
 async def _request_report(target: JoinTarget) -> NodeReport | str:
     if target.discovery:
-        return AUTO_JOIN_UNSUPPORTED_REASON
+        return DNS_UNSUPPORTED_REASON
     try:
         status = await request_seal_status(target)
         if status.get("initialized") is not False:
             return NodeReport(NodeState.MEMBER)
         if REPORT_FIELD not in status:
-            return (
-                "it has no initialize stanza or runs an older version, so an operator could initialize it at any time"
-            )
+            return NodeReport(NodeState.UNDECIDED)
         return msgspec.convert(status[REPORT_FIELD], NodeReport)
     except (JoinUnavailable, msgspec.ValidationError) as error:
         return str(error)
@@ -66,7 +117,7 @@ async def check_stanzas_unless_joining(config: ServerConfig, evaluator: ValueEva
         targets = build_join_targets(config.storage.raft if config.storage is not None else None)
         if not targets:
             raise
-        can_only_join = any(target.discovery for target in targets)
+        can_only_join = any(target.discovery and target.pod_query is None for target in targets)
         if not can_only_join and find_member(await poll_nodes(targets)) is None:
             raise ConfigInvalid(
                 f"{error}. No node in retry_join responded as a member of a cluster; to join an existing one, start"

@@ -85,3 +85,20 @@ def test_non_voter_is_not_the_bootstrap_node():
 def test_single_join_address_blocks_the_bootstrap_election_because_it_may_be_a_load_balancer(report):
     address = f"http://{report.node_id}"
     assert "may be a load balancer" in decide_twice(create_election(), {address: report}).reason
+
+
+def test_node_without_stanzas_is_no_candidate():
+    follower = create_election(has_stanzas=False)
+    assert not decide_twice(follower, build_poll_results()).is_bootstrap_node
+    assert not follower.build_report(EMPTY).requests_deferral
+    poll_results = build_poll_results(a=follower.build_report(EMPTY))
+    assert decide_twice(create_election("b"), poll_results).is_bootstrap_node
+
+
+def test_undecided_node_blocks_the_election_and_is_asked_to_defer_only_while_all_nodes_respond():
+    election = create_election()
+    undecided = NodeReport(NodeState.UNDECIDED)
+    assert "could still initialize http://b" in decide_twice(election, build_poll_results(b=undecided)).reason
+    assert election.build_report(EMPTY).requests_deferral
+    election.decide(EMPTY, build_poll_results(b=undecided, c="timeout"))
+    assert not election.build_report(EMPTY).requests_deferral

@@ -5,7 +5,8 @@ import datetime as dt
 import pytest
 import trustme
 
-from strongroom_node.ha.join.targets import JoinTarget, parse_auto_join
+from strongroom_node.ha.join.queries import parse_auto_join
+from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.secret import SecretBytes
 
