@@ -80,6 +80,19 @@ def test_tabs_share_a_login_and_a_logout_revokes_it(open_tab, api, userpass):
     assert (first.page.evaluate(READ_TOKEN), is_valid(api, token)) == ("", False)
 
 
+def test_redirect_to_of_the_vault_login_page_opens_only_pages_of_this_ui(open_tab, api, userpass):
+    tab = open_tab()
+    query = urlencode({"redirect_to": "/vault/secrets/cubbyhole/list", "with": "userpass"})
+    tab.page.goto(f"{api.address}/ui/vault/auth?{query}")
+    expect(tab.page.get_by_label("Method")).to_have_value("userpass")
+    submit_password(tab, userpass)
+    tab.expect_title("cubbyhole")
+    for target in (f"{api.address}/v1/sys/health", "/vault/../../v1/sys/health"):
+        tab.page.goto(f"{api.address}/ui/vault/auth?{urlencode({'redirect_to': target})}")
+        tab.expect_title("Home")
+        assert urlsplit(tab.page.url).path == "/ui/"
+
+
 def test_a_reload_keeps_the_page_and_the_login_and_a_logout_leaves_no_token(open_tab, api, userpass):
     tab = open_tab()
     tab.load("cubbyhole/")

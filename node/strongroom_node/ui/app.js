@@ -4,10 +4,11 @@ import { events } from "./api.js";
 import { openLogin } from "./pages/login.js";
 import { needsSecondaryScreen } from "./pages/sites/role.js";
 import { mount, redraw } from "./render.js";
-import { formatRoute, setNamespace, translateVaultPath } from "./router.js";
+import { followLoginRedirect, formatRoute, setNamespace, translateVaultPath } from "./router.js";
 import { isSealed, session, sessionEvents, startSession } from "./session.js";
 import { restoreTheme } from "./theme.js";
 
+followLoginRedirect();
 const vaultPath = location.pathname.match(/^\/ui\/vault\/(.*)/)?.[1];
 const [, issuerNamespace, provider] =
 	vaultPath?.match(/^(?:(.+)\/)?identity\/oidc\/provider\/([^/]+)\/authorize$/) ?? [];
@@ -47,8 +48,9 @@ if (vaultPath?.endsWith("/oidc/callback")) {
 	switchScreen();
 } else {
 	if (vaultPath !== undefined && !provider) {
-		const { namespace, version } = Object.fromEntries(new URLSearchParams(location.search));
-		history.replaceState(null, "", `/ui/${formatRoute(translateVaultPath(vaultPath), { namespace, version })}`);
+		const { namespace, version, with: method } = Object.fromEntries(new URLSearchParams(location.search));
+		const route = formatRoute(translateVaultPath(vaultPath), { namespace, version, with: method });
+		history.replaceState(null, "", `/ui/${route}`);
 	}
 	if (issuerNamespace) setNamespace(decodeURI(issuerNamespace));
 	sessionEvents.addEventListener("change", switchScreen);

@@ -38,6 +38,16 @@ export function translateVaultPath(path) {
 	return pattern ? decodePath(build(...path.match(pattern).slice(1))) : "";
 }
 
+/** Replace the URL of Vault's login page with its `redirect_to`, if that is a page of this UI. */
+export function followLoginRedirect() {
+	const { redirect_to = "", ...query } = Object.fromEntries(new URLSearchParams(location.search));
+	const page = redirect_to.match(/^(?:\/ui)?(\/vault\/.*)/)?.[1];
+	if (!page || !/^\/ui\/vault\/auth\/?$/.test(location.pathname)) return;
+	const url = new URL(`/ui${page}`, location.origin);
+	url.search = String(new URLSearchParams({ ...query, ...Object.fromEntries(url.searchParams) }));
+	if (url.pathname.startsWith("/ui/vault/")) history.replaceState(null, "", url);
+}
+
 export const currentRoute = () => parseRoute(location.hash);
 export const currentNamespace = () => currentRoute().query.namespace?.replace(/^\/|\/$/g, "") ?? "";
 

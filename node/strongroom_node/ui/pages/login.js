@@ -21,6 +21,7 @@ export function openLogin(purpose) {
 	const { choice = "token", mount, namespace } = preferences.load("lastLogin") ?? {};
 	if (namespace && !purpose && !location.hash) setNamespace(namespace);
 	const state = { choice, advertised: {}, values: { mount }, mfa: null, error: "", isBusy: false };
+	if (currentRoute().query.with) Object.assign(state, { choice: currentRoute().query.with, values: {} });
 	document.title = "Log in · Strongroom";
 	loadMethods(state);
 	return () =>
