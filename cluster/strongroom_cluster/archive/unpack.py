@@ -80,11 +80,13 @@ def unpack_archive(
     *,
     is_forced: bool,
     is_stopping: Callable[[], bool] = bool,
+    unwrap_root_key: Callable[[Get], bytes | None] = lambda _get: None,
 ) -> UnpackedArchive:
     """Stage the contents of an archive and finish the draft. Runs on a worker thread.
 
     `validate` inspects the unencrypted records and may raise ArchiveInvalid. `is_forced` accepts archives created under
-    other keys. Raises ArchiveInvalid, ArchiveKeysMismatch, or StagingRejected if disk space is short or the node is
+    other keys. Without it, such an archive must be authenticated by the key that `unwrap_root_key` finds in its
+    records. Raises ArchiveInvalid, ArchiveKeysMismatch, or StagingRejected if disk space is short or the node is
     stopping.
     """
     require_space(draft.directory, file.stat().st_size)
@@ -99,12 +101,14 @@ def unpack_archive(
     if contents.format > context.format:
         raise ArchiveInvalid("some nodes run a version that is too old for this snapshot: upgrade all of them first")
     keyring = _decrypt_keyring(draft.store.get, context.root_key)
-    if keyring is None and not is_forced:
-        raise ArchiveKeysMismatch("the snapshot was created with different keys")
-    if not is_forced and not layout.is_authenticated_by(context.root_key, contents.sums, contents.sealed_sums):
-        raise ArchiveInvalid(
-            "the snapshot failed authentication and may have been modified: the MAC of its checksums is invalid"
-        )
+    if not is_forced:
+        root_key = context.root_key if keyring is not None else unwrap_root_key(draft.store.get)
+        if root_key is None:
+            raise ArchiveKeysMismatch("the snapshot was created with different keys")
+        if not layout.is_authenticated_by(root_key, contents.sums, contents.sealed_sums):
+            raise ArchiveInvalid(
+                "the snapshot failed authentication and may have been modified: the MAC of its checksums is invalid"
+            )
     validate(draft.store.get)
     if keyring is not None:
         _add_overrides(draft, keyring, context)

@@ -61,12 +61,21 @@ class Staging:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
 
-    def unpack(self, data, *, root=ROOT, index=1000, is_forced=False, validate=lambda _get: None, **options):
+    def unpack(
+        self, data, *, root=ROOT, index=1000, is_forced=False, validate=lambda _get: None, seal_key=None, **options
+    ):
         file = self.directory / "upload"
         file.write_bytes(data)
         draft = StageDraft(self.directory, "built")
         try:
-            return unpack_archive(file, draft, RestoreContext(root, index, **options), validate, is_forced=is_forced)
+            return unpack_archive(
+                file,
+                draft,
+                RestoreContext(root, index, **options),
+                validate,
+                is_forced=is_forced,
+                unwrap_root_key=lambda _get: seal_key,
+            )
         except BaseException:
             draft.discard()
             raise
@@ -109,6 +118,13 @@ async def test_archive_with_another_root_key_needs_force(stage):
     barrier = stage.barrier(OTHER_ROOT)
     assert barrier.view("logical/").get("3") == b"3"
     barrier.backend.close()
+
+
+async def test_archive_with_another_root_key_is_authenticated_by_the_key_that_the_seal_unwraps(stage):
+    store = await create_store(root=OTHER_ROOT)
+    with pytest.raises(ArchiveInvalid, match="failed authentication"):
+        stage.unpack(build_archive(store), seal_key=OTHER_ROOT)
+    assert not stage.unpack(build_archive(store, OTHER_ROOT), seal_key=OTHER_ROOT).has_same_keys
 
 
 async def test_archive_from_before_a_rekey_needs_force(stage):

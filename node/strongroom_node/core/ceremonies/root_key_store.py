@@ -232,11 +232,11 @@ class RootKeyStore:
         """Return the storage keys of the seal configuration and the wrapped root key."""
         return (SEAL_CONFIG_PATH.encode(), ROOT_KEY_PATH.encode())
 
-    async def require_restorable(self, get_record: Callable[[bytes], bytes | None]) -> None:
+    async def require_restorable(self, get_record: Callable[[bytes], bytes | None]) -> bytes | None:
         """Raise BadRequest if a snapshot's seal records, read with `get_record`, show that this seal cannot unseal it.
 
-        Restoring a snapshot that no node can unseal would destroy the cluster. Raises Unavailable if the seal is
-        unreachable.
+        Restoring a snapshot that no node can unseal would destroy the cluster. Return the snapshot's root key, or None
+        under a Shamir seal. Raises Unavailable if the seal is unreachable.
         """
         config, wrapped_root = (get_record(path.encode()) for path in (SEAL_CONFIG_PATH, ROOT_KEY_PATH))
         if any(record is None or record[FLAGS_OFFSET] != FLAGS_PLAIN for record in (config, wrapped_root)):
@@ -249,11 +249,12 @@ class RootKeyStore:
             )
         if self.seal.stores_keys and wrapped_root is not None:
             try:
-                await _unwrap_key(wrapped_root[BODY_OFFSET:], _ROOT_PURPOSE, self.seal)
+                return await _unwrap_key(wrapped_root[BODY_OFFSET:], _ROOT_PURPOSE, self.seal)
             except UnwrapFailed as error:
                 raise BadRequest(f"this node's seal cannot unwrap the snapshot's root key: {error}") from error
             except SealUnavailable as error:
                 raise Unavailable(f"the seal is unreachable, and nothing was changed: {error}") from error
+        return None
 
     async def unwrap_snapshot_key(self, seal_type: str, wrapped: bytes) -> bytes:
         """Return the root key of a snapshot. Raises UnwrapFailed, SealUnavailable or SealRefused.

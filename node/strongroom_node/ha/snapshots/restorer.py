@@ -299,6 +299,11 @@ class SnapshotRestorer:
         def collect_seal_records(get: Get) -> None:
             seal_records.update((key, get(key)) for key in self._seal_info.seal_record_keys)
 
+        def unwrap_root_key(get: Get) -> bytes | None:
+            collect_seal_records(get)
+            return asyncio.run_coroutine_threadsafe(self._seal_info.require_restorable(seal_records.get), loop).result()
+
+        loop = asyncio.get_running_loop()
         restore_context = self._collect_preserved_state(await self._reserve_index())
         unpacked = await self._io_thread.run(
             lambda: unpack_archive(
@@ -308,6 +313,7 @@ class SnapshotRestorer:
                 collect_seal_records,
                 is_forced=is_forced,
                 is_stopping=lambda: self._is_stopping,
+                unwrap_root_key=unwrap_root_key,
             )
         )
         await self._seal_info.require_restorable(seal_records.get)

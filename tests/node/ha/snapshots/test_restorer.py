@@ -367,9 +367,9 @@ async def test_active_node_background_tasks_restart_after_a_restore(node, archiv
             await asyncio.sleep(0.005)
 
 
-async def restore_by_force(node, archive, token) -> None:
-    """Force the restore of another cluster's snapshot, wait for auto-unseal, and switch to that cluster's `token`."""
-    await node.request("update", SNAPSHOT + "-force", upload=Body(archive))
+async def restore_foreign_snapshot(node, archive, token, path=SNAPSHOT + "-force") -> None:
+    """Restore another cluster's snapshot, wait for auto-unseal, and switch to that cluster's `token`."""
+    await node.request("update", path, upload=Body(archive))
     async with asyncio.timeout(60):
         while node.core.components.barrier.is_sealed or not node.core.active_duties.is_running:
             await asyncio.sleep(0.005)
@@ -390,10 +390,24 @@ async def test_auto_unsealed_node_serves_a_force_restored_state(tmp_path, seal):
         await node.put("k", "saved")
         archive, token = await save_snapshot(node), node.token
     async with running_raft_node(tmp_path / "n1", seal=seal()) as node:
-        await restore_by_force(node, archive, token)
+        await restore_foreign_snapshot(node, archive, token)
         assert await node.get("k") == "saved"
         await node.put("k", "after")
         assert not [writes for writes in list_live_request_writes() if not any(writes is other for other in before)]
+
+
+async def test_snapshot_of_another_cluster_needs_no_force_if_the_seal_unwraps_its_root_key(tmp_path):
+    kms = FakeKMS("key")
+    async with running_raft_node(tmp_path / "n0", seal=kms.seal()) as node:
+        await node.put("k", "saved")
+        archive = await save_snapshot(node)
+        token = node.token
+    async with running_raft_node(tmp_path / "n1", seal=FakeKMS("other").seal()) as node:
+        with pytest.raises(BadRequest, match="cannot unwrap the snapshot's root key"):
+            await node.request("update", SNAPSHOT, upload=Body(archive))
+    async with running_raft_node(tmp_path / "n2", seal=kms.seal()) as node:
+        await restore_foreign_snapshot(node, archive, token, path=SNAPSHOT)
+        assert await node.get("k") == "saved"
 
 
 def list_record_indexes(node) -> set[int]:
@@ -413,7 +427,7 @@ async def test_value_written_just_before_a_restore_is_not_served_from_a_cache_af
             await node.request("update", path, **{name: 100})
         archive, token = await save_snapshot(node), node.token
     async with running_raft_node(tmp_path / "n1", seal=seal()) as node:
-        await restore_by_force(node, archive, token)
+        await restore_foreign_snapshot(node, archive, token)
         for path, name in fields_by_path.items():
             await node.request("update", path, **{name: 200})
             assert (await node.request("read", path)).data[name] == 200
