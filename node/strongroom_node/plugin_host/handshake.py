@@ -24,10 +24,13 @@ _DATABASE_COOKIE: Final = {"VAULT_DATABASE_PLUGIN": "926a0820-aea2-be28-51d6-83c
 
 _INHERITED_VARIABLES: Final = frozenset(
     {"LANG", "LANGUAGE", "TZ", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"}
+    | {"HOME", "PATH", "LD_LIBRARY_PATH", "OPENSSL_CONF", "OPENSSL_MODULES", "JAVA_HOME", "ZONEINFO", "KRB5_CONFIG"}
+    | {"ORACLE_HOME", "TNS_ADMIN", "NLS_LANG", "ODBCINI", "ODBCSYSINI", "ODBCINSTINI", "IBM_DB_HOME", "DB2HOME"}
 )
 """The environment variables that a plugin inherits, in upper or lower case, in addition to `LC_*`.
 
-All others are withheld, because they could contain a seal's key.
+They set the locale and the proxy, or locate programs, libraries and client files. All others are withheld,
+because they could contain a seal's key.
 """
 
 

@@ -172,7 +172,7 @@ class PluginHost:
                 reason = f"this node already runs {PROCESSES_MAX} plugin processes; remove unused mounts or connections"
                 raise PluginUnavailable(binary.name, reason)
             process: PluginProcess = module.PluginProcess(binary, self._remove_process)
-            process.spawn(executable.fileno(), self.settings.tmpdir)
+            process.spawn(executable.fileno(), self.settings)
         state = self._processes[process] = _ProcessState(term)
         try:
             await process.connect()

@@ -19,7 +19,7 @@ import msgspec
 import structlog
 
 from strongroom_node.plugin_host import handshake
-from strongroom_node.plugin_host.binary import PluginBinary
+from strongroom_node.plugin_host.binary import HostSettings, PluginBinary
 from strongroom_node.plugin_host.errors import PluginCallRejected, PluginFailed, PluginUnavailable
 from strongroom_node.plugin_host.logs import PluginLog
 from strongroom_node.plugin_host.messages import Callbacks, ConnInfo, NumberMessage, StdioData, TextMessage
@@ -72,11 +72,11 @@ class PluginProcess:
 
     # --- start
 
-    def spawn(self, executable: int, tmpdir: str) -> None:
+    def spawn(self, executable: int, settings: HostSettings) -> None:
         """Start the supervisor, which runs the file descriptor `executable`. Raises PluginUnavailable."""
         try:
             with ExitStack() as resources, ExitStack() as child_ends:
-                self._directory = os.path.realpath(tempfile.mkdtemp(prefix="plugin-", dir=tmpdir or None))
+                self._directory = os.path.realpath(tempfile.mkdtemp(prefix="plugin-", dir=settings.tmpdir or None))
                 resources.callback(shutil.rmtree, self._directory, ignore_errors=True)
                 sockets = []
                 child_sockets = []
@@ -86,8 +86,9 @@ class PluginProcess:
                     sockets.append(resources.enter_context(node_end))
                     child_sockets.append(child_ends.enter_context(child_end).fileno())
                 self._control_socket, self._stdout, self._stderr = sockets
+                arguments = [str(executable), self._directory, os.path.realpath(settings.directory)]
                 self._supervisor = subprocess.Popen(  # noqa: S603 -- this interpreter, a number and our own paths
-                    [sys.executable, "-I", "-S", _SUPERVISOR_SCRIPT, str(executable), self._directory],
+                    [sys.executable, "-I", "-S", _SUPERVISOR_SCRIPT, *arguments],
                     stdin=child_sockets[0],
                     stdout=child_sockets[1],
                     stderr=child_sockets[2],

@@ -1,7 +1,9 @@
 """The parent process of one plugin, which kills the plugin's process group when the node exits or stops it.
 
-The node runs this file as a script, with two arguments: a file descriptor of the verified binary, and the plugin's
-temporary directory. Standard input is a socket to the node. The node sends the command line and the environment on it,
+The node runs this file as a script, with three arguments: a file descriptor of the verified binary, the plugin's
+temporary directory, and `plugin_directory`.
+
+Standard input is a socket to the node. The node sends the command line and the environment on it,
 receives the plugin's exit code, and closes it to stop the plugin. A parent-death signal alone would miss the plugin's
 children. The kernel also clears that signal for a binary with file capabilities, which Vault recommends for `mlock`.
 """
@@ -13,6 +15,7 @@ import shutil
 import signal
 import sys
 import threading
+from contextlib import suppress
 from typing import Final, NoReturn
 
 _PR_SET_PDEATHSIG: Final = 1
@@ -28,7 +31,22 @@ def _set_process_option(name: str, option: int, value: int) -> None:
         os.write(2, f"[WARN] cannot restrict the plugin: {name} failed: {os.strerror(ctypes.get_errno())}\n".encode())
 
 
-def _execute_plugin(executable: int, arguments: list[str], environment: dict[str, str]) -> NoReturn:
+def _link_script(executable: int, name: str, directory: str, plugin_directory: str) -> str:
+    """Return a path that leads to a script's descriptor, and has links to the files of `plugin_directory` beside it.
+
+    A wrapper finds its binary with `dirname "$0"`. The script's own path would let a replaced file run unverified.
+    """
+    mirror = f"{directory}/plugin_directory"
+    os.mkdir(mirror, 0o700)  # noqa: PTH102 -- importing pathlib would slow down every start
+    os.symlink(f"/proc/self/fd/{executable}", f"{mirror}/{name}")  # noqa: PTH211 -- as above
+    with suppress(PermissionError), os.scandir(plugin_directory) as entries:  # it may be searchable but not readable
+        for entry in entries:
+            if entry.name != name:
+                os.symlink(entry.path, f"{mirror}/{entry.name}")  # noqa: PTH211 -- as above
+    return f"{mirror}/{name}"
+
+
+def _execute_plugin(executable: int | str, arguments: list[str], environment: dict[str, str]) -> NoReturn:
     try:
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         _set_process_option("PR_SET_PDEATHSIG", _PR_SET_PDEATHSIG, signal.SIGKILL)
@@ -48,7 +66,7 @@ def _kill_at_end_of_input(pid: int) -> None:
         os.kill(pid, signal.SIGKILL)
 
 
-def supervise(executable: int, directory: str) -> None:
+def supervise(executable: int, directory: str, plugin_directory: str) -> None:
     """Run the plugin until it or the node exits, then remove its directory and kill this process group."""
     try:
         # The node is not dumpable, so reading its memory needs CAP_SYS_PTRACE. Drop that capability from the bounding
@@ -60,9 +78,11 @@ def supervise(executable: int, directory: str) -> None:
             libc.prctl(_PR_CAPBSET_DROP, _CAP_SYS_PTRACE, 0, 0, 0)
         _set_process_option("PR_SET_NO_NEW_PRIVS", _PR_SET_NO_NEW_PRIVS, 1)
         arguments, environment = json.loads(sys.stdin.buffer.readline())
+        is_script = os.pread(executable, 2, 0) == b"#!"
+        program = _link_script(executable, arguments[0], directory, plugin_directory) if is_script else executable
         pid = os.fork()
         if pid == 0:
-            _execute_plugin(executable, arguments, environment)
+            _execute_plugin(program, arguments, environment)
         # A service manager sends SIGTERM to every process. Ignore it, because the node decides when to stop the plugin.
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         threading.Thread(target=_kill_at_end_of_input, args=(pid,), daemon=True).start()
@@ -73,4 +93,4 @@ def supervise(executable: int, directory: str) -> None:
 
 
 if __name__ == "__main__":
-    supervise(int(sys.argv[1]), sys.argv[2])
+    supervise(int(sys.argv[1]), sys.argv[2], sys.argv[3])

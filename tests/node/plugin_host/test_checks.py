@@ -54,6 +54,14 @@ def test_file_and_directory_need_the_configured_owner_and_permissions(tmp_path, 
         open_verified(replace(settings, file_uid=4243), binary)
 
 
+def test_plugin_inherits_the_locations_of_libraries_and_client_files_but_no_credentials():
+    locations = dict.fromkeys(("LD_LIBRARY_PATH", "TNS_ADMIN", "HOME", "PATH"), "/opt")
+    credentials = dict.fromkeys(("VAULT_TOKEN", "AWS_SECRET_ACCESS_KEY", "PGPASSWORD"), "secret")
+    environment = handshake.build_environment(BINARY, locations | credentials, "/d", "")
+    assert environment.items() >= locations.items()
+    assert "secret" not in environment.values()
+
+
 def test_catalog_entry_cannot_override_the_handshake_environment_variables():
     binary = replace(BINARY, env=("PLUGIN_CLIENT_CERT=other", "LANG=de", "A=b=c"))
     environment = handshake.build_environment(binary, {"LANG": "C", "https_proxy": "p"}, "/d", "ours")

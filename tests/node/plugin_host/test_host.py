@@ -72,6 +72,14 @@ async def test_plugin_inherits_no_file_descriptor_and_lacks_cap_sys_ptrace(host,
     assert not int(state.partition("CapEff:")[2].split()[0], 16) & 1 << 19
 
 
+@pytest.mark.parametrize("path", ['$(dirname "$0")/fake.bin', "$0.bin", '$(dirname "$(readlink -f "$0")")/fake.bin'])
+async def test_wrapper_script_finds_the_binary_beside_it(host, tmp_path, path):
+    install_script(tmp_path, '#!/bin/sh\nexit "$1"\n', "fake.bin")
+    with pytest.raises(PluginUnavailable, match="status 7 "):
+        await host.open(install_script(tmp_path, f'#!/bin/sh\nexec "{path}" "$@"\n', args=("7",)), "mount")
+    assert (tmp_path / "fake.bin").exists()
+
+
 async def test_file_that_is_replaced_after_its_verification_does_not_run(host, tmp_path, monkeypatch):
     binary, spawn = install_script(tmp_path, "#!/bin/sh\nexit 7\n"), process_module.PluginProcess.spawn
 

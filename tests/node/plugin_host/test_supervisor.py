@@ -22,7 +22,7 @@ class Libc:
 
 ctypes.CDLL = Libc
 os.geteuid = lambda: {user_id}
-supervisor.supervise(os.open("/bin/true", os.O_RDONLY), sys.argv[1])
+supervisor.supervise(os.open("/bin/true", os.O_RDONLY), sys.argv[1], "/bin")
 """
 
 
