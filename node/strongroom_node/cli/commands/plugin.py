@@ -77,8 +77,8 @@ def _show_plugin(context: Context) -> int:
 
 def _register_plugin(context: Context) -> int:
     flags = context.flags
-    kind = _parse_plugin_type(context)
-    name = context.arguments[1].strip()
+    name = context.arguments[-1].strip()
+    path = f"{_parse_plugin_type(context)}/{name}" if len(context.arguments) > 1 else name
     body: dict[str, Any] = {
         "command": flags.get_string("command") or name,
         "sha256": flags.get_string("sha256"),
@@ -91,7 +91,7 @@ def _register_plugin(context: Context) -> int:
         body["download"] = True
     if flags.is_provided("allowed-namespaces"):
         body["allowed_namespaces"] = [pattern for pattern in flags.get_list("allowed-namespaces") if pattern]
-    response = context.call(f"Error registering plugin {name}", "PUT", f"sys/plugins/catalog/{kind}/{name}", body)
+    response = context.call(f"Error registering plugin {name}", "PUT", f"sys/plugins/catalog/{path}", body)
     print_response_warnings(context, response)
     context.streams.print_line(f"Success! Registered plugin: {name}")
     return OK
@@ -171,7 +171,7 @@ INFO: Final = Command(
     arguments_max=2,
 )
 REGISTER: Final = Command(
-    "[options] TYPE NAME",
+    "[options] [TYPE] NAME",
     """Adds a binary in the server's plugin_directory to the catalog.
 
     $ vault plugin register -sha256=d3f0a8b... -version=v1.2.0 secret artifactory""",
@@ -192,7 +192,7 @@ REGISTER: Final = Command(
         Flag("sha256", "The SHA-256 checksum of the plugin binary."),
         VERSION,
     ),
-    arguments_min=2,
+    arguments_min=1,
     arguments_max=2,
 )
 DEREGISTER: Final = Command(

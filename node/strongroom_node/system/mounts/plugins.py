@@ -18,7 +18,7 @@ from strongroom_node.core.mounts.external import (
 )
 from strongroom_node.core.mounts.plugins import PluginCatalog
 from strongroom_node.plugin_host.binary import PluginBinary
-from strongroom_node.sdk.errors import BadRequest, RootNamespaceOnly
+from strongroom_node.sdk.errors import BadRequest, RequestError, RootNamespaceOnly
 from strongroom_node.sdk.fields import Field, FieldInvalid, Ignored, StringList, Text, Unsupported
 from strongroom_node.sdk.mount import RUNNING_VERSION
 from strongroom_node.sdk.path import Path
@@ -110,9 +110,8 @@ def _require_root_namespace(engine: "SystemEngine") -> None:
         raise RootNamespaceOnly
 
 
-def _parse_binary(request: Request) -> PluginBinary:
+def _parse_binary(request: Request, kind: str) -> PluginBinary:
     """Return the binary that a registration describes. Raises BadRequest."""
-    kind = parse_plugin_type(request)
     if not is_valid_name(request.get("name")):
         raise BadRequest("a plugin name must consist of at most 128 letters, digits and the characters _ . @ + -")
     version = normalize_version(request.get("version", ""))
@@ -157,16 +156,31 @@ async def _apply_reported_version(catalog: ExternalCatalog, binary: PluginBinary
     ), ""
 
 
-async def register_plugin(engine: "SystemEngine", request: Request) -> Response | None:
-    """Add or replace one version of an external plugin."""
+async def _detect_kind(catalog: ExternalCatalog, binary: PluginBinary) -> str:
+    try:
+        return (await catalog.host.inspect(binary)).kind
+    except RequestError as error:
+        raise BadRequest(f"cannot detect the plugin's type: {'; '.join(error.messages)}") from error
+
+
+async def register_untyped_plugin(engine: "SystemEngine", request: Request) -> Response | None:
+    """Register an external plugin under the type that it reports."""
+    if request.get("name") in KINDS:
+        raise BadRequest("missing plugin name")
+    return await _register_plugin(engine, request, "")
+
+
+async def _register_plugin(engine: "SystemEngine", request: Request, kind: str) -> Response | None:
+    """Add or replace one version of an external plugin. An empty `kind` is detected."""
     _require_root_namespace(engine)
     catalog = engine.components.plugins.external
-    binary = _parse_binary(request)
+    binary = _parse_binary(request, kind)
     directory = catalog.host.settings.directory
     if not directory:
         raise BadRequest("could not set plugin, plugin directory is not configured: set plugin_directory")
     if not await engine.system.run_blocking(os.path.isfile, f"{directory}/{binary.command}"):
         raise BadRequest(f'error while validating the command path: plugin_directory has no file "{binary.command}"')
+    binary = replace(binary, kind=kind or await _detect_kind(catalog, binary))
     binary, warning = await _apply_reported_version(catalog, binary)
     before = catalog.get(binary.kind, binary.name) or PluginRegistration()
     patterns = request.get("allowed_namespaces")
@@ -191,7 +205,7 @@ async def register_or_deregister_plugin(engine: "SystemEngine", request: Request
     if request.operation is Operation.DELETE:
         await deregister_plugin(engine, request)
         return None
-    return await register_plugin(engine, request)
+    return await _register_plugin(engine, request, parse_plugin_type(request))
 
 
 async def deregister_plugin(engine: "SystemEngine", request: Request) -> None:
@@ -216,6 +230,21 @@ async def deregister_plugin(engine: "SystemEngine", request: Request) -> None:
 
 
 PLUGIN_FIELDS: Final[dict[str, Field]] = {"type": Text("Type of the plugin."), "name": Text("Name of the plugin.")}
+_REGISTRATION_FIELDS: Final[dict[str, Field]] = {
+    "command": Text("Name of the binary in plugin_directory."),
+    "sha256": Text("SHA-256 of the binary, in hexadecimal."),
+    "sha_256": Text("Deprecated alias of sha256."),
+    "version": Text("Semantic version of the plugin. Default: the version that it reports, if any."),
+    "args": _ArgumentList("Arguments of the command."),
+    "env": _ArgumentList("Environment variables of the plugin, as KEY=value.", secret=True),
+    "allowed_namespaces": StringList(
+        "Paths of the namespaces that may use any version of the plugin; * is a wildcard. Unchanged if omitted."
+    ),
+    "oci": Ignored("the binary must be in plugin_directory"),
+    "oci_image": Unsupported(_NO_CONTAINERS),
+    "runtime": Unsupported(_NO_CONTAINERS),
+    "download": Unsupported("plugins are not downloaded; place the binary in plugin_directory"),
+}
 
 PATHS = (
     Path("plugins/catalog", read=read_catalog, in_namespaces=True, help="List the plugins in the catalog."),
@@ -228,23 +257,16 @@ PATHS = (
         help="List the plugins of a type.",
     ),
     Path(
+        "plugins/catalog/{name}",
+        fields={"name": PLUGIN_FIELDS["name"], **_REGISTRATION_FIELDS},
+        update=register_untyped_plugin,
+        in_namespaces=True,
+        sudo=True,
+        help="Register a plugin, and detect its type.",
+    ),
+    Path(
         "plugins/catalog/{type}/{name}",
-        fields={
-            **PLUGIN_FIELDS,
-            "command": Text("Name of the binary in plugin_directory."),
-            "sha256": Text("SHA-256 of the binary, in hexadecimal."),
-            "sha_256": Text("Deprecated alias of sha256."),
-            "version": Text("Semantic version of the plugin. Default: the version that it reports, if any."),
-            "args": _ArgumentList("Arguments of the command."),
-            "env": _ArgumentList("Environment variables of the plugin, as KEY=value.", secret=True),
-            "allowed_namespaces": StringList(
-                "Paths of the namespaces that may use any version of the plugin; * is a wildcard. Unchanged if omitted."
-            ),
-            "oci": Ignored("the binary must be in plugin_directory"),
-            "oci_image": Unsupported(_NO_CONTAINERS),
-            "runtime": Unsupported(_NO_CONTAINERS),
-            "download": Unsupported("plugins are not downloaded; place the binary in plugin_directory"),
-        },
+        fields={**PLUGIN_FIELDS, **_REGISTRATION_FIELDS},
         read=read_plugin,
         in_namespaces=True,
         update=register_or_deregister_plugin,

@@ -68,6 +68,16 @@ async def test_invalid_registration_is_rejected(node):
     assert "shop" not in (await node.request("list", CATALOG)).data["keys"]
 
 
+async def test_registration_without_a_type_detects_it(node):
+    path = "sys/plugins/catalog/shop"
+    assert "cannot detect the plugin's type" in str(await node.expect_error("update", path, args=["broken"], **ENTRY))
+    assert "missing plugin name" in str(await node.expect_error("update", CATALOG, **ENTRY))
+    await node.policy("plain", 'path "sys/plugins/*" { capabilities = ["create", "update"] }')
+    assert isinstance(await node.expect_error("update", path, await node.token("plain"), **ENTRY), PermissionDenied)
+    await node.request("update", path, command="shop", sha_256=ENTRY["sha256"])
+    assert (await node.request("read", f"{CATALOG}/shop")).data["sha256"] == ENTRY["sha256"]
+
+
 async def test_plugin_registration_needs_sudo_the_root_namespace_and_storage_format_4(node, monkeypatch):
     await node.policy("plain", 'path "sys/plugins/*" { capabilities = ["create", "update"] }')
     error = await node.expect_error("update", f"{CATALOG}/shop", await node.token("plain"), **ENTRY)
