@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from support.fakes.kubernetes_pods import build_pod, write_kubeconfig
+from support.fakes.kubernetes import build_pod, write_kubeconfig
 from support.harness.clusters.cluster import PATIENT, Cluster
 from support.samples.self_init import ADMINISTRATOR, ENVIRONMENT
 from support.servers.real_services import running_kubernetes

@@ -82,7 +82,7 @@ DOCUMENT_ARTIFACTS = re.compile(
     r"\w+ /sys/generate-root"  # the servers route only `attempt` and `update` below it
     r"|(post|delete) /sys/raw"  # these need a key
     r"|get /ldap/(library|role|static-role)\{\}"  # the parameter includes its slash
-    r"|(post|delete) /sys/plugins/catalog/\{\}"  # registration without a type, which shares its pattern with a listing
+    r"|delete /sys/plugins/catalog/\{\}"  # deregistration without a type, which shares its pattern with a listing
 )
 """Operations that differ only in how a document describes them."""
 UNLISTED_VAULT_PATHS = re.compile(

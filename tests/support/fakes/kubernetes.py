@@ -1,4 +1,4 @@
-"""The parts of a Kubernetes API that logins and the secrets engine need. It signs its service accounts' tokens itself.
+"""The parts of a Kubernetes API that logins, the secrets engine and `auto_join` need. It signs its own tokens.
 
 Source: https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-review-v1/
 """
@@ -9,14 +9,18 @@ import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
+from pathlib import Path
 from typing import Any
+from urllib.parse import parse_qsl
 
 import trustme
+import yaml
 from joserfc import jwt
 from joserfc.jwk import RSAKey
 from support.fakes.vault import FakeRequest, FakeResponse, FakeVault, TLSServer, running_fake
 
 REVIEWER = "reviewer-token"
+POD_TOKEN = "pod-token"
 REVIEWS = "/apis/authentication.k8s.io/v1/tokenreviews"
 AUDIENCE = "https://kubernetes.default.svc"
 ISSUER = "https://kubernetes.default.svc.cluster.local"
@@ -158,4 +162,76 @@ def running_cluster_api(ca: trustme.CA | None = None) -> Iterator[FakeCluster]:
     """Serve the fake API, over TLS if there is a CA to issue its certificate."""
     fake = FakeCluster()
     with running_fake(vault=fake) if ca is None else running_fake(TLSServer, fake, ca=ca):
+        yield fake
+
+
+def build_pod(name: str, port: object = "", *, is_ready: bool = True, owner: str = "", **status: str) -> dict[str, Any]:
+    """Return a running pod on loopback with the label `app=vault`. `owner` is the kind of its controller."""
+    ports = [{"name": "api", "containerPort": 8300, "hostPort": 8400}]
+    owners = [{"apiVersion": "apps/v1", "kind": owner, "name": "vault", "uid": "1", "controller": True}]
+    return {
+        "metadata": {
+            "name": name,
+            "labels": {"app": "vault"},
+            "annotations": {"consul.hashicorp.com/auto-join-port": str(port)},
+            "ownerReferences": owners if owner else [],
+        },
+        "spec": {"containers": [{"name": "vault", "image": "vault", "ports": ports}]},
+        "status": {
+            "phase": "Running",
+            "podIP": "127.0.0.1",
+            "conditions": [{"type": "Ready", "status": str(is_ready)}],
+            **status,
+        },
+    }
+
+
+def write_kubeconfig(path: Path, address: str, ca_pem: str, **user: Any) -> None:
+    path.with_name("ca.crt").write_text(ca_pem)
+    document = {
+        "current-context": "test",
+        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+        "clusters": [{"name": "test", "cluster": {"server": address, "certificate-authority": "ca.crt"}}],
+        "users": [{"name": "test", "user": user}],
+    }
+    path.write_text(yaml.safe_dump(document))
+
+
+class FakePodAPI(FakeVault):
+    """Serves the namespace `default`. Reading the StatefulSet is forbidden while `replicas` is None.
+
+    Selectors support only `key=value` terms.
+    """
+
+    def __init__(self, kubeconfig: Path) -> None:
+        super().__init__()
+        self.ca = trustme.CA()
+        self.kubeconfig = kubeconfig
+        self.auto_join = f'provider=k8s kubeconfig={kubeconfig} label_selector="app=vault"'
+        self.pods: list[dict[str, Any]] = []
+        self.replicas: int | None = None
+
+    def respond(self, request: FakeRequest) -> FakeResponse:
+        path, _, query = request.path.partition("?")
+        if request.headers.get("Authorization") != f"Bearer {POD_TOKEN}":
+            return FakeResponse(401)
+        if path == "/api/v1/namespaces/default/pods":
+            selectors = dict(parse_qsl(query))
+            terms = {term for selector in selectors.values() for term in selector.split(",")}
+            return FakeResponse(200, json.dumps({"items": [p for p in self.pods if terms <= _list_terms(p)]}).encode())
+        if path == "/apis/apps/v1/namespaces/default/statefulsets/vault" and self.replicas is not None:
+            return FakeResponse(200, json.dumps({"spec": {"replicas": self.replicas}}).encode())
+        return FakeResponse(403)
+
+
+def _list_terms(pod: dict[str, Any]) -> set[str]:
+    fields = {"metadata.name": pod["metadata"]["name"], "status.phase": pod["status"]["phase"]}
+    return {f"{key}={value}" for key, value in (pod["metadata"]["labels"] | fields).items()}
+
+
+@contextmanager
+def running_pod_api(directory: Path) -> Iterator[FakePodAPI]:
+    fake = FakePodAPI(directory / "kubeconfig")
+    with running_fake(TLSServer, fake, ca=fake.ca):
+        write_kubeconfig(fake.kubeconfig, fake.address, fake.ca.cert_pem.bytes().decode(), token=POD_TOKEN)
         yield fake

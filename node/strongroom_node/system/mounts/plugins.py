@@ -164,10 +164,11 @@ async def _detect_kind(catalog: ExternalCatalog, binary: PluginBinary) -> str:
 
 
 async def register_untyped_plugin(engine: "SystemEngine", request: Request) -> Response | None:
-    """Register an external plugin under the type that it reports."""
+    """Register an external plugin under the type in the body, or else the type that the plugin reports."""
     if request.get("name") in KINDS:
         raise BadRequest("missing plugin name")
-    return await _register_plugin(engine, request, "")
+    is_type_known = request.get("type") not in {None, "", "0", "unknown"}  # Vault's Go client may send the zero value
+    return await _register_plugin(engine, request, parse_plugin_type(request) if is_type_known else "")
 
 
 async def _register_plugin(engine: "SystemEngine", request: Request, kind: str) -> Response | None:
@@ -258,7 +259,7 @@ PATHS = (
     ),
     Path(
         "plugins/catalog/{name}",
-        fields={"name": PLUGIN_FIELDS["name"], **_REGISTRATION_FIELDS},
+        fields={**PLUGIN_FIELDS, **_REGISTRATION_FIELDS},
         update=register_untyped_plugin,
         in_namespaces=True,
         sudo=True,

@@ -71,7 +71,7 @@ sys/mounts/auth/{}/tune get=mounts-auth-read-tuning-information post=mounts-auth
 sys/mounts/{} delete=mounts-disable-secrets-engine get=mounts-read-configuration post=mounts-enable-secrets-engine
 sys/mounts/{}/tune get=mounts-read-tuning-information post=mounts-tune-configuration-parameters
 sys/plugins/catalog get=plugins-catalog-list-plugins
-sys/plugins/catalog/{} get=plugins-catalog-list-plugins-with-type
+sys/plugins/catalog/{} get=plugins-catalog-list-plugins-with-type post=plugins-catalog-register-plugin
 sys/plugins/catalog/{}/{} delete=plugins-catalog-remove-plugin-with-type
   get=plugins-catalog-read-plugin-configuration-with-type post=plugins-catalog-register-plugin-with-type
 sys/plugins/pins get=plugins-catalog-pins-list-pinned-versions

@@ -1,7 +1,7 @@
 """The `k8s` provider of `auto_join`, and the poll of the bootstrap election through it."""
 
 import pytest
-from support.fakes.kubernetes_pods import TOKEN, build_pod, running_pod_api, write_kubeconfig
+from support.fakes.kubernetes import POD_TOKEN, build_pod, running_pod_api, write_kubeconfig
 
 from strongroom_node.ha.join.bootstrap_election import NodeReport, NodeState
 from strongroom_node.ha.join.queries import PodQuery, parse_auto_join
@@ -79,15 +79,15 @@ async def test_service_account_of_the_pod_is_used_without_a_kubeconfig(api, tmp_
     target = JoinTarget(discovery="provider=k8s")
     with pytest.raises(OSError, match="no service account token"):
         await target.resolve_addresses()
-    (tmp_path / "token").write_text(TOKEN)
+    (tmp_path / "token").write_text(POD_TOKEN)
     assert await target.resolve_addresses() == ["https://127.0.0.1:8200"]
 
 
 @pytest.mark.parametrize(
     ("user", "options", "message"),
     [
-        ({"token": TOKEN}, "", "0 pods in the namespace default match"),
-        ({"token": TOKEN}, "namespace=other", "grant `list` on pods"),
+        ({"token": POD_TOKEN}, "", "0 pods in the namespace default match"),
+        ({"token": POD_TOKEN}, "namespace=other", "grant `list` on pods"),
         ({"token": "wrong"}, "", "status 401: check the credentials"),
         ({"exec": {"command": "login"}}, "", "exec is not supported"),
         ({"client-certificate-data": "AAAA"}, "", "is not a kubeconfig"),

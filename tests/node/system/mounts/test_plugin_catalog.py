@@ -75,6 +75,7 @@ async def test_registration_without_a_type_detects_it(node):
     await node.policy("plain", 'path "sys/plugins/*" { capabilities = ["create", "update"] }')
     assert isinstance(await node.expect_error("update", path, await node.token("plain"), **ENTRY), PermissionDenied)
     await node.request("update", path, command="shop", sha_256=ENTRY["sha256"])
+    assert "not a supported plugin type" in str(await node.expect_error("update", path, type="other", **ENTRY))
     assert (await node.request("read", f"{CATALOG}/shop")).data["sha256"] == ENTRY["sha256"]
 
 
