@@ -102,6 +102,19 @@ def test_audit_log_of_the_initializing_node_passes_verification(cluster):
 
 
 @pytest.mark.slow
+def test_stanzas_on_one_node_form_one_cluster_once_all_peers_respond(cluster):
+    first, second, third = cluster
+    for node in (first, third):
+        node.extra = node.extra.replace(ADMINISTRATOR, "")
+    cluster.extra = ""
+    start_together(cluster, [first, second])
+    wait_for_reason(cluster, second, f"a cluster may already exist on {third.address}")
+    cluster.start(third)
+    require_one_cluster(cluster)
+    cluster.wait(lambda: not (third.data / "awaiting-initialize").exists(), "the deferral has ended")
+
+
+@pytest.mark.slow
 def test_raft_nodes_wait_for_all_peers_before_they_initialize_a_cluster(cluster):
     first, second, third = cluster
     cluster.start(third)

@@ -32,9 +32,15 @@ class IgnoresUnreachableNodes(BootstrapElection):
 
 class IgnoresUndecidedNodes(BootstrapElection):
     def decide(self, storage, poll_results):
-        undecided = NodeReport(NodeState.UNDECIDED)
-        others = {address: report for address, report in poll_results.items() if report != undecided}
-        return super().decide(storage, others)
+        deferred = {
+            address: NodeReport(NodeState.EMPTY, address, address, has_stanzas=False)
+            for address, report in poll_results.items()
+            if report == NodeReport(NodeState.UNDECIDED)
+        }
+        return super().decide(storage, poll_results | deferred)
+
+    def _find_ambiguity(self, _reports):
+        return ""
 
 
 @pytest.mark.slow
