@@ -20,12 +20,12 @@ class NodeState(StrEnum):
     """Whether a node is empty, is initializing a cluster, or belongs to one."""
 
     EMPTY = "empty"
-    UNDECIDED = "undecided"
-    """The node is empty but publishes no report, so an operator could initialize it at any time."""
     CLAIMED = "claimed"
     """The node may be initializing. Storage is in this state if it has no keys, and its log names no other member."""
     MEMBER = "member"
     """The node has a cluster's data, or is receiving it."""
+    UNDECIDED = "undecided"
+    """The node is empty but publishes no report, so an operator could initialize it at any time."""
 
 
 class NodeReport(msgspec.Struct, frozen=True):
