@@ -39,6 +39,6 @@ class CoreConfig:
     undo_window: float = 0.0
     """How long removed KV v2 secrets and disabled mounts can still be restored."""
     plugin_settings: HostSettings = field(default_factory=HostSettings)
+    pkcs11_libraries: dict[str, str] = field(default_factory=dict)
     declared_plugins: tuple[PluginBinary, ...] = ()
     """The plugins to register, as the configuration declared them at startup."""
-    pkcs11_libraries: dict[str, str] = field(default_factory=dict)
