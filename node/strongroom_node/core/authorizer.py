@@ -25,16 +25,22 @@ from strongroom_node.policy.query import (
     is_denied,
     matches_pattern,
 )
+from strongroom_node.policy.rules import ListFilter
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.policy.visibility import SecretFilter
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import TokenEntry
 
 T = TypeVar("T")
 
 _DENIED: Final = Decision(allowed=False)
+
+_FILTER_PATH_CHARACTERS_MAX: Final = 4096
+"""A list filter hides a key for which it renders a longer path. A storage key has at most 500 bytes."""
 
 
 class Parameters(Enum):
@@ -316,6 +322,28 @@ class Authorizers:
         """Return `Authorizer.create_metadata_filter` for a request's caller."""
         return (await self.load(request)).create_metadata_filter(mount_path, request)
 
+    async def filter_listing(self, request: Request, response: Response) -> None:
+        """Remove the keys that the request's list filters hide. As in OpenBao, a key needs `read`, and a folder `list`.
+
+        Raises PermissionDenied for a response whose keys cannot be filtered.
+        """
+        templates = [
+            each.split_around_key(request.path) for each in request.met_conditions if isinstance(each, ListFilter)
+        ]
+        if not templates:
+            return
+        data = response.data or {}
+        keys = data.get("keys") or []
+        if response.raw is not None or response.stream is not None or not all(isinstance(key, str) for key in keys):
+            raise PermissionDenied("permission denied: list_scan_response_keys_filter_path cannot filter this response")
+        authorizer = await self.load(request)
+        for pieces in templates:
+            keys = [key async for key in iter_time_sliced(keys) if await _is_key_visible(authorizer, pieces, key)]
+        # Other members could repeat the hidden keys, as `policies` does in `sys/policy`.
+        response.data = {name: keys for name, value in data.items() if value == data.get("keys")}
+        if key_info := data.get("key_info"):
+            response.data["key_info"] = {key: key_info[key] for key in keys if key in key_info}
+
     async def is_allowed_at(self, request: Request, path: str) -> bool:
         """Return whether the caller could send the same request to another path, with the conditions that it met."""
         if request.auth is None:
@@ -324,6 +352,13 @@ class Authorizers:
         decision = await authorizer.load_decision(request.operation, path, request.data, request.wrap_ttl)
         needs_sudo = request.declaration is None or request.declaration.sudo
         return decision.is_allowed_with(request.met_conditions) and (decision.sudo or not needs_sudo)
+
+
+async def _is_key_visible(authorizer: Authorizer, pieces: list[str], key: str) -> bool:
+    if sum(map(len, pieces)) + len(key) * (len(pieces) - 1) > _FILTER_PATH_CHARACTERS_MAX:
+        return False
+    path = key.join(pieces).removeprefix("/")
+    return (await authorizer.load_decision(Operation.LIST if path.endswith("/") else Operation.READ, path)).is_granted
 
 
 def _is_slow_to_compile(acl: ACL, query: Query) -> bool:

@@ -266,11 +266,17 @@ class Pipeline:
                 raise NotFound
         else:
             response.mount_type = route.mount.type
-            if request.operation in LISTS and response.data is not None:
-                _truncate_list_or_raise_not_found(response.data, request.page_limit)
+            if request.operation in LISTS:
+                await self._restrict_listing(request, response)
         if not request.data or declaration.accepts_any_fields or request.data.keys() <= declaration.effective_fields:
             return response
         return response if request.uses_all_data else warn_of_ignored_fields(request, declaration, response)
+
+    async def _restrict_listing(self, request: Request, response: Response) -> None:
+        if request.met_conditions:
+            await self._authorizers.filter_listing(request, response)
+        if response.data is not None:
+            _truncate_list_or_raise_not_found(response.data, request.page_limit)
 
     async def _run_with_approval(self, request: Request, route: Route) -> Response | None:
         """Store a request that needs approval. If it is already approved, consume the approval and run it."""

@@ -111,7 +111,7 @@ class NestedACL(ACL):
                 self._cached_decisions.clear()
             # The entry keeps `decisions` alive, so that other objects cannot reuse the IDs in the key.
             cached = self._cached_decisions[key] = self._combine(decisions), decisions
-        if self._has_conditions and cached[0].allowed:
+        if self._has_conditions and cached[0].is_granted:
             return self.add_conditions(cached[0], operation, path)
         return cached[0]
 
@@ -125,7 +125,7 @@ class NestedACL(ACL):
             methods += ((method, layer.namespace) for method in layer_methods)
         return replace(
             decision,
-            allowed=not (groups or methods),
+            allowed=not (groups or methods or decision.list_filters),
             control_groups=tuple(group for group, _ in groups),
             control_group_namespaces=tuple(namespace for _, namespace in groups),
             mfa_methods=tuple(method for method, _ in methods),
@@ -166,8 +166,10 @@ class NestedACL(ACL):
             for layer, decision in zip(self.layers, decisions, strict=True)
             if decision.allowed or decision.is_conditional
         ]
+        list_filters = tuple(each for _, decision in granting_decisions for each in decision.list_filters)
         return Decision(
-            allowed=bool(granting_decisions),
+            allowed=bool(granting_decisions) and not list_filters,
+            list_filters=list_filters,
             sudo=any(decision.sudo for _, decision in granting_decisions),
             capability_bits=bits,
             granting_policies=tuple(name for _, decision in granting_decisions for name in decision.granting_policies),

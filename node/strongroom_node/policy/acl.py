@@ -223,7 +223,7 @@ class ACL:
                 decision = permission.decisions.get(operation) or permission.check(
                     operation, _NO_DATA if data is None else data, wrap_ttl, is_wrapping_requested, fields
                 )
-                return self.add_conditions(decision, operation, path) if decision.allowed else decision
+                return self.add_conditions(decision, operation, path) if decision.is_granted else decision
         elif permission is None and (entry := self._match_wildcard(path)) is not None:
             permission = entry[1]
         if permission is None:

@@ -1,17 +1,18 @@
-"""Parser for the conditions of a path rule: `control_group`, `mfa_methods` and `subscribe_event_types`.
+"""Parser for the conditions of a path rule: `control_group`, `mfa_methods`, `subscribe_event_types` and a list filter.
 
-Earlier releases stored policies without reading these keys. So an invalid value never makes a policy invalid: it raises
-ConditionInvalid, and the caller turns that into a warning and a rule that fails closed.
+Earlier releases stored policies without reading the first three. So an invalid value never makes a policy invalid: it
+raises ConditionInvalid, and the caller turns that into a warning and a rule that fails closed.
 """
 
 import json
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, Final
 
 from strongroom_node import hcl
 from strongroom_node.policy import capability
-from strongroom_node.policy.rules import ControlGroup, Factor
+from strongroom_node.policy.rules import ControlGroup, Factor, ListFilter
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 
 _SELF_AUTHORIZATION_KEYS: Final = ("self_auth_allowed", "self_authorization")
@@ -25,6 +26,11 @@ _CONTROLLED_BITS: Final = {
     "write": capability.CREATE | capability.UPDATE | capability.PATCH,
     "sudo": capability.ALL,  # `sudo` is not an operation, so the factor would otherwise never apply
 }
+
+_FILTER_CHARACTERS_MAX: Final = 256
+_FILTER_ACTIONS_MAX: Final = 4
+"""A filter is rendered for each listed key, so it has no loops, and few actions that lengthen the result."""
+_FILTER_ACTION: Final = re.compile(r'\{\{\s*(?:(\.key)|\.path(?:\s*\|\s*replace\s+"([^"\\]+)"\s+"([^"\\]*)")?)\s*\}\}')
 
 
 class ConditionInvalid(ValueError):
@@ -43,6 +49,23 @@ def parse_control_group(body: hcl.ObjectValue) -> ControlGroup | None:
         return None
     factors = tuple(factor for group in groups for factor in group.factors)
     return ControlGroup(factors, min((group.ttl for group in groups if group.ttl), default=0.0))
+
+
+def parse_list_filter(text: str) -> ListFilter:
+    """Parse the subset of Go's templates that list filters use. Raises ConditionInvalid."""
+    if len(text) > _FILTER_CHARACTERS_MAX or text.count("{{") > _FILTER_ACTIONS_MAX:
+        raise ConditionInvalid(f"it exceeds {_FILTER_CHARACTERS_MAX} characters or {_FILTER_ACTIONS_MAX} actions")
+    parts: list[str | tuple[str, str] | None] = []
+    offset = 0
+    for action in _FILTER_ACTION.finditer(text):
+        parts += (text[offset : action.start()], None if action[1] else (action[2] or "", action[3] or ""))
+        offset = action.end()
+    parts.append(text[offset:])
+    if any(isinstance(part, str) and "{{" in part for part in parts):
+        raise ConditionInvalid('only {{ .key }}, {{ .path }} and {{ .path | replace "OLD" "NEW" }} are supported')
+    if None not in parts:
+        raise ConditionInvalid("it must contain {{ .key }}")
+    return ListFilter(text, tuple(parts))
 
 
 def _read_value(body: hcl.ObjectValue, key: str) -> Any:

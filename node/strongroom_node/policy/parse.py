@@ -10,14 +10,15 @@ from typing import Any, Final
 
 from strongroom_node import hcl
 from strongroom_node.policy import capability
-from strongroom_node.policy.conditions import ConditionInvalid, parse_control_group, parse_names
+from strongroom_node.policy.conditions import ConditionInvalid, parse_control_group, parse_list_filter, parse_names
 from strongroom_node.policy.event_types import normalize_event_pattern
 from strongroom_node.policy.limits import CONDITION_LIMITS, EVENT_TYPES
-from strongroom_node.policy.rules import PathRule, Policy
+from strongroom_node.policy.rules import ListFilter, PathRule, Policy
 from strongroom_node.policy.template import TemplateInvalid, check_template
 from strongroom_node.sdk.errors import format_multierror
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 
+_LIST_FILTER_KEY: Final = "list_scan_response_keys_filter_path"
 _TOP_KEYS: Final = frozenset({"name", "path"})
 _CONDITION_KEYS: Final = frozenset({"control_group", "mfa_methods", "subscribe_event_types"})
 _COMMON_KEYS: Final = frozenset({"capabilities"})
@@ -34,6 +35,7 @@ _PATH_KEYS: Final = frozenset(
         "max_wrapping_ttl",
         "pagination_limit",
         "expiration",
+        _LIST_FILTER_KEY,
         *_CONDITION_KEYS,
     }
 )
@@ -148,6 +150,7 @@ def _parse_rule(raw_path: str, body: hcl.ObjectValue, line: int, warnings: list[
             min_wrapping_ttl=_parse_ttl(body, "min_wrapping_ttl"),
             max_wrapping_ttl=_parse_ttl(body, "max_wrapping_ttl"),
             page_limit=_parse_page_limit(body),
+            list_filter=_parse_list_filter(body),
             expires_at=_parse_expiration(body),
             line=line,
         )
@@ -248,6 +251,14 @@ def _parse_page_limit(body: hcl.ObjectValue) -> int:
         return max(0, int(text or "0"))
     except ValueError:
         raise _ParseError(f'strconv.ParseInt: parsing "{text}": invalid syntax') from None
+
+
+def _parse_list_filter(body: hcl.ObjectValue) -> ListFilter | None:
+    text = _parse_string(body.find(_LIST_FILTER_KEY), _LIST_FILTER_KEY)
+    try:
+        return parse_list_filter(text) if text else None
+    except ConditionInvalid as error:
+        raise _ParseError(f"{_LIST_FILTER_KEY}: {error}") from None
 
 
 def parse_time(text: str) -> float:

@@ -9,7 +9,7 @@ from typing import Any, Final
 from strongroom_node.policy import capability, parameters
 from strongroom_node.policy.event_types import NO_EVENT_TYPES, EventTypes
 from strongroom_node.policy.parameters import Violation
-from strongroom_node.policy.rules import ControlGroup, ParameterValues, PathRule
+from strongroom_node.policy.rules import ControlGroup, ListFilter, ParameterValues, PathRule
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.request import Operation
@@ -29,7 +29,7 @@ class Decision:
     """The result of one ACL check."""
 
     allowed: bool
-    """Also False if the request needs control group approval or MFA, so that code that checks neither fails closed."""
+    """Also False if the request needs approval, MFA or a list filter, so that code that applies none fails closed."""
     is_root: bool = False
     sudo: bool = False
     """Whether root-protected paths are also allowed."""
@@ -50,11 +50,13 @@ class Decision:
     """The MFA methods that the request must pass."""
     mfa_namespaces: tuple[Namespace, ...] = ()
     """The namespace of the policy of each MFA method; empty if all belong to the token's own namespace."""
+    list_filters: tuple[ListFilter, ...] = ()
+    """For LIST and SCAN: the filters that each key of the response must pass, at most one from each namespace."""
 
     @property
     def is_conditional(self) -> bool:
-        """Return whether the request is allowed once it has its approvals and has passed MFA, but not before."""
-        return bool(self.control_groups or self.mfa_methods)
+        """Return whether the request is allowed only with its approvals, its MFA or its list filters."""
+        return bool(self.control_groups or self.mfa_methods or self.list_filters)
 
     @property
     def is_granted(self) -> bool:
@@ -63,11 +65,12 @@ class Decision:
 
     @property
     def conditions(self) -> frozenset[object]:
-        """Return the control groups and MFA methods, each with its namespace, as values to compare."""
+        """Return the control groups and MFA methods, each with its namespace, and the list filters."""
         return frozenset(
             (
                 *zip_longest(self.control_groups, self.control_group_namespaces),
                 *zip_longest(self.mfa_methods, self.mfa_namespaces),
+                *self.list_filters,
             )
         )
 
@@ -103,6 +106,7 @@ class Permission:
     mfa_methods: tuple[str, ...] = ()
     """`check` ignores `control_groups` and `mfa_methods`, because the ACL collects them from each policy separately."""
     is_binding_denial: bool = False
+    list_filter: ListFilter | None = None
 
     def copy(self) -> "Permission":
         """Return a copy into which more rules can be merged."""
@@ -135,6 +139,7 @@ class Permission:
         self.min_wrapping_ttl = _choose_lower_limit(self.min_wrapping_ttl, rule.min_wrapping_ttl)
         self.max_wrapping_ttl = _choose_lower_limit(self.max_wrapping_ttl, rule.max_wrapping_ttl)
         self.page_limit = int(_choose_lower_limit(self.page_limit, rule.page_limit))
+        self.list_filter = self.list_filter or rule.list_filter
         if rule.control_group is not None and rule.control_group not in self.control_groups:
             self.control_groups += (rule.control_group,)
         if rule.mfa_methods:
@@ -158,6 +163,7 @@ class Permission:
         self.allowed_parameters, self.denied_parameters, self.required_parameters, self.grants = {}, {}, {}, {}
         self.min_wrapping_ttl = self.max_wrapping_ttl = 0.0
         self.page_limit = 0
+        self.list_filter = None
         self.control_groups = self.mfa_methods = ()
 
     def estimate_bytes(self) -> int:
@@ -169,14 +175,16 @@ class Permission:
         if self.min_wrapping_ttl or self.max_wrapping_ttl:
             return True
         if operation in _PAGED_OPERATIONS:
-            return bool(self.page_limit)
+            return bool(self.page_limit or self.list_filter)
         return operation in _OPERATIONS_WITH_PARAMETERS and bool(
             self.allowed_parameters or self.denied_parameters or self.required_parameters
         )
 
     def _build_decision(self, operation: Operation, *, allowed: bool) -> Decision:
+        list_filter = self.list_filter if allowed and operation in _PAGED_OPERATIONS else None
         return Decision(
-            allowed,
+            allowed and list_filter is None,
+            list_filters=() if list_filter is None else (list_filter,),
             sudo=bool(self.bits & capability.SUDO),
             capability_bits=self.bits,
             granting_policies=self.grants.get(capability.REQUIRED[operation], ()),
@@ -246,6 +254,8 @@ class Permission:
             description["denied_parameters"] = {name: list(values) for name, values in self.denied_parameters.items()}
         if self.required_parameters:
             description["required_parameters"] = list(self.required_parameters)
+        if self.list_filter is not None:
+            description["list_scan_response_keys_filter_path"] = self.list_filter.text
         if self.event_types:
             description["subscribe_event_types"] = list(self.event_types)
         if self.control_groups:

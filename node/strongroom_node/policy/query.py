@@ -14,7 +14,7 @@ from strongroom_node.policy.table import RuleTable
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.namespace import Namespace
-from strongroom_node.sdk.request import Operation
+from strongroom_node.sdk.request import LISTS, Operation
 
 T = TypeVar("T")
 
@@ -116,8 +116,10 @@ def find_blocking_equivalent(acl: ACL, query: Query, operation: Operation) -> Qu
             return equivalent
         # The pattern alone does not identify a rule, because a guest has rules in several namespaces.
         is_own_rule = permission is not None and (permission.pattern, permission.bits) == (own.pattern, own.bits)
-        if needs_grants and not is_own_rule and not decide(acl, equivalent, equivalent.operations[0]).is_granted:
-            return equivalent
+        if needs_grants and not (is_own_rule and (operation in LISTS or equivalent.operations[0] not in LISTS)):
+            decision = decide(acl, equivalent, equivalent.operations[0])
+            if decision.list_filters or not (is_own_rule or decision.is_granted):  # the route would bypass a filter
+                return equivalent
     return None
 
 

@@ -44,6 +44,25 @@ class ControlGroup:
 
 
 @dataclass(frozen=True, slots=True)
+class ListFilter:
+    """A `list_scan_response_keys_filter_path`: the path that a caller must be able to read to see a listed key."""
+
+    text: str
+    parts: tuple[str | tuple[str, str] | None, ...] = field(compare=False)
+    """Literal text, None for the key, or the request's path with the arguments of a `replace`."""
+
+    def split_around_key(self, path: str) -> list[str]:
+        """Render the template for a listed path. Joining the result with a key gives the path to check."""
+        pieces = [""]
+        for part in self.parts:
+            if part is None:
+                pieces.append("")
+            else:
+                pieces[-1] += part if isinstance(part, str) else path.replace(*part)
+        return pieces
+
+
+@dataclass(frozen=True, slots=True)
 class PathRule:
     """One `path "..." { }` block. Durations are in seconds, and 0 if not set."""
 
@@ -69,6 +88,7 @@ class PathRule:
     """The event types, possibly with `*`, to which the `subscribe` capability applies."""
     is_binding_denial: bool = False
     """Whether this deny rule replaces conditions above a limit. Like those, no other policy's rule overrides it."""
+    list_filter: ListFilter | None = None
 
     @property
     def has_conditions(self) -> bool:

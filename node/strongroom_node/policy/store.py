@@ -47,7 +47,10 @@ _CONDITIONS_FORMAT: Final = 4
 """The storage format that introduced `control_group` and `mfa_methods`. Older nodes ignore them and grant access."""
 
 _SETTINGS_FORMAT: Final = 5
-"""The storage format that introduced expiry and check-and-set. Older nodes ignore an expiry and reset the version."""
+"""The storage format that introduced expiry, check-and-set and list filters.
+
+Older nodes ignore an expiry, reset the version, and cannot parse a filter.
+"""
 
 _CAS_CREATE_ONLY: Final = -1
 
@@ -143,6 +146,11 @@ class PolicyStore:
             rule.has_conditions for rule in policy.rules
         ):
             raise BadRequest(self._acl_policies.explain_format_wait("control_group or mfa_methods", _CONDITIONS_FORMAT))
+        if not self._acl_policies.is_format_readable(_SETTINGS_FORMAT) and any(
+            rule.list_filter for rule in policy.rules
+        ):
+            feature = "list_scan_response_keys_filter_path"
+            raise BadRequest(self._acl_policies.explain_format_wait(feature, _SETTINGS_FORMAT))
         await self._put_policy(name, text, settings, cas)
         return policy
 

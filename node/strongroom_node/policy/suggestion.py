@@ -44,6 +44,8 @@ def _format_constraints(permission: Permission) -> Iterator[str]:
         yield f'max_wrapping_ttl = "{format_duration(permission.max_wrapping_ttl)}"'
     if permission.page_limit:
         yield f"pagination_limit = {permission.page_limit}"
+    if permission.list_filter is not None:
+        yield f"list_scan_response_keys_filter_path = {_format_value(permission.list_filter.text)}"
 
 
 def _format_parameters(key: str, parameters: Mapping[str, Sequence[Any]]) -> Iterator[str]:

@@ -179,7 +179,7 @@ class Request(Call):
     lease: LeaseTerms | None = None
     """For RENEW and REVOKE of a secret: its lease."""
     met_conditions: frozenset[object] = frozenset()
-    """The control groups and MFA methods that the pipeline enforces for this request; see `Decision.conditions`."""
+    """The approvals, MFA methods and list filters that the pipeline enforces; see `Decision.conditions`."""
     approval: Any = None
     """State of the approval step, for a request that needs approval or that runs an approved one."""
     is_inline_login: bool = False

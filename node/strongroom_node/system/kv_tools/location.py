@@ -101,7 +101,7 @@ class KVCaller:
             return None
         if not decision.capability_bits & capability.REQUIRED[operation]:
             return f'the token lacks "{operation}" on {path}'
-        if decision.is_conditional:
+        if decision.control_groups or decision.mfa_methods:
             return f'the token\'s "{operation}" on {path} requires approval or MFA, which this tool cannot obtain'
         return f'the token\'s "{operation}" on {path} has constraints, which this tool cannot apply'
 
