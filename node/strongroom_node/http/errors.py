@@ -8,7 +8,7 @@ import msgspec
 from strongroom_client.retry import OUTCOME_HEADER
 from strongroom_node.audit.broker import RequestAuditTimedOut
 from strongroom_node.sdk import errors as sdk
-from strongroom_node.sdk.internal.handshake_error import WEBSOCKET_VERSION, WebSocketHandshakeInvalid
+from strongroom_node.sdk.internal._handshake_error import WEBSOCKET_VERSION, WebSocketHandshakeInvalid
 from strongroom_storage import errors as storage
 
 _REQUEST_STATUS: Final[dict[type[BaseException], int]] = {

@@ -13,7 +13,7 @@ from wsproto.frame_protocol import FrameProtocol
 from wsproto.utilities import generate_accept_token
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal.handshake_error import WEBSOCKET_VERSION, WebSocketHandshakeInvalid
+from strongroom_node.sdk.internal._handshake_error import WEBSOCKET_VERSION, WebSocketHandshakeInvalid
 
 _KEY_BYTES: Final = 16
 
