@@ -38,6 +38,7 @@ DECISIONS = {
     "namespaces/due/x": OMITTED,
     "namespaces/ledger/x": OMITTED,
     "oidc/x": "identity/oidc/x",
+    "shares/sender/key": OMITTED,  # an index of wrapping tokens, whose revocations are repeated
     "sync/config": "sys/sync/config",
     "sys/control-group/config": "sys/config/control-group",
     "sys/policy/acl/x": "sys/policies/acl/x",
