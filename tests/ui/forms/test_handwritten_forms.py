@@ -196,7 +196,10 @@ FORMS = {
         "auth_method_types",
     ),
     "policy": Form(
-        "policies/editor.js", prepare_policy, [("Rules", f"{POLICY}\n" + "# more"), "Review changes", "Save"], "text"
+        "policies/editor.js",
+        prepare_policy,
+        [("Rules", f"{POLICY}\n" + "# more"), "Review changes", "Save"],
+        "text|version",
     ),
     "allowed roles": Form(
         "database/role.js", prepare_connection, [("Role name", "b"), "Create role"], "allowed_roles|role/b .*"
