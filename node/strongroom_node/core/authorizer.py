@@ -28,7 +28,7 @@ from strongroom_node.policy.query import (
 from strongroom_node.policy.rules import ListFilter
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.policy.visibility import SecretFilter
-from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.concurrency.pacing import Pacer
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.request import Operation, Request
@@ -337,8 +337,7 @@ class Authorizers:
         if response.raw is not None or response.stream is not None or not all(isinstance(key, str) for key in keys):
             raise PermissionDenied("permission denied: list_scan_response_keys_filter_path cannot filter this response")
         authorizer = await self.load(request)
-        for pieces in templates:
-            keys = [key async for key in iter_time_sliced(keys) if await _is_key_visible(authorizer, pieces, key)]
+        keys = await _select_visible_keys(authorizer, templates, keys, request.page_limit)
         # Other members could repeat the hidden keys, as `policies` does in `sys/policy`.
         response.data = {name: keys for name, value in data.items() if value == data.get("keys")}
         if key_info := data.get("key_info"):
@@ -352,6 +351,21 @@ class Authorizers:
         decision = await authorizer.load_decision(request.operation, path, request.data, request.wrap_ttl)
         needs_sudo = request.declaration is None or request.declaration.sudo
         return decision.is_allowed_with(request.met_conditions) and (decision.sudo or not needs_sudo)
+
+
+async def _select_visible_keys(
+    authorizer: Authorizer, templates: list[list[str]], keys: list[str], limit: int
+) -> list[str]:
+    """Return the first `limit` keys that pass every filter, or all of them for 0."""
+    visible_keys: list[str] = []
+    pacer = Pacer()
+    for key in keys:
+        if all([await _is_key_visible(authorizer, pieces, key) for pieces in templates]):
+            visible_keys.append(key)
+            if len(visible_keys) == limit:
+                break
+        await pacer.add_work(len(templates))
+    return visible_keys
 
 
 async def _is_key_visible(authorizer: Authorizer, pieces: list[str], key: str) -> bool:

@@ -13,6 +13,7 @@ from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.core.mounts.table import build_no_route_error
 from strongroom_node.core.services import NodeServices
 from strongroom_node.policy.explain import Reason
+from strongroom_node.policy.rules import ListFilter
 from strongroom_node.sdk.errors import (
     BadRequest,
     ClusterOnHold,
@@ -258,6 +259,8 @@ class Pipeline:
             self._check_hold(request, route, declaration)
         if request.data:
             request.fields = coerce_fields(declaration.fields, request.data, request.fields)
+            if request.met_conditions:
+                _postpone_limit_after_list_filter(request)
         if request.approval is not None:
             return await self._run_with_approval(request, route)
         response = await self._run_handler(handler, route, request)
@@ -354,6 +357,15 @@ class Pipeline:
             info = await components.wrapping.wrap(request, response)
             return Response(wrap_info=info, warnings=response.warnings)
         return response
+
+
+def _postpone_limit_after_list_filter(request: Request) -> None:
+    """Make `limit` count only visible keys. If hidden keys took up a page, a search with `after` would reveal them."""
+    if any(isinstance(condition, ListFilter) for condition in request.met_conditions):
+        limit = request.fields.get("limit")
+        if isinstance(limit, int) and limit > 0:
+            del request.fields["limit"]
+            request.page_limit = min(limit, request.page_limit or limit)
 
 
 def _truncate_list_or_raise_not_found(data: dict[str, Any], limit: int) -> None:

@@ -97,3 +97,14 @@ async def test_filter_waits_for_all_nodes(node, monkeypatch):
     monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 5)
     with pytest.raises(BadRequest, match="storage format 5"):
         await node.policy("p", format_filter())
+
+
+@pytest.mark.parametrize("operation", ["list", "scan"])
+@pytest.mark.parametrize(("extra", "fields"), [("", {"limit": 1}), ("pagination_limit = 1", {})])
+async def test_hidden_keys_take_no_place_in_a_page(node, operation, extra, fields):
+    """Otherwise a binary search with `after` reveals each hidden name by the place that it takes."""
+    await node.request("update", "kv/data/z", data={"a": "b"})
+    rules = format_filter("kv/metadata/", extra=extra) + allow("kv/metadata/mine") + allow("kv/metadata/z")
+    token = await create_token(node, "", rules)
+    pages = [await node.request(operation, "kv/metadata/", token, after=after, **fields) for after in ("", "n", "p")]
+    assert [page.data["keys"] for page in pages] == [["mine"], ["z"], ["z"]]
