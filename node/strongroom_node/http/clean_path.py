@@ -7,7 +7,7 @@ a client that builds a path from untrusted input would send its token and body t
 from collections.abc import Callable, Coroutine
 from string import punctuation
 from typing import Any, Final
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from strongroom_node.core.pipeline import EMPTY_SEGMENT_ERROR
 from strongroom_node.http.errors import encode_error_body
@@ -25,8 +25,9 @@ def build_clean_redirect(target: str) -> EncodedResponse | None:
     clean_path = "/" + "/".join(segment for segment in segments if segment not in {"", "."})
     if path.endswith("/"):
         clean_path += "/"
+    has_parent_segment = ".." in unquote(path).split("/")  # a client may decode `%2e%2e` when it follows the redirect
     # The fixed prefix keeps the location on this host: a browser reads `/\\host` as `//host`.
-    if clean_path == path or segments[0] or ".." in segments or not clean_path.startswith("/v1/"):
+    if clean_path == path or segments[0] or has_parent_segment or not clean_path.startswith("/v1/"):
         return None
     location = quote(clean_path + separator + query, safe=punctuation, errors="surrogateescape")
     return EncodedResponse(307, headers={"Location": location})

@@ -181,6 +181,7 @@ async def test_redirect_never_leaves_the_api_resolves_a_parent_segment_or_loops(
             ("//host.invalid/v1/a", 404),
             ("//\\host.invalid/v1/a", 404),
             ("/v1/secret//data/../config", 400),
+            ("/v1/secret//data/%2e%2E/config", 400),
             ("/v1/secret/data/%2F/a", 400),
             ("/v1/secret/data/%2E/a", 400),
         ):
