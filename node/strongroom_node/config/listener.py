@@ -179,7 +179,7 @@ class ListenerConfig:
     redact_cluster_name: bool = setting(values.read_boolean, default=False)
     """Hide the cluster's name in `sys/health` and the seal status."""
     redact_version: bool = setting(values.read_boolean, default=False)
-    """Hide the version and build date in `sys/health` and the seal status."""
+    """Hide the version and build date in `sys/health` and the seal status, but not in the OpenAPI document."""
 
     consistency_fallback_behavior: str = setting(values.read_string, "")
     consistency_max_index_wait: str = setting(values.read_string, "")

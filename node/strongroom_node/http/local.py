@@ -97,6 +97,8 @@ def redact_status(path: str, response: EncodedResponse, fields: tuple[str, ...])
     if not fields or path not in _REDACTED_PATHS or not response.body:
         return response
     status = msgspec.json.decode(response.body)
+    if "leader_address" in fields and status.get("leader_address"):
+        status["has_leader"] = True  # an empty address otherwise means that no node is active
     return build_json_response(status | {name: "" for name in fields if name in status}, response.status)
 
 

@@ -158,6 +158,8 @@ async def test_redact_setting_hides_only_its_fields(tmp_path, monkeypatch, setti
     names = {*leader, "cluster_name", "version"} | hidden
     fields = [item for response in responses for item in response.json().items() if item[0] in names]
     assert {name for name, value in fields if value} == names - hidden
+    status = responses[1].json()
+    assert status["leader_address"] or status.get("has_leader"), "the UI would report that no node is active"
 
 
 async def test_listener_accepts_only_the_configured_key_exchanges(tmp_path):

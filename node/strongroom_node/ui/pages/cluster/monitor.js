@@ -25,7 +25,8 @@ export const isClustered = async () =>
 
 async function load(signal) {
 	// Every node serves sys/leader by itself, also during an election.
-	if (!(await read("sys/leader", {}, signal)).leader_address) return null;
+	const leader = await read("sys/leader", {}, signal);
+	if (!leader.leader_address && !leader.has_leader) return null; // `redact_addresses` empties the address
 	const isRaft = session.seal.storage_type === "raft";
 	if (access?.token !== session.token) access = { token: session.token, can: await loadCapabilities([AUTOPILOT]) };
 	const [{ nodes, leader_changes: leaderChanges }, autopilot, site] = await Promise.all([
