@@ -8,6 +8,7 @@ from typing import Final
 
 from strongroom_client.common import inline_auth
 from strongroom_node.core.mounts.router import Route
+from strongroom_node.core.pipeline import EMPTY_SEGMENT_ERROR
 from strongroom_node.namespaces.inline_login import PATH_HEADER, build_inline_login
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sdk.errors import BadRequest, RequestError
@@ -35,6 +36,7 @@ class InlineAuthenticator:
         """Log in, then handle the request. Raises RequestError, or NotActive if both must run on the active node."""
         # The forwarder reads `request.declaration` to recognize node-local paths, which it must not forward.
         route, request.declaration = self._match(request)
+        self._reject_empty_segments(request)
         if route is not None and request.declaration is not None and _issues_token(route, request.declaration):
             raise BadRequest("requests with inline authentication cannot generate tokens")
         try:
@@ -72,6 +74,16 @@ class InlineAuthenticator:
         write that it finds could belong to the login.
         """
         return PATH_HEADER not in request.headers and self._namespace_router.is_replayable(request)
+
+    def _reject_empty_segments(self, request: Request) -> None:
+        """Reject before the login what the pipeline would reject after it.
+
+        The client follows the redirect to the clean path with the same credentials, which may be valid only once.
+        """
+        path = self._namespace_router.find_route(request)[1]
+        is_allowed = request.declaration is not None and request.declaration.allows_empty_segments
+        if ("//" in path or path.startswith("/")) and not is_allowed:
+            raise BadRequest(EMPTY_SEGMENT_ERROR)
 
     async def _log_in(self, login: Request, request: Request) -> tuple[str, TokenEntry]:
         """Run the login, and return its token and the token's entry."""

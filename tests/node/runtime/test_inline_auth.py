@@ -296,3 +296,16 @@ async def test_inline_auth_request_is_never_replayed_and_not_forwarded_to_an_old
     inline.require_forwardable(build_request({}))
     with pytest.raises(BadRequest, match="requires storage format 4"):
         inline.require_forwardable(build_request(HEADERS))
+
+
+@pytest.mark.parametrize("path", ["secret//data/a", "secret/data//a", "missing//a"])
+async def test_doubled_slash_is_rejected_for_the_redirect_without_using_up_the_credentials(node, path):
+    role = "auth/approle/role/job"
+    await node.request("update", "sys/auth/approle", type="approle")
+    await node.request("update", role, token_policies="ci", secret_id_num_uses=1)
+    role_id = (await node.request("read", f"{role}/role-id")).data["role_id"]
+    secret_id = (await node.request("update", f"{role}/secret-id")).data["secret_id"]
+    headers = build_inline_headers("auth/approle/login", role_id=role_id, secret_id=secret_id)
+    with pytest.raises(BadRequest, match=r"^path must not contain empty segments$"):
+        await send(node, headers, path=path)
+    assert await send(node, headers)
