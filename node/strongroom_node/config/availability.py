@@ -63,7 +63,6 @@ IGNORED_SETTINGS: Final = frozenset(
 IGNORED_LISTENER_PREFIXES: Final = (
     "consistency_",
     "disable_request_limiter",
-    "max_request_json_memory",
     "purpose",
     "tls_acme_",
     "tls_prefer_server_cipher_suites",

@@ -77,6 +77,7 @@ class ListenerConfig:
     max_request_size: int = setting(values.read_size, REQUEST_BYTES_MAX)
     """A larger body gets 413. 0 selects the default, and a negative value means no limit."""
     max_request_json_memory: int = setting(values.read_size, 0)
+    """If positive, limits the estimated memory of an authenticated request's decoded JSON body."""
     max_request_json_strings: int = setting(values.read_integer, 0)
     """The maximum number of strings in a JSON body. 0 selects 250,000, and a negative value means no limit."""
     max_request_duration: float = setting(values.read_duration, 0.0)

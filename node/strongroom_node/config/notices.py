@@ -4,10 +4,11 @@ import os
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
 from ipaddress import ip_address
-from typing import Any
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from strongroom_node.config import availability
+from strongroom_node.config.cipher_suites import TLS_13_SUITES
 from strongroom_node.config.report import ConfigNotice, SourceLocation
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig
@@ -17,7 +18,18 @@ from strongroom_node.config.storage import (
     StorageConfig,
     list_ignored_storage_settings,
 )
+from strongroom_storage.entry import TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX
 from strongroom_storage.seal.shares import KEY_BYTES
+
+_RECORD_LIMIT: Final = f"a record of up to {VALUE_BYTES_MAX} bytes is stored, and a larger one is rejected"
+_FIXED_RAFT_LIMITS: Final = {
+    "max_entry_size": _RECORD_LIMIT,
+    "max_mount_and_namespace_table_entry_size": _RECORD_LIMIT,
+    "max_transaction_size": (
+        f"a transaction of up to {TRANSACTION_BYTES_MAX} bytes is stored, and a larger one is rejected"
+    ),
+}
+"""What is enforced instead of each size limit. The server sizes its own records and batches by the fixed limits."""
 
 
 def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> list[ConfigNotice]:
@@ -43,8 +55,21 @@ def _report_ignored_top_level(config: ServerConfig, locations: Mapping[str, Sour
     for name, location in locations.items():
         if name in availability.IGNORED_BLOCKS:
             yield ConfigNotice(f"{name} is ignored: it is not available in this version", location)
+        elif name == "cluster_cipher_suites":
+            yield from _report_cluster_cipher_suites(config.cluster_cipher_suites, location)
         elif name in availability.IGNORED_SETTINGS and getattr(config, name) not in (False, "", 0, (), {}, None):
             yield ConfigNotice(f"{name} has no effect in this version", location)
+
+
+def _report_cluster_cipher_suites(text: str, location: SourceLocation) -> Iterator[ConfigNotice]:
+    """Warn unless the setting allows every suite that the cluster port can negotiate."""
+    allowed_suites = {name.strip() for name in text.split(",")}
+    if text not in {"", "tls12", "tls13"} and not allowed_suites >= TLS_13_SUITES:
+        yield ConfigNotice(
+            "cluster_cipher_suites has no effect in this version: the cluster port accepts only TLS 1.3, with any of "
+            + ", ".join(sorted(TLS_13_SUITES)),
+            location,
+        )
 
 
 def _report_missing_plugin_directory(
@@ -92,7 +117,8 @@ def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
     if config.storage is not None and config.storage.raft is not None:
         location = config.storage.location
         for name in _list_non_default_fields(config.storage.raft, availability.IGNORED_RAFT_PREFIXES):
-            yield ConfigNotice(f'{name} of storage "raft" has no effect in this version', location)
+            limit = f": {_FIXED_RAFT_LIMITS[name]}" if name in _FIXED_RAFT_LIMITS else ""
+            yield ConfigNotice(f'{name} of storage "raft" has no effect in this version{limit}', location)
 
 
 def _report_risky_settings(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:

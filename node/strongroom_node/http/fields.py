@@ -92,7 +92,7 @@ def decode_short_object(body: bytes, limits: JSONLimits) -> dict[str, Any] | Non
     """Decode an object that is too short to exceed the limits. Return None if the full checks are needed."""
     size = len(body)
     is_within_limits = size <= min(_FAST_PATH_BYTES_MAX, limits.strings or size, limits.entries or size)
-    if not is_within_limits or body[:1] != b"{" or _may_exceed_depth(body, limits.depth):
+    if not is_within_limits or limits.memory_bytes or body[:1] != b"{" or _may_exceed_depth(body, limits.depth):
         return None
     try:
         value: dict[str, Any] = _decode(body)

@@ -48,6 +48,11 @@ It is prime, because with a stride of 32 the base64 of repetitive text can have 
 _LONG_NUMBER_SAMPLED: Final = b"0" * (len(_LONG_NUMBER) // _SAMPLE_STRIDE)
 _NON_BRACKET_BYTES: Final = bytes(set(range(256)) - set(b"[]{}"))
 _DEPTH_CHANGES: Final = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
+_MEMORY_BYTES_BY_DELIMITER: Final = {b",": 24, b":": 24, b"[": 40, b"{": 88}
+"""Approximates OpenBao's estimate, so that its `max_request_json_memory` keeps its meaning: 24 bytes for a key or a
+value, and 16 more for an array or 64 for an object."""
+_MEMORY_BYTES_PER_QUOTE: Final = 3
+"""A string costs 8 bytes more than its text. Its two quotes are already counted with the text."""
 
 
 class JSONLimitExceeded(Exception):
@@ -76,13 +81,13 @@ def check_json_limits(body: bytes, limits: JSONLimits) -> Iterator[None]:
         and (max(containers, commas) <= limits.entries or not limits.entries)
         and long_numbers <= LONG_NUMBERS_MAX
     )
-    if not is_within_limits:
+    if not is_within_limits or limits.memory_bytes:
         yield from _check_structure(body, limits)
 
 
 def _check_structure(body: bytes, limits: JSONLimits) -> Iterator[None]:
     """Check the limits precisely, ignoring characters inside strings."""
-    quotes = containers = commas = depth = long_numbers = 0
+    quotes = containers = commas = depth = long_numbers = memory_bytes = 0
     is_escaped = is_in_string = False
     for raw_chunk in _split_into_chunks(body, _SPLIT_CHUNK_BYTES):
         chunk = raw_chunk[is_escaped:]
@@ -109,7 +114,16 @@ def _check_structure(body: bytes, limits: JSONLimits) -> Iterator[None]:
             raise JSONLimitExceeded(f"more than {limits.entries} entries")
         if long_numbers > LONG_NUMBERS_MAX:
             raise JSONLimitExceeded(f"more than {LONG_NUMBERS_MAX} numbers with hundreds of digits")
+        if limits.memory_bytes:
+            memory_bytes += _estimate_memory(raw_chunk, outside_strings, len(parts) - 1)
+            if memory_bytes > limits.memory_bytes:
+                raise JSONLimitExceeded(f"more than {limits.memory_bytes} bytes of estimated memory")
         yield
+
+
+def _estimate_memory(chunk: bytes, outside_strings: bytes, quotes: int) -> int:
+    structure_bytes = sum(size * outside_strings.count(mark) for mark, size in _MEMORY_BYTES_BY_DELIMITER.items())
+    return structure_bytes + len(chunk) - len(outside_strings) + _MEMORY_BYTES_PER_QUOTE * quotes
 
 
 def check_unauthenticated_limits(body: bytes) -> None:

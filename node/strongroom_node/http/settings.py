@@ -23,7 +23,7 @@ CONNECTIONS_MAX = 8192
 
 @dataclass(frozen=True, slots=True)
 class JSONLimits:
-    """Limits on a JSON body. All values are counts; 0 disables the limit on strings or entries.
+    """Limits on a JSON body. 0 disables the limit on strings, entries or memory.
 
     The depth matches the limit in recent Vault versions. The other limits allow a transit batch of ten thousand items,
     and keep a decoded 32 MiB body below about ten times that size in memory.
@@ -32,6 +32,8 @@ class JSONLimits:
     depth: int = 300
     strings: int = 250_000
     entries: int = 250_000
+    memory_bytes: int = 0
+    """Limit on the estimated memory of the decoded body."""
 
 
 @dataclass(frozen=True, slots=True)

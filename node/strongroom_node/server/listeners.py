@@ -145,8 +145,8 @@ def _build_timeouts(config: ListenerConfig) -> Timeouts:
 def _build_json_limits(config: ListenerConfig) -> JSONLimits:
     """Build the JSON limits. 0 selects the built-in limit, and a negative value means no limit."""
     defaults = JSONLimits()
-    strings = config.max_request_json_strings
-    return defaults if strings == 0 else JSONLimits(defaults.depth, max(strings, 0), defaults.entries)
+    strings = config.max_request_json_strings or defaults.strings
+    return JSONLimits(strings=max(strings, 0), memory_bytes=max(config.max_request_json_memory, 0))
 
 
 def _build_proxy_protocol(config: ListenerConfig) -> ProxyProtocol | None:

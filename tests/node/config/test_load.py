@@ -519,11 +519,35 @@ def test_arbitrary_values_load_or_raise_config_invalid(tree):
         ("cache_size", "cache_size = 1000"),
         ("log_requests_level", 'log_requests_level = "debug"'),
         ("add_mount_point_rollback_metrics", "telemetry { add_mount_point_rollback_metrics = true }"),
-        (
-            "max_request_json_memory",
-            'listener "tcp" { address = "127.0.0.1:9" tls_disable = true max_request_json_memory = 1 }',
-        ),
     ],
 )
 def test_unused_setting_gets_a_notice_that_it_has_no_effect(name, text):
     assert any(line.startswith(name) and "has no effect" in line for line in list_notices(BASE + text))
+
+
+@pytest.mark.parametrize(
+    ("setting", "limit"),
+    [
+        ("max_entry_size = 1024", "a record of up to 1048576 bytes"),
+        ("max_entry_size = 2097152", "a record of up to 1048576 bytes"),
+        ("max_transaction_size = 1024", "a transaction of up to 8388608 bytes"),
+    ],
+)
+def test_notice_about_a_raft_size_limit_states_the_enforced_limit(setting, limit):
+    notices = list_notices(BASE.replace("node_id", f"{setting} node_id"))
+    assert [limit in line for line in notices if line.startswith("max_")] == [True]
+
+
+@pytest.mark.parametrize(
+    ("suites", "notice_count"),
+    [
+        ("tls12", 0),
+        ("tls13", 0),
+        ("TLS_AES_128_GCM_SHA256, TLS_AES_256_GCM_SHA384,TLS_CHACHA20_POLY1305_SHA256", 0),
+        ("TLS_AES_128_GCM_SHA256,TLS_AES_256_GCM_SHA384", 1),
+        ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", 1),
+    ],
+)
+def test_cluster_cipher_suites_get_a_notice_only_if_they_exclude_a_suite_in_use(suites, notice_count):
+    notices = [line for line in list_notices(f'{BASE}cluster_cipher_suites = "{suites}"') if "cipher" in line]
+    assert ["only TLS 1.3, with any of TLS_AES_128" in line for line in notices] == [True] * notice_count

@@ -97,3 +97,12 @@ def test_overlong_number_is_detected_at_any_offset(offset):
     check_unauthenticated_limits(b"x" * offset + b"9" * 319 + b"x" * 99)
     with pytest.raises(JSONLimitExceeded):
         check_unauthenticated_limits(b"x" * offset + b"9" * 320 + b"x" * 99)
+
+
+@pytest.mark.parametrize(
+    ("body", "memory_bytes"),
+    [(b'{"a":"' + b"[," * 50 + b'"}', 229), (b'{"a":[' + b"1," * 9 + b"1]}", 377), (b'{"a":[{},{}]}', 361)],
+)
+def test_body_is_rejected_one_byte_above_the_memory_limit(body, memory_bytes):
+    assert not is_rejected(body, JSONLimits(memory_bytes=memory_bytes))
+    assert is_rejected(body, JSONLimits(memory_bytes=memory_bytes - 1))

@@ -3,12 +3,15 @@ from ipaddress import ip_network
 from pathlib import Path
 from types import SimpleNamespace
 
+import pytest
 from structlog.testing import capture_logs
 from support.samples.certificates import DAY, SampleCA
 
 from strongroom_node.config.listener import ListenerConfig, ListenerTelemetry
+from strongroom_node.http.deferred_body import DeferredBody
 from strongroom_node.http.server.tls import create_tls_context, reload_certificates
 from strongroom_node.http.settings import JSONLimits, Timeouts
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.server.listeners import (
     build_listener_settings,
     collect_certificate_metrics,
@@ -136,3 +139,11 @@ def test_expired_or_not_yet_valid_certificate_is_logged(tmp_path):
         "listener certificate has expired; clients cannot connect",
         not_after.isoformat(),
     )
+
+
+async def test_max_request_json_memory_also_limits_a_short_body():
+    config = ListenerConfig(address="127.0.0.1:8200", tls_disable=True, max_request_json_memory=200)
+    limits = build_listener_settings(config, 90.0).json_limits
+    assert await DeferredBody(b'{"a":1}', "", limits).decode(is_authenticated=True) == {"a": 1}
+    with pytest.raises(BadRequest, match="more than 200 bytes of estimated memory"):
+        await DeferredBody(b'{"a":[{}]}', "", limits).decode(is_authenticated=True)
