@@ -11,6 +11,7 @@ from strongroom_node.auth.aws.engine import AWSAuthEngine
 from strongroom_node.sdk.cloud.aws.client import (
     AWS,
     AWSErrorResponse,
+    AWSUnavailable,
     load_node_credentials,
     parse_temporary_credentials,
 )
@@ -38,6 +39,13 @@ class AWSAccountClient(AWS):
         """Use the credentials for one account."""
         self._config = engine.get_client_config()
         super().__init__(keys, engine.system.now, max_retries=self._config.max_retries)
+
+    async def call(self, service: str, url: str, region: str, action: str, **parameters: str) -> ET.Element:
+        """Sign and send one call. Raises AWSErrorResponse, SystemThrottled or SystemUnreachable."""
+        try:
+            return await super().call(service, url, region, action, **parameters)
+        except AWSUnavailable as error:
+            raise error.classify() from error
 
     async def _call_iam(self, principal: IAMPrincipal, action: str, parameter: str) -> ET.Element:
         """Call an IAM action, passing the principal's name as `parameter`."""

@@ -14,7 +14,7 @@ from strongroom_node.auth.aws.arn import (
 from strongroom_node.auth.aws.caller import SignedSTSRequest, parse_signed_request
 from strongroom_node.auth.aws.engine import IAM, ROLES, AWSAuthEngine, Role
 from strongroom_node.auth.aws.instances import check_instance
-from strongroom_node.sdk.cloud.aws.client import AWSErrorResponse, send
+from strongroom_node.sdk.cloud.aws.client import AWSErrorResponse, AWSUnavailable, send
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.fields import AnyValue, Text
 from strongroom_node.sdk.login import Login, Renewal, require_unchanged
@@ -84,11 +84,13 @@ async def _login_iam(engine: AWSAuthEngine, request: Request) -> Response:
 
 
 async def _identify_caller(request: SignedSTSRequest, max_retries: int) -> tuple[str, str]:
-    """Return the ARN and unique ID of the principal that signed the request. Raises PermissionDenied."""
+    """Return the ARN and unique ID of the principal that signed the request. Raises RequestError."""
     try:
         root = await send(request.url, request.headers, request.body, "GetCallerIdentity", max_retries=max_retries)
     except AWSErrorResponse as error:
         raise PermissionDenied(f"error making upstream request: {error.messages[0]}") from error
+    except AWSUnavailable as error:
+        raise error.classify() from error
     results = root.findall("{*}GetCallerIdentityResult")
     if root.tag.rpartition("}")[2] != "GetCallerIdentityResponse" or len(results) != 1:
         raise UpstreamFailed("AWS returned an unexpected response")

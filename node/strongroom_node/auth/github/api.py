@@ -11,7 +11,7 @@ import msgspec
 
 from strongroom_node.auth.github.engine import is_valid_map_key
 from strongroom_node.sdk import web
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemThrottled, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 T = TypeVar("T")
@@ -68,7 +68,7 @@ async def fetch_token_owner(base_url: str, token: str) -> GitHubUser:
 
 
 async def fetch_organization_id(base_url: str, name: str) -> int:
-    """Return an organization's ID, which needs no token. Raise UpstreamFailed or PermissionDenied."""
+    """Return an organization's ID, which needs no token. Raise RequestError."""
     return (await _fetch_page(base_url, f"orgs/{name}", "", Organization))[0].id
 
 
@@ -95,7 +95,7 @@ async def _fetch_page(base_url: str, path: str, token: str, response_type: type[
     try:
         response = await web.send_request("GET", (base_url or BASE_URL) + path, headers=headers)
     except web.WebRequestFailed as error:
-        raise UpstreamFailed(f"GitHub is unreachable: {error}") from error
+        raise SystemUnreachable(f"GitHub is unreachable: {error}") from error
     _check_status(response)
     try:
         return msgspec.json.decode(response.body, type=response_type), 'rel="next"' in response.headers.get("link", "")
@@ -110,12 +110,12 @@ def _check_status(response: web.WebResponse) -> None:
     if response.status == 401:
         raise PermissionDenied("GitHub rejected the token as invalid")
     if _is_rate_limited(response):
-        raise Unavailable("GitHub's rate limit is exceeded; retry later")
+        raise SystemThrottled("GitHub's rate limit is exceeded; retry later")
     if response.status == 403:
         raise PermissionDenied(
             "GitHub denied access: the token needs the scope read:org and the organization's approval"
         )
-    raise UpstreamFailed(f"GitHub returned status {response.status}")
+    raise (SystemUnreachable if response.status >= 500 else UpstreamFailed)(f"GitHub returned status {response.status}")
 
 
 def _is_rate_limited(response: web.WebResponse) -> bool:

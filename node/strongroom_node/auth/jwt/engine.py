@@ -12,6 +12,7 @@ from strongroom_node.auth.jwt.provider import DiscoveryDocument, ProviderClient
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config, Role
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.jwt._failures import translate_provider_error
 from strongroom_node.sdk.jwt.claims import Claims
 from strongroom_node.sdk.jwt.jws import ALGORITHMS, SignedToken, load_pem_key
 from strongroom_node.sdk.jwt.key_sets import KeySet, verify_with_key_sets, verify_with_keys
@@ -57,7 +58,7 @@ class TokenIssuer:
         """Add user data from the provider's directory to the claims, for `bound_claims`.
 
         `is_caller_supplied` means that the login request supplied `access_token`, so that token may belong to another
-        user. Raise BadRequest on failure.
+        user. Raise BadRequest or SystemUnreachable on failure.
         """
         try:
             if self._entra is not None:
@@ -67,7 +68,7 @@ class TokenIssuer:
             if self._google is not None:
                 return await self._google.extend_claims(claims, role)
         except WebRequestFailed as error:
-            raise BadRequest(f"failed to fetch groups or user info: {error}") from error
+            raise translate_provider_error(error, "failed to fetch groups or user info") from error
         return claims
 
 

@@ -14,6 +14,7 @@ from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
 from strongroom_node.auth.jwt.record import CALLBACK_MODE_DEVICE, Role
 from strongroom_node.auth.jwt.state import OAuthState
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.jwt._failures import translate_provider_error
 from strongroom_node.sdk.jwt.claims import Claims, ExpectedClaims, read_audiences
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.request import Request
@@ -67,7 +68,7 @@ def require_same_client(issuer: TokenIssuer, pending_login: OAuthState, role: Ro
 async def redeem_code(
     engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, code: str, posted_token: str
 ) -> Login:
-    """Return the login for an authorization code, or else for an ID token from `form_post`. Raises BadRequest."""
+    """Return the login for an authorization code, or else for an ID token from `form_post`. Raises RequestError."""
     if not code:
         if not posted_token:
             raise BadRequest(f"{LOGIN_FAILED_PREFIX} No code or id_token received.")
@@ -80,7 +81,7 @@ async def redeem_code(
                 metadata, code, pending_login.redirect_uri, derive_pkce_verifier(issuer, pending_login)
             )
         except WebRequestFailed as error:
-            raise BadRequest(f"{LOGIN_FAILED_PREFIX} Error exchanging oidc code: {error}") from error
+            raise translate_provider_error(error, f"{LOGIN_FAILED_PREFIX} Error exchanging oidc code") from error
         id_claims, access_token = await read_claims(engine, issuer, pending_login, role, tokens)
     return await build_login(engine, issuer, pending_login, role, id_claims, access_token)
 

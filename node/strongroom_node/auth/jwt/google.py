@@ -17,6 +17,7 @@ from strongroom_node.auth.jwt.claims import read_user_claim, with_claim
 from strongroom_node.auth.jwt.record import Role
 from strongroom_node.sdk.cloud.gcp import client as gcp
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.jwt._failures import ProviderUnreachable
 from strongroom_node.sdk.jwt.claims import Claims
 from strongroom_node.sdk.jwt.provider import request_json
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
@@ -135,7 +136,7 @@ class GoogleDirectory:
                 if settings.fetch_groups and role.groups_claim:
                     claims = with_claim(claims, role.groups_claim, await self._list_groups(user))
         except TimeoutError:
-            raise WebRequestFailed(
+            raise ProviderUnreachable(
                 f"the Google directory lookup timed out after {LOOKUP_TIMEOUT_SECONDS:.0f}s"
             ) from None
         return claims

@@ -14,7 +14,7 @@ from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
 from strongroom_node.auth.jwt.exchange import LOGIN_FAILED_PREFIX, STATE_EXPIRED_MESSAGE
 from strongroom_node.auth.jwt.record import CALLBACK_MODE_DEVICE, CALLBACK_MODE_DIRECT, ROLES, Role
 from strongroom_node.auth.jwt.state import OAuthState
-from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.login import Login, require_unchanged
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -66,6 +66,8 @@ async def handle_direct_callback(engine: JWTEngine, request: Request) -> Respons
         return await _confirm_direct_login(engine, request)
     except BadRequest as error:
         return pages.build_message_page(400, str(error))
+    except SystemUnreachable as error:
+        return pages.build_message_page(503, str(error))
 
 
 async def _confirm_direct_login(engine: JWTEngine, request: Request) -> Response:

@@ -178,6 +178,8 @@ class ProviderClient:
         response = await send_request(
             "POST", url, named_by=self._discovery_url, headers=headers, body=body, tls=self.tls
         )
+        if response.status == HTTPStatus.TOO_MANY_REQUESTS:
+            return {"error": "slow_down"}  # any other code would make the client abandon the login
         # Providers differ in the status that they send with an error: Google's for a pending login is 428.
         document = response.json() if response.status < HTTPStatus.INTERNAL_SERVER_ERROR else None
         if not isinstance(document, dict) or not (document.get("error") or response.status == HTTPStatus.OK):

@@ -8,7 +8,7 @@ import msgspec
 from strongroom_node.auth.kubernetes.account import ServiceAccount
 from strongroom_node.auth.kubernetes.engine import Config
 from strongroom_node.sdk import web
-from strongroom_node.sdk.errors import PermissionDenied, UpstreamFailed
+from strongroom_node.sdk.errors import PermissionDenied, SystemThrottled, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.kubernetes.client import KubernetesClient, create_client
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
@@ -38,7 +38,7 @@ def build_client(config: Config, caller_token: str, namespace: Namespace) -> Kub
 async def _call(client: KubernetesClient, method: str, path: str, permission: str, body: bytes | None = None) -> bytes:
     """Return the body of a successful response. `permission` is the RBAC verb and resource that the call needs.
 
-    Raises UpstreamFailed, or PermissionDenied if the API rejects the caller's own token.
+    Raises SystemUnreachable, UpstreamFailed, or PermissionDenied if the API rejects the caller's own token.
     """
     response = await _send(client, method, path, body)
     uses_caller_token = client.bearer_source == _CALLER_TOKEN_SOURCE
@@ -58,9 +58,14 @@ async def _call(client: KubernetesClient, method: str, path: str, permission: st
 
 async def _send(client: KubernetesClient, method: str, path: str, body: bytes | None = None) -> web.WebResponse:
     try:
-        return await client.send(method, path, body)
+        response = await client.send(method, path, body)
     except web.WebRequestFailed as error:
-        raise UpstreamFailed(f"the Kubernetes API is unreachable: {error}") from error
+        raise SystemUnreachable(f"the Kubernetes API is unreachable: {error}") from error
+    if response.status == 429:
+        raise SystemThrottled("the Kubernetes API is throttling requests; retry later")
+    if response.status >= 500:
+        raise SystemUnreachable(f"the Kubernetes API returned status {response.status}")
+    return response
 
 
 class _User(msgspec.Struct):

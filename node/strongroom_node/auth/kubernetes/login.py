@@ -15,7 +15,7 @@ from strongroom_node.auth.kubernetes.cluster import (
     service_account_exists,
 )
 from strongroom_node.auth.kubernetes.engine import ALIAS_SOURCE_NAME, CONFIG, ROLES, KubernetesEngine, Role
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.kubernetes.client import KubernetesClient
 from strongroom_node.sdk.kubernetes.selector import parse_selector
@@ -113,8 +113,8 @@ async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
                 token,
                 engine.system.now(),
             )
-    except (UpstreamFailed, TimeoutError) as error:
-        reason = error.messages[0] if isinstance(error, UpstreamFailed) else "the Kubernetes API timed out"
+    except (SystemUnreachable, UpstreamFailed, TimeoutError) as error:
+        reason = "the Kubernetes API timed out" if isinstance(error, TimeoutError) else error.messages[0]
         _log.warning("token renewed without verifying its service account", mount=engine.mount.path, reason=reason)
     return Response(login=Renewal(token=role.token))
 

@@ -7,6 +7,7 @@ from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, LDAPEngine, 
 from strongroom_node.auth.ldap.lookup import BIND_FAILED_MESSAGE, DirectoryUser, authenticate, is_valid_username
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.ldap._failures import is_transient, translate_transient_error
 from strongroom_node.sdk.ldap.connection import DirectoryFailed
 from strongroom_node.sdk.ldap.filters import FilterInvalid
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
@@ -102,7 +103,7 @@ def resolve_login_alias(request: Request) -> str:
 
 
 async def _authenticate(engine: LDAPEngine, username: str, password: str) -> DirectoryUser:
-    """Return the authenticated user. Raise CredentialsInvalid, or BadRequest if the directory request fails."""
+    """Return the authenticated user. Raise CredentialsInvalid, SystemUnreachable, or BadRequest for wrong settings."""
     config = engine.get_config()
     directory_user = None
     if is_valid_username(username, config.settings):
@@ -111,7 +112,8 @@ async def _authenticate(engine: LDAPEngine, username: str, password: str) -> Dir
                 lambda connection: authenticate(connection, config, username, password)
             )
         except DirectoryFailed as error:
-            raise BadRequest(format_multierror(str(error))) from None
+            message = format_multierror(str(error))
+            raise (translate_transient_error(error, message) if is_transient(error) else BadRequest(message)) from None
         except FilterInvalid as error:  # a template function, such as `slice`, may split an escape sequence
             raise BadRequest(f"ldap operation failed: userfilter is invalid for this username: {error}") from None
     if directory_user is None:

@@ -10,6 +10,7 @@ import structlog
 from strongroom_node.auth.ldap.engine import Config
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap import filters
+from strongroom_node.sdk.ldap._failures import is_transient
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, Entry, Scope, Search
 from strongroom_node.sdk.ldap.settings import DEREF_ALIASES_VALUES, NO_GROUPS_FILTER, USER_FILTER, Settings
 from strongroom_node.sdk.names.validation import (
@@ -70,13 +71,8 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
         await bind_search_account(connection, config)
         user_entry = await _find_user(connection, settings, username)
     dn = _build_bind_name(settings, username) if user_entry is None else user_entry.dn
-    try:
-        await connection.bind(dn, password)
-    except DirectoryErrorResult as error:
-        if error.code in _INVALID_CREDENTIAL_CODES:
-            return None
-        _log.warning("ldap user bind rejected", code=error.code)
-        raise BadRequest(BIND_FAILED_MESSAGE) from None
+    if not await _is_password_accepted(connection, dn, password):
+        return None
     is_entry_optional = bool(settings.upndomain) and settings.userfilter == USER_FILTER
     if uses_search and user_entry is None and not is_entry_optional:
         return None  # the bind only served to equalize timing
@@ -97,6 +93,19 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
     return DirectoryUser(
         name, await _list_groups(connection, settings, user_entry.dn, username), former_names, spellings
     )
+
+
+async def _is_password_accepted(connection: Connection, dn: str, password: str) -> bool:
+    try:
+        await connection.bind(dn, password)
+    except DirectoryErrorResult as error:
+        if error.code in _INVALID_CREDENTIAL_CODES:
+            return False
+        if is_transient(error):
+            raise
+        _log.warning("ldap user bind rejected", code=error.code)
+        raise BadRequest(BIND_FAILED_MESSAGE) from None
+    return True
 
 
 async def _list_folded_spellings(connection: Connection, settings: Settings, username: str) -> tuple[str, ...]:
@@ -149,6 +158,8 @@ async def bind_search_account(
         try:
             await connection.bind(settings.binddn, password)
         except DirectoryErrorResult as error:
+            if is_transient(error):
+                raise
             rejection = error
         else:
             return password
@@ -192,6 +203,8 @@ async def _search_users(connection: Connection, settings: Settings, search_filte
     except DirectoryErrorResult as error:
         if error.code == _SIZE_LIMIT_EXCEEDED:
             return [Entry("", {}), Entry("", {})]  # placeholders for more than one match
+        if is_transient(error):
+            raise  # an empty result would count as a failed login
         _log.warning("ldap user search rejected", code=error.code)
         return []
 
@@ -267,6 +280,8 @@ async def _list_groups(connection: Connection, settings: Settings, dn: str, user
         else:
             group_entries = []
     except (DirectoryErrorResult, filters.FilterInvalid) as error:
+        if isinstance(error, DirectoryErrorResult) and is_transient(error):
+            raise
         raise BadRequest(f"ldap operation failed: search for groups: {error}") from None
     names = [name for entry in group_entries for name in _extract_group_names(entry, settings, dn)]
     return list(dict.fromkeys(names))
@@ -283,6 +298,8 @@ async def _fetch_token_groups(connection: Connection, settings: Settings, dn: st
                 Search(f"<SID={sid.hex()}>", _ANY_ENTRY, [settings.groupattr], Scope.BASE)
             )
         except DirectoryErrorResult as error:  # a group in another domain, or one without read access
+            if is_transient(error):
+                raise
             _log.warning("ldap group lookup by SID failed", code=error.code)
     return group_entries
 

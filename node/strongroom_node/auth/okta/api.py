@@ -12,7 +12,8 @@ import msgspec
 from strongroom_node.auth.okta.engine import Config
 from strongroom_node.sdk.api import (
     CredentialsInvalid,
-    Unavailable,
+    SystemThrottled,
+    SystemUnreachable,
     UpstreamFailed,
     WebClient,
     WebRequestFailed,
@@ -81,7 +82,7 @@ class AuthnTransaction(msgspec.Struct, rename="camel"):
 
 
 class OktaAPI:
-    """The API of one organization. Its methods raise Unavailable or UpstreamFailed if Okta fails."""
+    """The API of one organization. Its methods raise SystemUnreachable or UpstreamFailed if Okta fails."""
 
     def __init__(self, client: WebClient, config: Config) -> None:
         self._client = client
@@ -131,9 +132,11 @@ class OktaAPI:
                 method, url, headers=headers, body=content, bytes_max=RESPONSE_BYTES_MAX
             )
         except WebRequestFailed as error:
-            raise Unavailable(f"Okta is unreachable: {error}") from None
+            raise SystemUnreachable(f"Okta is unreachable: {error}") from None
         if response.status == 429:
-            raise Unavailable("Okta's rate limit is exceeded; retry later")
+            raise SystemThrottled("Okta's rate limit is exceeded; retry later")
+        if response.status >= 500:
+            raise SystemUnreachable(f"Okta returned status {response.status}")
         return response
 
 

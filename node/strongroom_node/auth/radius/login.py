@@ -6,7 +6,7 @@ import structlog
 
 from strongroom_node.auth.radius.engine import CONFIG, USERS, Config, RADIUSEngine, build_user_key
 from strongroom_node.auth.radius.exchange import RADIUSTimeout, is_password_accepted
-from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, Unavailable
+from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
 from strongroom_node.sdk.names.validation import is_normalized_username, list_legacy_spellings, lower_case
@@ -62,7 +62,7 @@ async def renew(engine: RADIUSEngine, request: Request) -> Response | None:
 async def _verify_password(engine: RADIUSEngine, username: str, password: str) -> Config:
     """Verify the password and return the current configuration.
 
-    Raises CredentialsInvalid, BadRequest if the server does not respond, or Unavailable if too many logins are waiting.
+    Raises CredentialsInvalid, SystemUnreachable, or Unavailable if too many logins are waiting.
     """
     config = _require_config(engine)
     if engine.logins_in_flight >= LOGINS_IN_FLIGHT_MAX:
@@ -73,7 +73,7 @@ async def _verify_password(engine: RADIUSEngine, username: str, password: str) -
             raise CredentialsInvalid("access denied by the authentication server")
     except (RADIUSTimeout, OSError, UnicodeError) as error:  # UnicodeError: an invalid host name
         _log.warning("no response from the radius server", host=config.host, reason=str(error))
-        raise BadRequest("the authentication server did not respond") from None
+        raise SystemUnreachable("the authentication server did not respond") from None
     finally:
         engine.logins_in_flight -= 1
     return _require_config(engine)  # reread, because it may have changed during the request

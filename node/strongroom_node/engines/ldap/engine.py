@@ -10,10 +10,11 @@ from msgspec.structs import replace
 from strongroom_node.engines.ldap.records import CONFIG, Config
 from strongroom_node.sdk.concurrency._throttling import retry_throttled
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemThrottled, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, SystemRejected
+from strongroom_node.sdk.ldap._failures import is_transient, translate_transient_error
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.directory import IDLE_MAX, Directory
-from strongroom_node.sdk.ldap.results import ResultCode, describe_result
+from strongroom_node.sdk.ldap.results import describe_result
 from strongroom_node.sdk.ldap.settings import Settings
 from strongroom_node.sdk.password_policies import generate_policy_password
 from strongroom_storage.crypto.entropy import random_base62
@@ -172,21 +173,14 @@ def _limit_timeouts(settings: Settings) -> Settings:
     )
 
 
-def _is_outage(error: DirectoryFailed) -> bool:
-    return not isinstance(error, DirectoryErrorResult) or error.code in {ResultCode.BUSY, ResultCode.UNAVAILABLE}
-
-
 async def _run_on_directory(directory: Directory, work: Callable[[Connection], Awaitable[T]], *, is_write: bool) -> T:
     try:
         return await directory.run(work, is_write=is_write)
     except DirectoryFailed as error:
-        if not _is_outage(error):
+        if not is_transient(error):
             raise
         url, reason = directory.settings.url, str(error)
-        is_busy = isinstance(error, DirectoryErrorResult) and error.code == ResultCode.BUSY
-        raise (SystemThrottled if is_busy else SystemUnreachable)(
-            reason if "://" in reason else f"{url}: {reason}"
-        ) from None
+        raise translate_transient_error(error, reason if "://" in reason else f"{url}: {reason}") from None
 
 
 async def _bind(connection: Connection, name: str, passwords: Sequence[str]) -> str:
@@ -196,7 +190,7 @@ async def _bind(connection: Connection, name: str, passwords: Sequence[str]) -> 
         try:
             await connection.bind(name, password)
         except DirectoryErrorResult as error:
-            if _is_outage(error):
+            if is_transient(error):
                 raise
             reason = describe_result(error, password)
         else:

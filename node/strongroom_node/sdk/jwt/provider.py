@@ -6,8 +6,10 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from strongroom_node.sdk.jwt._failures import ProviderThrottled, ProviderUnreachable
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebRequestFailed, send_request
+from strongroom_node.sdk.web.response import INTERNAL_ADDRESS_MESSAGE, WebResponseTooLarge
 
 _OK: Final = 200
 _ERROR_CODE: Final = re.compile(r"[A-Za-z_]{1,40}")
@@ -30,9 +32,17 @@ async def request_json(
     If `url` came from a document, such as a discovery document, pass that document's URL as `named_by`. To prevent
     SSRF, `url` must then have the same origin, or be a public `https` URL. Raises WebRequestFailed.
     """
-    response = await send_request(method, url, named_by=named_by, headers=headers, body=body, tls=tls)
+    try:
+        response = await send_request(method, url, named_by=named_by, headers=headers, body=body, tls=tls)
+    except WebRequestFailed as error:
+        if isinstance(error, WebResponseTooLarge) or str(error) == INTERNAL_ADDRESS_MESSAGE:
+            raise
+        raise ProviderUnreachable(str(error)) from error
     if response.status != _OK:
-        raise WebRequestFailed(f"the provider returned status {response.status}{_format_error_code(response.body)}")
+        message = f"the provider returned status {response.status}{_format_error_code(response.body)}"
+        if response.status == 429:
+            raise ProviderThrottled(message)
+        raise (ProviderUnreachable if response.status >= 500 else WebRequestFailed)(message)
     try:
         return msgspec.convert(response.json(), kind)
     except msgspec.ValidationError:

@@ -5,7 +5,7 @@ from support.fakes.vault import FakeResponse, running_fake
 
 from strongroom_node.auth.github import ENGINE
 from strongroom_node.auth.github import login as login_module
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable, Unavailable, UpstreamFailed
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
@@ -117,7 +117,7 @@ async def test_malformed_token_is_rejected_without_calling_github(mount, github,
         (403, {"X-RateLimit-Remaining": "0"}, Unavailable),
         (429, {"Retry-After": "60"}, Unavailable),
         (302, {"Location": "http://127.0.0.1:9/"}, UpstreamFailed),
-        (500, {}, UpstreamFailed),
+        (500, {}, SystemUnreachable),
         (200, {}, UpstreamFailed),
     ],
 )

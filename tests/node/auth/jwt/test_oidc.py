@@ -10,8 +10,15 @@ from support.harness.connection_guard import restrict_connections
 
 from strongroom_node.auth.jwt import ENGINE, state
 from strongroom_node.auth.jwt.engine import TokenIssuer
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UnsupportedOperation
+from strongroom_node.sdk.errors import (
+    BadRequest,
+    PermissionDenied,
+    SystemThrottled,
+    SystemUnreachable,
+    UnsupportedOperation,
+)
 from strongroom_node.sdk.path import Where
+from strongroom_node.sdk.web import WebResponse
 from strongroom_storage.errors import NotActive
 
 from .conftest import BACK
@@ -259,3 +266,18 @@ async def test_jwt_role_neither_starts_nor_completes_an_oidc_login(oidc_mount, p
     assert await oidc_mount.start_login() == ""
     with pytest.raises(BadRequest, match="Role could not be found"):
         await oidc_mount.finish(callback)
+
+
+@pytest.mark.parametrize(("status", "error_type"), [(429, SystemThrottled), (503, SystemUnreachable)])
+async def test_provider_failure_in_the_code_exchange_is_not_the_callers_error(
+    oidc_mount, provider, monkeypatch, status, error_type
+):
+    callback = provider.browse(await oidc_mount.start_login())
+
+    async def respond(*_arguments, **_options):
+        return WebResponse(status, {}, b"{}")
+
+    monkeypatch.setattr("strongroom_node.sdk.jwt.provider.send_request", respond)
+    with pytest.raises(SystemUnreachable, match=f"Error exchanging oidc code: .* status {status}") as raised:
+        await oidc_mount.finish(callback)
+    assert type(raised.value) is error_type

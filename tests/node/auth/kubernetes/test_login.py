@@ -13,7 +13,7 @@ from support.servers.server import free_port
 from strongroom_node.auth.kubernetes import ENGINE
 from strongroom_node.auth.kubernetes import login as login_module
 from strongroom_node.sdk import web
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.kubernetes import client as client_module
 from strongroom_node.sdk.parsing.encoding import decode_base64url, encode_base64url
 from strongroom_node.sdk.request import Operation, Request
@@ -269,7 +269,7 @@ async def test_system_cas_are_trusted_if_no_ca_is_configured(mount, tmp_path, mo
         assert (await login(mount, api.token())).alias == "u-1"
     with running_cluster_api(pod_ca) as api:
         await mount.request("update", "config", {"kubernetes_host": api.address, "disable_local_ca_jwt": True})
-        with pytest.raises(UpstreamFailed, match="not trusted"):
+        with pytest.raises(SystemUnreachable, match="not trusted"):
             await login(mount, api.token())
 
 
@@ -284,7 +284,9 @@ async def test_kubernetes_api_error_is_reported_as_an_upstream_failure(mount, cl
         ({"kubernetes_host": "https://127.0.0.1:9", "kubernetes_ca_cert": "nonsense"}, "contains no certificate"),
     ):
         await mount.request("update", "config", config)
-        with pytest.raises(UpstreamFailed, match=message) as caught:
+        with pytest.raises(
+            SystemUnreachable if message == "cannot connect" else UpstreamFailed, match=message
+        ) as caught:
             await login(mount, cluster.token())
         assert "127.0.0.1" not in str(caught.value)
 

@@ -50,7 +50,7 @@ class ActiveDirectory:
     async def bind(self, name, password):
         self.binds.append(name)
         if password != "right":
-            raise DirectoryErrorResult(51 if password == "busy" else 49)
+            raise DirectoryErrorResult({"busy": 51, "unwilling": 53}.get(password, 49))
 
     async def search(self, request):
         self.searches.append(request)
@@ -77,8 +77,10 @@ async def test_upn_login_resolves_token_groups():
     assert user.former_names == ("Ann Lee",)
     assert await authenticate(directory, config, "ann", "wrong") is None
     with pytest.raises(BadRequest) as raised:
+        await authenticate(directory, config, "ann", "unwilling")
+    assert not isinstance(raised.value, CredentialsInvalid), "a problem in the directory must not cause a lockout"
+    with pytest.raises(DirectoryErrorResult, match="51"):
         await authenticate(directory, config, "ann", "busy")
-    assert not isinstance(raised.value, CredentialsInvalid), "a busy directory must not cause a lockout"
 
 
 async def test_user_without_an_explicit_upn_logs_in():

@@ -5,7 +5,7 @@ from support.harness.node import running_node
 
 from strongroom_node.auth.radius import ENGINE, login
 from strongroom_node.auth.radius.engine import USERS, build_user_key
-from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, Unavailable
+from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, SystemUnreachable, Unavailable
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 
@@ -119,7 +119,7 @@ async def test_login_failures_map_to_distinct_errors(radius, fake, monkeypatch):
     fake.respond = lambda request: []
     for settings in ({"read_timeout": 0.01}, {"host": "a..b"}):
         await radius.use(fake, **settings)
-        with pytest.raises(BadRequest, match="did not respond"):
+        with pytest.raises(SystemUnreachable, match="did not respond"):
             await radius.login("ann", "ann-pw")
     assert radius.engine.logins_in_flight == 0
     monkeypatch.setattr(login, "LOGINS_IN_FLIGHT_MAX", 0)
