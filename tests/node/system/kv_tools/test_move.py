@@ -327,3 +327,10 @@ async def test_copy_whose_total_size_exceeds_the_transaction_limit_needs_the_bat
     for name in ("a", "b"):
         await put(node, f"secret/team/{name}", "x" * 10_000)
     assert "use -batched" in await reject(node, BadRequest, copy=True)
+
+
+async def test_denial_to_list_a_folder_does_not_reveal_whether_it_has_secrets(node, team):
+    token = await create_token(node, MOVER | {"secret/metadata/team/*": "read delete"})
+    for folder in ("team/sub/", "team/none/"):
+        with pytest.raises(PermissionDenied, match=f'lacks "list" on secret/metadata/{folder}'):
+            await move(node, f"secret/{folder}", token=token)

@@ -399,3 +399,19 @@ async def test_rollback_does_not_reveal_a_version_that_the_caller_may_not_read(n
     token = await create_token(node, rules, f'path "secret/data/team/db" {{ {latest_only} }}')
     assert summarize(await undo(node, before, token=token, partial=True)) == ({}, {"db": "denied"})
     assert await get(node, "secret/team/db") == "new"
+
+
+async def test_undo_writes_nothing_into_a_mount_that_was_disabled_during_its_scan(node, monkeypatch):
+    await put(node, "secret/a", "old")
+    time = format_micros(seconds_to_micros(node.time))
+    node.time += 10
+    await put(node, "secret/a", "new")
+    apply = undo_module.FolderUndo._apply
+
+    async def disable_and_apply(undo, changes):
+        await node.request("delete", "sys/mounts/secret")
+        await apply(undo, changes)
+
+    monkeypatch.setattr(undo_module.FolderUndo, "_apply", disable_and_apply)
+    error = await node.expect_error("update", "sys/undo", "root", {"path": "secret/a", "to": time})
+    assert "no handler for route" in str(error)
