@@ -8,7 +8,7 @@ from strongroom_node.auth.ldap.lookup import BIND_FAILED_MESSAGE, DirectoryUser,
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.ldap._failures import is_transient, translate_transient_error
-from strongroom_node.sdk.ldap.connection import DirectoryFailed
+from strongroom_node.sdk.ldap.connection import DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.filters import FilterInvalid
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies
 from strongroom_node.sdk.names.validation import fold_case, is_normalized_username
@@ -103,7 +103,7 @@ def resolve_login_alias(request: Request) -> str:
 
 
 async def _authenticate(engine: LDAPEngine, username: str, password: str) -> DirectoryUser:
-    """Return the authenticated user. Raise CredentialsInvalid, SystemUnreachable, or BadRequest for wrong settings."""
+    """Return the authenticated user. Raise CredentialsInvalid, SystemUnreachable or BadRequest."""
     config = engine.get_config()
     directory_user = None
     if is_valid_username(username, config.settings):
@@ -113,7 +113,9 @@ async def _authenticate(engine: LDAPEngine, username: str, password: str) -> Dir
             )
         except DirectoryFailed as error:
             message = format_multierror(str(error))
-            raise (translate_transient_error(error, message) if is_transient(error) else BadRequest(message)) from None
+            if isinstance(error, DirectoryErrorResult) and is_transient(error):
+                raise translate_transient_error(error, message) from None
+            raise BadRequest(message) from None  # also for a failed connection, as in Vault
         except FilterInvalid as error:  # a template function, such as `slice`, may split an escape sequence
             raise BadRequest(f"ldap operation failed: userfilter is invalid for this username: {error}") from None
     if directory_user is None:

@@ -8,7 +8,7 @@ from support.servers.slapd import BASE, PEOPLE
 
 from strongroom_node.auth.ldap import ENGINE
 from strongroom_node.auth.ldap import login as login_module
-from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import Connection
 from strongroom_node.sdk.ldap.filters import escape
@@ -154,9 +154,7 @@ async def test_wrong_bindpass_does_not_count_as_a_failed_user_login(ldap):
         await ldap.login("ann")
     assert not isinstance(raised.value, CredentialsInvalid)
     await ldap.configure(url="ldap://127.0.0.1:1")
-    with pytest.raises(
-        SystemUnreachable, match=r'error connecting to host "ldap://127\.0\.0\.1:1": connection refused'
-    ):
+    with pytest.raises(BadRequest, match=r'error connecting to host "ldap://127\.0\.0\.1:1": connection refused'):
         await ldap.login("ann")
 
 
