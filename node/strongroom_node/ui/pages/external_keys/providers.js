@@ -19,6 +19,7 @@ export const PROVIDERS = {
 			field("pin", "The user's PIN.", { ...REQUIRED, ...SECRET, label: "PIN" }),
 			field("slot", null, RARE),
 			field("serial", null, RARE),
+			field("force_rw_session", "Some HSMs require read-write sessions.", { ...RARE, type: "boolean" }),
 			field("disable_software_encryption", "No effect: the HSM always encrypts.", { ...RARE, type: "boolean" }),
 		],
 		key: [
