@@ -50,7 +50,9 @@ async def test_every_setting_is_exported_and_can_be_written_back(node):
     assert before.keys() >= written
     assert "s3cret" not in str(before)
     for path, values in before.items():
-        assert (await node.request("read", path)).data == values, "every field of the response is declared"
+        data = (await node.request("read", path)).data
+        counter = {"version": data["version"]} if path.startswith("sys/policies/acl/") else {}  # each write raises it
+        assert data == values | counter, "every other field of the response is declared"
         if path in BUILT_IN:
             assert isinstance(await node.expect_error("update", path, **values), BadRequest)
         else:
