@@ -42,7 +42,7 @@ TAKEOVER_SECONDS_MAX = 120
 POLICY = 'path "transit/decrypt/orders" { capabilities = ["update"] }'
 USER_PASSWORD = "correct-horse-battery-staple"
 PLAINTEXT = "order 4711"
-OMITTED = "sys/policies/acl/contractor"
+OMITTED = "pki/cel/roles/custom"
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,8 +160,8 @@ def create_credentials(client: hvac.Client) -> Credentials:
     client.write_data("pki/roles/web", data=role)
     print_detail("a CA whose key never leaves the server, and a certificate for www.example.com")
 
-    client.write_data(OMITTED, data={"policy": POLICY, "ttl": "24h"})
-    print_detail("a policy that expires, which Strongroom does not support")
+    client.write_data(OMITTED, data={"cel_program": {"expression": '"not yet"'}})
+    print_detail("a CEL role, which Strongroom does not support")
     ca = x509.load_pem_x509_certificate(root["data"]["certificate"].encode())
     return Credentials(log_in(client.url), encrypted["data"]["ciphertext"], ca, issue_certificate(client))
 
