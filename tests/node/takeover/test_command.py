@@ -154,7 +154,7 @@ def test_mysql_source_is_converted_into_a_postgresql_target_only_once(command, s
         with running_postgres() as postgres:
             new = f'"postgresql" {{ connection_url = "{postgres.url}" }}'
             code, out, err = command("-yes", old=old, new=new)
-            assert (code, "1 secret," in out) == (0, True), err
+            assert (code, "1 mount, 1 secret\n" in out) == (0, True), err
             assert "tables are in use" in command("-yes", old=old, new=new)[2]
     finally:
         mariadb.sql("DROP DATABASE takeover")
