@@ -164,7 +164,7 @@ class NestedACL(ACL):
         granting_decisions = [
             (layer.namespace, decision)
             for layer, decision in zip(self.layers, decisions, strict=True)
-            if decision.allowed or decision.is_conditional
+            if decision.is_granted
         ]
         list_filters = tuple(each for _, decision in granting_decisions for each in decision.list_filters)
         return Decision(
@@ -292,7 +292,6 @@ def find_granting_depth(acl: ACL, request: Request, *, needs_sudo: bool) -> int 
         decision = layer_acl.check(
             request.operation, prefix + request.path, request.data, wrap_ttl, wrap_ttl > 0, fields
         )
-        is_granted = decision.allowed or decision.is_conditional  # the pipeline has enforced the conditions
-        if is_granted and (decision.sudo or not needs_sudo):
+        if decision.is_granted and (decision.sudo or not needs_sudo):  # the pipeline has enforced the conditions
             return namespace.path.count("/")
     return None

@@ -132,7 +132,7 @@ def _find_violating_query(acl: ACL, query: Query, expected: str) -> Query | None
         decision = decide(acl, query, operation)
         outcomes = {
             "allow": decision.is_granted and not (decision.control_groups or decision.mfa_methods),
-            "deny": not (decision.allowed or decision.is_conditional),
+            "deny": not decision.is_granted,
             "needs_approval": bool(decision.control_groups),
             "needs_mfa": bool(decision.mfa_methods),
         }

@@ -72,7 +72,7 @@ class Explanation:
 def update_reason_if_granted(explanation: Explanation, acl: ACL, query: Query) -> Explanation:
     """Return the explanation with the reason GRANTED, NEEDS_APPROVAL or NEEDS_MFA, or unchanged if the ACL denies."""
     decisions = [decide(acl, query, operation) for operation in query.operations]
-    if not all(decision.allowed or decision.is_conditional for decision in decisions):
+    if not all(decision.is_granted for decision in decisions):
         return explanation
     groups = (group for decision in decisions for group in decision.control_groups)
     factors = tuple(dict.fromkeys(factor for group in groups for factor in group.factors))

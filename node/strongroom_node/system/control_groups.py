@@ -98,7 +98,7 @@ class _Reviewer:
 
 def _may_authorize(authorizer: Authorizer) -> bool:
     decision = authorizer.decide(Operation.UPDATE, "sys/control-group/authorize", {"accessor": ""})
-    return decision.allowed or decision.is_conditional
+    return decision.is_granted
 
 
 def may_see_event(components: Components, entry: TokenEntry, authorizer: Authorizer, audience: tuple[str, ...]) -> bool:
