@@ -76,7 +76,7 @@ lock: $(READY) $(UV) ## Regenerate uv.lock and requirements/ from pyproject.toml
 	$(UV) lock --quiet $(ARGS)
 	$(UV) export --quiet --frozen --only-group build $(EXPORT) --output-file requirements/build.lock
 	$(UV) export --quiet --frozen --no-default-groups --group demo $(EXPORT) --output-file requirements/run.lock
-	$(UV) export --quiet --frozen --no-default-groups --extra awskms --extra azure --extra gcp --extra mongodb $(EXPORT) --output-file requirements/image.lock
+	$(UV) export --quiet --frozen --no-default-groups --extra awskms --extra azure --extra backup --extra gcp --extra mongodb $(EXPORT) --output-file requirements/image.lock
 	$(UV) export --quiet --frozen --all-groups --no-group site $(EXPORT) --output-file requirements/dev.lock
 	$(UV) export --quiet --frozen --only-group site $(EXPORT) --output-file requirements/site.lock
 

@@ -121,7 +121,7 @@ full-newest: ## Test the newest allowed libraries on the newest Python, with dep
 	@rm -rf $(NEWEST)
 	@micromamba create --yes --quiet --root-prefix .cache/newest --prefix "$(abspath $(NEWEST))" --channel conda-forge python pip
 	@$(NEWEST_INSTALL) --group dev
-	@$(NEWEST_INSTALL) --upgrade --upgrade-strategy eager --editable '.[awskms,azure,gcp,mongodb,pkcs11]'
+	@$(NEWEST_INSTALL) --upgrade --upgrade-strategy eager --editable '.[awskms,azure,backup,gcp,mongodb,pkcs11]'
 	@$(NEWEST)/bin/python --version; $(NEWEST)/bin/python -m pip freeze --exclude-editable | xargs
 	@$(NEWEST_PYTEST) --quick -m "not slow and not integration" $(ARGS) tests/storage tests/cluster tests/node tests/client
 	@$(NEWEST_PYTEST) -m "not slow and integration" $(ARGS) $(CORE_TESTS) tests/compat/test_hvac.py
