@@ -1,46 +1,20 @@
 """`operator takeover`: convert the backup of a Vault or OpenBao cluster into the storage of a new cluster."""
 
-import signal
-import sys
-import threading
-import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, redirect_stdout
-from importlib import import_module
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
 from strongroom_client.decoding import decode_document
 from strongroom_node.cli.command import Command
-from strongroom_node.cli.commands.snapshot_verify import create_share_reader
+from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun, import_server_module
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.formats.takeover import describe_plan, describe_report, describe_success
 from strongroom_node.cli.output import print_value
-from strongroom_node.cli.progress import ProgressLine, format_seconds
 
-EXIT_FAILED: Final = 1
-_INTERRUPTED_MESSAGE: Final = "The takeover was interrupted. Nothing was written."
 _STEPS: Final = ("Reading", "Converting", "Decrypting", "Checking versions", "Starting mounts", "Writing")
-
-
-class _Stopwatch:
-    """Measures the duration of a takeover, excluding prompts. Operators use it to plan their downtime."""
-
-    def __init__(self) -> None:
-        self._start_time = time.monotonic()
-
-    @property
-    def elapsed_seconds(self) -> float:
-        return time.monotonic() - self._start_time
-
-    @contextmanager
-    def pause(self) -> Iterator[None]:
-        pause_time = time.monotonic()
-        yield
-        self._start_time += time.monotonic() - pause_time
 
 
 def _run_takeover(context: Context) -> int:
@@ -48,9 +22,9 @@ def _run_takeover(context: Context) -> int:
     if not flags.get_list("config") or not (flags.get_string("from-snapshot") or flags.get_list("from-config")):
         raise UsageFailed("Specify -config, and -from-snapshot or -from-config")
     accepted_omissions = {*flags.get_list("omit"), *_read_omit_files(flags.get_list("omit-file"))}
-    stopwatch = _Stopwatch()
-    result = _convert_backup(context, accepted_omissions, stopwatch)
-    duration = format_seconds(stopwatch.elapsed_seconds)
+    offline_run = OfflineRun(context, "takeover", _STEPS)
+    result = _convert_backup(context, accepted_omissions, offline_run)
+    duration = offline_run.format_duration()
     is_table = context.format == "table"
     if is_table:
         for line in describe_report(result.report):
@@ -81,76 +55,24 @@ def _read_omit_files(paths: list[str]) -> Iterator[str]:
         yield from filter(None, map(str.lstrip, text.splitlines()))
 
 
-def _convert_backup(context: Context, accepted_omissions: set[str], stopwatch: _Stopwatch) -> Any:
-    try:
-        run = import_module("strongroom_node.takeover.run")
-    except ImportError as error:
-        raise CommandFailed(f"The server is not installed here: {error.name} is missing.", EXIT_FAILED) from error
-    import_module("strongroom_storage.process_memory").disable_core_dumps()
+def _convert_backup(context: Context, accepted_omissions: set[str], offline_run: OfflineRun) -> Any:
+    run = import_server_module("strongroom_node.takeover.run")
     flags = context.flags
-    progress = ProgressLine(context.streams.stderr)
-
-    is_writing = threading.Event()
-    is_interrupted = threading.Event()
-
-    def interrupt() -> None:
-        # While writing, only set the flag: an exception at an arbitrary point could abandon a database session,
-        # or be raised after the commit.
-        is_interrupted.set()
-        if not is_writing.is_set():
-            raise KeyboardInterrupt
-
-    def show_phase(phase: str, count: int, total: int) -> None:
-        if phase == "Writing":
-            is_writing.set()
-        if is_interrupted.is_set():
-            raise CommandFailed(_INTERRUPTED_MESSAGE, EXIT_FAILED)
-        progress.start_step(_STEPS.index(phase) + 1, len(_STEPS) - (not flags.get_bool("yes")))
-        progress.show_count(phase, count, "records", total)
-
     options = run.TakeoverOptions(
         config_paths=flags.get_list("config"),
         environ=context.environment,
-        read_share=stopwatch.pause()(create_share_reader(context, progress)),
+        read_share=offline_run.read_share,
         snapshot_path=flags.get_string("from-snapshot"),
         source_config_paths=flags.get_list("from-config"),
         write_target=flags.get_bool("yes"),
         accepted_omissions=accepted_omissions,
-        on_progress=show_phase,
+        on_progress=offline_run.show_phase,
     )
     try:
-        # The server code logs to standard output, which is reserved for the report.
-        with _handle_first_signal(interrupt), progress, redirect_stdout(sys.stderr):
+        with offline_run.supervise():
             return run.take_over(options)
     except run.TakeoverFailed as error:
         raise CommandFailed(f"Error taking over: {escape_controls(str(error))}", EXIT_FAILED) from error
-    except KeyboardInterrupt as error:
-        raise CommandFailed(_INTERRUPTED_MESSAGE, EXIT_FAILED) from error
-
-
-@contextmanager
-def _handle_first_signal(interrupt: Callable[[], None]) -> Iterator[None]:
-    """Call `interrupt` for the first signal. Ignore later ones, which would abort the deletion of temporary files."""
-    is_main_thread = threading.current_thread() is threading.main_thread()
-    signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if is_main_thread else ()
-    previous_handlers = {
-        signal_number: handler
-        for signal_number in signals
-        if (handler := signal.getsignal(signal_number)) != signal.SIG_IGN
-    }
-
-    def handle_signal(*_arguments: object) -> None:
-        for signal_number in previous_handlers:
-            signal.signal(signal_number, signal.SIG_IGN)
-        interrupt()
-
-    for signal_number in previous_handlers:
-        signal.signal(signal_number, handle_signal)
-    try:
-        yield
-    finally:
-        for signal_number, handler in previous_handlers.items():
-            signal.signal(signal_number, handler)
 
 
 TAKEOVER: Final = Command(

@@ -1,0 +1,105 @@
+"""What `operator takeover` and `operator recover` share: key prompts, progress, timing and interruption."""
+
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, redirect_stdout
+from importlib import import_module
+from types import ModuleType
+from typing import Final
+
+from strongroom_node.cli.commands.snapshot_verify import create_share_reader
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import CommandFailed
+from strongroom_node.cli.progress import ProgressLine, format_seconds
+
+EXIT_FAILED: Final = 1
+_WRITE_PHASE: Final = "Writing"
+
+
+def import_server_module(name: str) -> ModuleType:
+    """Import the server code that a command runs, and disable core dumps, because it will hold the root key."""
+    try:
+        module = import_module(name)
+    except ImportError as error:
+        raise CommandFailed(f"The server is not installed here: {error.name} is missing.", EXIT_FAILED) from error
+    import_module("strongroom_storage.process_memory").disable_core_dumps()
+    return module
+
+
+class OfflineRun:
+    """One run of a command that fills an empty storage. The last of its `phases` writes, and runs only with -yes."""
+
+    def __init__(self, context: Context, noun: str, phases: Sequence[str]) -> None:
+        self._phases = phases
+        self._step_count = len(phases) - (not context.flags.get_bool("yes"))
+        self._interrupted_message = f"The {noun} was interrupted. Nothing was written."
+        self._progress = ProgressLine(context.streams.stderr)
+        self._read_share = create_share_reader(context, self._progress)
+        self._start_time = time.monotonic()
+        self._is_writing = threading.Event()
+        self._is_interrupted = threading.Event()
+
+    def format_duration(self) -> str:
+        """Return the duration so far, excluding prompts. Operators use it to plan their downtime."""
+        return format_seconds(time.monotonic() - self._start_time)
+
+    def read_share(self, number: int, threshold: int) -> str:
+        """Prompt for a key share, or read it from standard input."""
+        prompt_time = time.monotonic()
+        share = self._read_share(number, threshold)
+        self._start_time += time.monotonic() - prompt_time
+        return share
+
+    def show_phase(self, phase: str, count: int, total: int) -> None:
+        """Show the records that a phase has processed. Raises CommandFailed after a signal."""
+        if phase == _WRITE_PHASE:
+            self._is_writing.set()
+        if self._is_interrupted.is_set():
+            raise CommandFailed(self._interrupted_message, EXIT_FAILED)
+        self._progress.start_step(self._phases.index(phase) + 1, self._step_count)
+        self._progress.show_count(phase, count, "records", total)
+
+    @contextmanager
+    def supervise(self) -> Iterator[None]:
+        """Show the progress and handle signals while the server code runs."""
+        try:
+            # The server code logs to standard output, which is reserved for the report.
+            with _handle_first_signal(self._interrupt), self._progress, redirect_stdout(sys.stderr):
+                yield
+        except KeyboardInterrupt as error:
+            raise CommandFailed(self._interrupted_message, EXIT_FAILED) from error
+
+    def _interrupt(self) -> None:
+        # While writing, only set the flag: an exception at an arbitrary point could abandon a database session,
+        # or be raised after the commit.
+        self._is_interrupted.set()
+        if not self._is_writing.is_set():
+            raise KeyboardInterrupt
+
+
+@contextmanager
+def _handle_first_signal(interrupt: Callable[[], None]) -> Iterator[None]:
+    """Call `interrupt` for the first signal. Ignore later ones, which would abort the deletion of temporary files."""
+    is_main_thread = threading.current_thread() is threading.main_thread()
+    signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if is_main_thread else ()
+    previous_handlers = {
+        signal_number: handler
+        for signal_number in signals
+        if (handler := signal.getsignal(signal_number)) != signal.SIG_IGN
+    }
+
+    def handle_signal(*_arguments: object) -> None:
+        for signal_number in previous_handlers:
+            signal.signal(signal_number, signal.SIG_IGN)
+        interrupt()
+
+    for signal_number in previous_handlers:
+        signal.signal(signal_number, handle_signal)
+    try:
+        yield
+    finally:
+        for signal_number, handler in previous_handlers.items():
+            signal.signal(signal_number, handler)
