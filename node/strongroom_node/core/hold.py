@@ -1,6 +1,7 @@
-"""The hold after `operator takeover`: the cluster does not modify external systems until an operator activates it.
+"""The hold after a takeover or a recovery: the cluster modifies no external system until an operator activates it.
 
-A takeover converts a Vault or OpenBao backup into our storage, while the old cluster may still be running.
+A takeover converts a Vault or OpenBao backup into our storage, and a recovery rebuilds a cluster from its own backups.
+In both cases the old cluster may still be running.
 The hold is replicated to secondary sites and included in snapshots, so every copy of the converted data is on hold too.
 """
 
@@ -35,6 +36,12 @@ class TakeoverState(msgspec.Struct, frozen=True):
 
     converted_at: float
     activated_at: float = 0.0
+    is_recovery: bool = False
+
+    @property
+    def origin(self) -> str:
+        """Return the operation that created the cluster, for messages."""
+        return "recovery" if self.is_recovery else "takeover"
 
 
 _decode_state: Final = msgspec.msgpack.Decoder(TakeoverState).decode
@@ -69,35 +76,44 @@ class TakeoverHold:
     def require_no_takeover_hold(self) -> None:
         """Raise ClusterOnHold if the cluster has not been activated yet."""
         if self.is_on_hold():
-            raise ClusterOnHold
+            raise self.create_error()
+
+    def create_error(self) -> ClusterOnHold:
+        """Create the error for a request that the hold rejects."""
+        state = self.get_state()
+        return ClusterOnHold() if state is None else ClusterOnHold(origin=state.origin)
 
     def read_report(self) -> dict[str, Any]:
         """Return the conversion report that `operator takeover` printed."""
         chunks = (self._view.get(_REPORT_PREFIX + name) or b"" for name in self._view.list_page(_REPORT_PREFIX))
         return msgspec.json.decode(b"".join(chunks), type=dict[str, Any])
 
-    async def start(self, report: dict[str, Any], now: float) -> None:
-        """Store the report, and put the cluster on hold."""
+    async def start(self, report: dict[str, Any], now: float, *, is_recovery: bool = False) -> None:
+        """Store the report in place of any earlier one, and put the cluster on hold."""
+        with self._view.transaction() as tx:
+            for name in tx.list_page(_REPORT_PREFIX):
+                tx.delete(_REPORT_PREFIX + name)
+        await tx.commit()
         encoded = msgspec.json.encode(report)
         for number, offset in enumerate(range(0, len(encoded), _REPORT_CHUNK_BYTES)):
             with self._view.transaction() as tx:
                 tx.put(f"{_REPORT_PREFIX}{number:06}", encoded[offset : offset + _REPORT_CHUNK_BYTES])
             await tx.commit()
-        await self._store_state(TakeoverState(now))
+        await self._store_state(TakeoverState(now, is_recovery=is_recovery))
 
     async def activate(self, now: float) -> None:
         """Release the hold permanently. Idempotent. Raises BadRequest if the cluster was not created by a takeover."""
         state = self.get_state()
         if state is None:
-            raise BadRequest("cannot activate: this cluster was not created by `operator takeover`")
+            raise BadRequest("cannot activate: this cluster was not created by `operator takeover` or `recover`")
         if not state.activated_at:
-            await self._store_state(TakeoverState(state.converted_at, now))
+            await self._store_state(msgspec.structs.replace(state, activated_at=now))
 
     async def warn_until_activated(self) -> None:
         """Log a warning periodically until the cluster is activated."""
-        while self.is_on_hold():
+        while (state := self.get_state()) is not None and self.is_on_hold():
             _log.warning(
-                "cluster is on hold after a takeover: no external credential is created, revoked or rotated",
+                f"cluster is on hold after a {state.origin}: no external credential is created, revoked or rotated",
                 advice="shut down the old cluster permanently, then write to sys/takeover/activate",
             )
             await asyncio.sleep(WARNING_INTERVAL_SECONDS)

@@ -10,7 +10,7 @@ import structlog
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.trash import TrashedMount, erase_mount_data
 from strongroom_node.core.task_backup import back_up_tasks
-from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, RequestError
+from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.mount import Mount
 
 MOVE_STATUSES_MAX = 1000
@@ -28,10 +28,10 @@ def require_removable(components: Components, mount: Mount) -> None:
         return
     lease = components.leases.find_first(mount.path)
     if lease is not None and components.secrets.is_blocked_by_hold(lease):
-        raise ClusterOnHold
+        raise components.takeover_hold.create_error()
     with suppress(BadRequest):  # its plugin is not installed
         if components.plugins.find_mount_type(mount).tear_down is not None:
-            raise ClusterOnHold
+            raise components.takeover_hold.create_error()
 
 
 class MountManager:

@@ -16,7 +16,6 @@ from strongroom_node.policy.explain import Reason
 from strongroom_node.policy.rules import ListFilter
 from strongroom_node.sdk.errors import (
     BadRequest,
-    ClusterOnHold,
     CredentialsInvalid,
     Internal,
     InvalidToken,
@@ -293,7 +292,7 @@ class Pipeline:
         if self._components.takeover_hold.is_on_hold() and is_rejected_on_hold(
             route.type, declaration, request.operation
         ):
-            raise ClusterOnHold
+            raise self._components.takeover_hold.create_error()
 
     def _recheck_route(self, request: Request, route: Route | None) -> Route:
         """Return the route, rechecked for a write, because a write to a replaced mount could be lost.

@@ -132,11 +132,11 @@ class NamespaceLocked(Unavailable):
 class ClusterOnHold(Unavailable):
     """The request would change an external system, but the cluster is on hold.
 
-    The hold lasts from a takeover (the conversion of a Vault backup) until an operator activates the cluster.
+    The hold lasts from a takeover (the conversion of a Vault backup) or a recovery until the cluster is activated.
     """
 
-    def __init__(self, *messages: str) -> None:
-        reason = "this cluster is on hold after a takeover, and does not modify external systems"
+    def __init__(self, *messages: str, origin: str = "takeover or recovery") -> None:
+        reason = f"this cluster is on hold after a {origin}, and does not modify external systems"
         super().__init__(*(messages or (f"{reason} until an operator writes to sys/takeover/activate",)))
 
 
