@@ -22,6 +22,7 @@ ENVIRONMENTS = {
     "nomad": ("nomad=1.11",),
     "openssl": ("openssl=3.5",),
     "redis": ("redis-server=8",),
+    "seaweedfs": ("seaweedfs=4.18",),
     "valkey": ("valkey-server=9",),
     "postgresql-13": ("postgresql=13",),
     "postgresql-18": ("postgresql=18",),

@@ -1,0 +1,35 @@
+"""Open the object store at an address, with the endpoint and the credentials of this process's environment."""
+
+import os
+from importlib.util import find_spec
+from pathlib import Path
+
+from strongroom_node.ha.object_stores.directory import DirectoryObjectStore
+from strongroom_node.ha.object_stores.store import ObjectStore
+from strongroom_node.sdk.errors import BadRequest
+
+
+def require_cloud_support() -> None:
+    """Raise BadRequest unless the library for S3, Azure and Google Cloud Storage is installed."""
+    if find_spec("obstore") is None:
+        raise BadRequest('object storage needs the optional dependency group "backup": install strongroom[backup]')
+
+
+def open_object_store(address: str) -> ObjectStore:
+    """Open `s3://bucket/prefix`, `az://container/prefix`, `gs://bucket/prefix` or a directory. Raises BadRequest.
+
+    No request is sent. The store uses this machine's identity, so the address must come from its operator.
+    """
+    scheme, separator, location = address.partition("://")
+    if not separator or scheme == "file":
+        directory = Path(os.path.realpath(location if separator else address))
+        if not address or not directory.is_dir():
+            raise BadRequest(f"{address} is not a directory")
+        return DirectoryObjectStore(directory)
+    if scheme not in {"s3", "az", "gs"}:
+        raise BadRequest("the address must be a directory, or start with s3://, az:// or gs://")
+    require_cloud_support()
+    from strongroom_node.ha.object_stores import clients  # noqa: PLC0415 - optional dependency
+
+    bucket, _, prefix = location.partition("/")
+    return clients.open_from_environment(scheme, bucket, prefix)

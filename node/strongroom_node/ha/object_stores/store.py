@@ -1,0 +1,124 @@
+"""The interface of an object store, and its errors.
+
+Every failure is a `RequestError` in one of the classes of `sdk/connections.py`, and its message has no credential:
+
+| Exception | Cause |
+|---|---|
+| BadRequest | An invalid object name or address |
+| ObjectMissing, ObjectExists | One object |
+| SystemThrottled, SystemUnreachable | A rate limit; an outage or a timeout |
+| SystemRejected | Wrong credentials, a missing bucket or permission, or a store that is full or read-only |
+"""
+
+import re
+from collections.abc import AsyncGenerator, AsyncIterable
+from dataclasses import dataclass
+from typing import Final, Protocol
+
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable
+
+NAME_BYTES_MAX: Final = 1024
+"""The limit of S3 and Google Cloud Storage."""
+
+_SEGMENT: Final = r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,254}"
+_NAME: Final = re.compile(rf"(?:{_SEGMENT}/)*{_SEGMENT}")
+
+
+class ObjectMissing(ObjectUnusable):
+    """No object has this name."""
+
+    def __init__(self, url: str) -> None:
+        super().__init__(f"{url} does not exist")
+
+
+class ObjectExists(ObjectUnusable):
+    """An object with this name exists, and was not changed."""
+
+    def __init__(self, url: str) -> None:
+        super().__init__(f"{url} already exists")
+
+
+@dataclass(frozen=True, slots=True)
+class StoredObject:
+    """An object's name, which is relative to its store, and its size in bytes."""
+
+    name: str
+    size: int
+
+
+class ObjectStore(Protocol):
+    """Immutable objects below one prefix. Names have slashes as separators; see `is_valid_name`."""
+
+    @property
+    def url(self) -> str:
+        """Return the store's address without a trailing slash, such as `s3://bucket/prefix` or `file:///backup`."""
+        ...
+
+    async def create(self, name: str, content: bytes | AsyncIterable[bytes]) -> None:
+        """Create an object atomically and durably. Raises ObjectExists, or the error that `content` raises.
+
+        After an outage or a cancellation, the object may exist, but only whole. A cloud checks the name of a stream
+        above `cloud.PART_BYTES` before the upload and not atomically, so give such an object a unique name.
+        """
+        ...
+
+    def read(self, name: str) -> AsyncGenerator[bytes]:
+        """Yield an object's content in chunks. Raises ObjectMissing. Use `aclosing` to stop early."""
+        ...
+
+    def list(
+        self, prefix: str = "", *, start_after: str = "", is_recursive: bool = True
+    ) -> AsyncGenerator[StoredObject]:
+        """Yield the objects below `prefix`, which is empty or ends with a slash, whose names follow `start_after`.
+
+        The objects of one directory are in the order of their names. Objects with invalid names are omitted.
+        """
+        ...
+
+    async def delete(self, name: str) -> None:
+        """Delete an object if it exists."""
+        ...
+
+    def close(self) -> None:
+        """Release the store's resources."""
+        ...
+
+
+def is_valid_name(name: str) -> bool:
+    """Return whether each segment of a name has only letters, digits, `_`, `-` and `.`, and no leading dot."""
+    return len(name) <= NAME_BYTES_MAX and _NAME.fullmatch(name) is not None
+
+
+def require_valid_name(name: str) -> None:
+    """Raise BadRequest for an invalid object name, such as one that leads out of the store."""
+    if not is_valid_name(name):
+        raise BadRequest(f"invalid object name {name[:200]!r}")
+
+
+def require_valid_prefix(prefix: str) -> None:
+    """Raise BadRequest unless a prefix is empty, or a valid name and a slash."""
+    if prefix and not (prefix.endswith("/") and is_valid_name(prefix[:-1])):
+        raise BadRequest(f"invalid object prefix {prefix[:200]!r}")
+
+
+async def read_object(store: ObjectStore, name: str, bytes_max: int) -> bytes:
+    """Return the content of a small object. Raises ObjectUnusable if it has more than `bytes_max` bytes."""
+    content = bytearray()
+    chunks = store.read(name)
+    try:
+        async for chunk in chunks:
+            content += chunk
+            if len(content) > bytes_max:
+                raise ObjectUnusable(f"{store.url}/{name} exceeds the limit of {bytes_max} bytes")
+    finally:
+        await chunks.aclose()
+    return bytes(content)
+
+
+async def iter_chunks(content: bytes | AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
+    """Yield the chunks of either form of an object's content."""
+    if isinstance(content, bytes):
+        yield content
+    else:
+        async for chunk in content:
+            yield chunk
