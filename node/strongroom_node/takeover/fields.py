@@ -147,7 +147,7 @@ class JSONFields:
     def iter_unread_fields(self) -> Iterator[str]:
         """Yield the names of the fields that are set and were not read, at any depth."""
         for name in self._values.keys() - self._read_fields:
-            if self._values[name] and self._values[name] != ZERO_TIME:
+            if not _is_zero(self._values[name]):
                 yield (self._prefix + name)[:_NAME_CHARACTERS_MAX]
         for child in self._children.values():
             yield from child.iter_unread_fields()
@@ -170,6 +170,20 @@ class JSONFields:
 
     def _build_type_error(self, names: tuple[str, ...]) -> FormatInvalid:
         return FormatInvalid(f"the field {self._prefix}{names[0]} has an unexpected type or format")
+
+
+def _is_zero(value: Any) -> bool:
+    """Return whether a value is zero, or is an object or list of zero values, as Go encodes an unset struct."""
+    pending = [value]
+    while pending:
+        member = pending.pop()
+        if type(member) is dict:
+            pending += member.values()
+        elif type(member) is list:
+            pending += member
+        elif member and member != ZERO_TIME:
+            return False
+    return True
 
 
 class ProtobufFields:

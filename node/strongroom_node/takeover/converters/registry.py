@@ -47,6 +47,7 @@ STEPS: Final = (
     "core.policies:convert_policies",
     "core.policies:convert_password_policies",
     "core.settings:convert_settings",
+    "core.key_backups:convert_key_backups",
     "core.audit:convert_audit_devices",
     "identity.mfa:convert_mfa",
     "identity.entities:convert_entities",

@@ -4,7 +4,8 @@ The state of the old nodes is marked as obsolete (no longer needed). Every other
 converted, and listed in the takeover report).
 """
 
-from typing import Final
+import re
+from typing import Final, NamedTuple
 
 from strongroom_node.takeover.context import Conversion, SourceNamespace
 from strongroom_node.takeover.items import Section
@@ -17,7 +18,10 @@ _NON_BARRIER_KEYS: Final = (
     "core/lock",
     "core/recovery-config",
     "core/recovery-key",
+    "core/recovery-seal-config",
     "core/seal-config",
+    "core/seal-gen-info",
+    "core/seal-initialization-flag",
 )
 _NON_BARRIER_PREFIXES: Final = ("core/hsm/", "raftchunking/")
 _NODE_STATE_KEYS: Final = (
@@ -41,9 +45,33 @@ _NODE_STATE_KEYS: Final = (
 )
 _UNSUPPORTED_FEATURES: Final = (
     ("core/plugin-runtime-catalog/", "sys/plugins/runtimes/catalog/", "plugins do not run in containers"),
+    ("sys/config/ui/custom-messages", "sys/config/ui/custom-messages", "custom messages in the UI are not supported"),
+    ("core/group-policy-application-mode", "sys/config/group-policy-application", "this setting is not supported"),
     ("workflows/", "sys/workflows/manage/", "workflows are not supported"),
 )
 """For each feature that this server lacks: its storage prefix in Vault, its API prefix and the reason to report."""
+
+
+class _RemovedFeature(NamedTuple):
+    """A feature of some mount types that Vault removed in `version`. No upgrade deletes its records."""
+
+    mount_types: tuple[str, ...]
+    keys: tuple[str, ...]
+    version: tuple[int, int]
+    path: str
+    reason: str
+
+
+_REMOVED_FEATURES: Final = (
+    _RemovedFeature(("ssh",), ("keys/",), (1, 13), "keys", "the shared keys of dynamic SSH roles are not supported"),
+    _RemovedFeature(
+        ("github", "ldap", "okta", "radius", "userpass"),
+        ("mfa_config", "duo/"),
+        (1, 11),
+        "mfa_config",
+        "legacy Duo MFA is not supported, so logins need no second factor: configure login MFA",
+    ),
+)
 _UNKNOWN_RECORD_REASON: Final = "unrecognized storage record"
 
 
@@ -65,10 +93,22 @@ def discard_node_state(namespace: SourceNamespace) -> None:
 
 
 def omit_unsupported_features(namespace: SourceNamespace) -> None:
-    """Omit each record of a feature that this server lacks, and report it under its API path."""
+    """Omit each record of a feature that this server lacks, and report it under its API path.
+
+    The records of a feature that the source itself no longer has are obsolete.
+    """
     for prefix, path, reason in _UNSUPPORTED_FEATURES:
         for record in namespace.scan(prefix):
             namespace.omit(path + record.name, reason, record)
+    source_version = tuple(map(int, re.findall(r"\d{1,9}", namespace.conversion.source.version)))
+    for mount in namespace.mounts.values():
+        for feature in _REMOVED_FEATURES:
+            if mount.entry.type not in feature.mount_types:
+                continue
+            if source_version >= feature.version:
+                mount.discard(*feature.keys)
+            else:
+                mount.omit(feature.path, feature.reason, *feature.keys)
 
 
 def omit_unknown_records(conversion: Conversion) -> None:

@@ -1,10 +1,11 @@
 """Conversion of Vault's KV mounts, versions 1 and 2, during a takeover."""
 
 import hashlib
+from collections.abc import Container
 from functools import partial
 from typing import Final
 
-from strongroom_node.engines.kv import custom_metadata, record
+from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.author import ACTOR_CHARACTERS_MAX, Author
 from strongroom_node.engines.kv.body import decode_members, validate_secret_json
 from strongroom_node.engines.kv.engine import (
@@ -19,7 +20,8 @@ from strongroom_node.engines.kv.record import AUTHORS_MAX, VERSIONS_MAX, Config,
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
 from strongroom_node.takeover.context import MountConverter, SourceMount
-from strongroom_node.takeover.errors import Omitted, TakeoverFailed, omit_on_error
+from strongroom_node.takeover.converters.corrections import Corrections
+from strongroom_node.takeover.errors import Omitted, TakeoverFailed
 from strongroom_node.takeover.fields import ProtobufFields
 from strongroom_node.takeover.items import Item
 from strongroom_storage.transaction import Transaction
@@ -27,6 +29,7 @@ from strongroom_storage.transaction import Transaction
 _INLINE_BYTES_MAX: Final = 4 << 20
 """Maximum total size of the versions in a secret's transaction. Each further version gets its own transaction."""
 
+_METADATA_CAS_FIELD: Final = 400
 _METADATA_VERSION_FIELD: Final = 401
 """The protobuf field number of OpenBao's metadata version. It is ignored, because it matters only together with field
 400, which is not supported."""
@@ -38,7 +41,7 @@ def convert(mount: SourceMount) -> None:
         _convert_versioned(mount)
         return
     if (mount.entry.options or {}).get("leased_passthrough") == "true":
-        raise Omitted("the option leased_passthrough is not supported")
+        mount.report_change("", "the option leased_passthrough has no effect: reads create no leases")
     for source_record in mount.scan():
         with mount.item(source_record.name, "secrets") as item:
             item.tx.put(UNVERSIONED_PREFIX + source_record.name, _validate_body(item.read(source_record)))
@@ -59,7 +62,8 @@ def _convert_versioned(mount: SourceMount) -> None:
     if config_record := mount.get(prefix + "config"):
         with mount.item("config", is_essential=True) as item:
             fields = item.read_protobuf(config_record)
-            config = Config(_read_max_versions(fields, 1), fields.boolean(2), fields.microseconds(3))
+            _reject_metadata_cas(mount, item, fields, "config")
+            config = Config(_read_max_versions(item, fields, 1), fields.boolean(2), fields.microseconds(3))
             item.tx.put(CONFIG_STORAGE_KEY, record.encode(config))
     salt = b""
     for metadata in mount.scan(prefix + "metadata/"):
@@ -89,10 +93,16 @@ def _read_salt(mount: SourceMount, prefix: str) -> bytes:
     return b"-" if salt is None else salt.peek()
 
 
-def _read_max_versions(fields: ProtobufFields, number: int) -> int:
+def _read_max_versions(item: Item, fields: ProtobufFields, number: int) -> int:
     if not 0 <= (max_versions := fields.integer(number)) <= VERSIONS_MAX:
-        raise Omitted(f"max_versions is above {VERSIONS_MAX}")
+        item.report_change(f"its max_versions is lowered to the limit of {VERSIONS_MAX}")
+        return VERSIONS_MAX
     return max_versions
+
+
+def _reject_metadata_cas(mount: SourceMount, item: Item, fields: ProtobufFields, path: str) -> None:
+    if fields.boolean(_METADATA_CAS_FIELD):
+        raise Corrections(mount, item).build_omission("metadata_cas_required", "is not supported", "false", path=path)
 
 
 def _convert_secret(mount: SourceMount, item: Item, fields: ProtobufFields, salt: bytes) -> None:
@@ -104,10 +114,19 @@ def _convert_secret(mount: SourceMount, item: Item, fields: ProtobufFields, salt
         is_destroyed = version.boolean(3)
         if not is_destroyed:
             digest = hashlib.sha256(salt + f"{name}|{number}".encode()).hexdigest()
-            keys[number] = f"{mount.backend_aware_uuid}/versions/{digest[:3]}/{digest[3:]}"
-            if data_record := mount.get(keys[number]):
+            key = f"{mount.backend_aware_uuid}/versions/{digest[:3]}/{digest[3:]}"
+            if data_record := mount.get(key):
                 item.claim(data_record)
-    secret = _read_metadata(fields, versions, seconds_to_micros(mount.conversion.now))
+                keys[number] = key
+            else:  # Vault deletes the data before the metadata, and can be interrupted
+                item.report_change("a version whose data the source has lost is marked as destroyed")
+    _reject_metadata_cas(mount, item, fields, f"metadata/{name}")
+    if len(versions) > VERSIONS_MAX:
+        problem = f"keeps more than {VERSIONS_MAX} versions, and lowering it takes effect with the next version"
+        raise Corrections(mount, item).build_omission(
+            "max_versions", problem, str(VERSIONS_MAX), path=f"metadata/{name}"
+        )
+    secret = _read_metadata(item, fields, versions, keys, seconds_to_micros(mount.conversion.now))
     item.tx.put(METADATA + name, record.encode(secret))
     total_bytes = 0
     for number, key in keys.items():
@@ -122,9 +141,7 @@ def _convert_secret(mount: SourceMount, item: Item, fields: ProtobufFields, salt
 
 
 def _read_body(mount: SourceMount, key: str, number: int) -> bytes:
-    if (data_record := mount.get(key)) is None:
-        raise Omitted(f"the data of version {number} is missing")
-    version = ProtobufFields(data_record.peek())
+    version = ProtobufFields(mount.require(key).peek())
     body = version.data(1)
     version.ignore(2, 3)  # copies of the times in the metadata
     if any(version.iter_unread_fields()):
@@ -136,14 +153,13 @@ def _copy_body(mount: SourceMount, key: str, secret: SecretMetadata, number: int
     tx.put(build_data_key(secret, number), _read_body(mount, key, number))
 
 
-def _read_metadata(fields: ProtobufFields, versions: dict[int, ProtobufFields], now: int) -> SecretMetadata:
+def _read_metadata(
+    item: Item, fields: ProtobufFields, versions: dict[int, ProtobufFields], readable_versions: Container[int], now: int
+) -> SecretMetadata:
     current = fields.integer(3)
     numbers = range(current - len(versions) + 1, current + 1)
-    if len(versions) > VERSIONS_MAX or numbers.start < 1 or any(number not in versions for number in numbers):
-        raise Omitted(f"its version numbers have a gap, or it has more than {VERSIONS_MAX} versions")
-    custom = fields.text_map(10)
-    with omit_on_error("its custom_metadata is invalid"):
-        custom_metadata.validate(custom)
+    if numbers.start < 1 or any(number not in versions for number in numbers):
+        raise Omitted("its metadata is corrupt: the version numbers have a gap")
     fields.ignore(_METADATA_VERSION_FIELD)
     authors: dict[bytes, int] = {}
     updated_by = _intern_author(authors, fields.data(11))
@@ -151,11 +167,11 @@ def _read_metadata(fields: ProtobufFields, versions: dict[int, ProtobufFields], 
         SecretVersion(
             created=version.microseconds(1),
             deletion_time=version.microseconds(2),
-            destroyed=version.boolean(3),
+            destroyed=number not in readable_versions,
             created_by=_intern_author(authors, version.data(4)),
             deleted_by=_intern_author(authors, version.data(5)),
         )
-        for version in map(versions.__getitem__, reversed(numbers))
+        for number, version in sorted(versions.items(), reverse=True)
     ]
     return SecretMetadata(
         id=generate_secret_id(),
@@ -164,10 +180,10 @@ def _read_metadata(fields: ProtobufFields, versions: dict[int, ProtobufFields], 
         current_version=current,
         oldest_version=fields.integer(4),
         versions=tuple(reversed(newest_first)),
-        max_versions=_read_max_versions(fields, 7),
+        max_versions=_read_max_versions(item, fields, 7),
         cas_required=fields.boolean(8),
         delete_version_after=fields.microseconds(9),
-        custom_metadata=custom or None,
+        custom_metadata=fields.text_map(10) or None,
         authors={key: _decode_author(encoded) for encoded, key in authors.items()},
         updated_by=updated_by,
         # The source does not record past deletions, so an undo cannot restore a state from before the takeover.

@@ -31,18 +31,35 @@ async def test_secret_is_converted_completely_or_reported_as_omitted(tmp_path):
     storage = SourceStorage()
     mount = mount_versioned(storage.namespace("team"))
     put_secret(mount, "large", [f'{{"a":"{"x" * 900_000}"}}'] * 10)
-    put_secret(mount, "incomplete", ['{"a":1}', None])
+    put_secret(mount, "gap", ['{"a":1}'], {3: 5})
     put_secret(mount, "restricted", ["{}"], {400: 1})
     put_secret(mount, "n" * 500, ["{}"])
     put_secret(mount, "invalid", ['{"a": s3cret'])
     async with taken_over(storage, tmp_path) as node:
         assert (await node.request("list", "team/kv/metadata")).data["keys"] == ["large"]
         assert (await node.request("read", "team/kv/data/large")).data["metadata"]["version"] == 10
-    assert list(list_reasons(node.report)) == [
-        f"team/kv/{n}" for n in ("incomplete", "invalid", "n" * 500, "restricted")
-    ]
+    assert list(list_reasons(node.report)) == [f"team/kv/{n}" for n in ("gap", "invalid", "n" * 500, "restricted")]
     assert node.report["records"] == {"total": 25, "carried": 13, "obsolete": 4, "omitted": 8}
     assert "s3cret" not in str(node.report)
+    command = "vault write team/kv/metadata/restricted metadata_cas_required=false"
+    assert list_reasons(node.report)["team/kv/restricted"].endswith(command)
+
+
+async def test_settings_that_a_new_write_could_not_have_are_carried(tmp_path):
+    storage = SourceStorage()
+    mount = mount_versioned(storage)
+    mount.put("b/config", encode_protobuf({1: 99999}))
+    put_secret(mount, "unlimited", ["{}"], {7: 2**32 - 1, 10: [{1: f"k{n}", 2: "v"} for n in range(65)]})
+    put_secret(mount, "incomplete", ['{"a":1}', None])
+    storage.mount("leased/", "kv", options={"leased_passthrough": "true"}).put("a", {"b": 1})
+    async with taken_over(storage, tmp_path) as node:
+        assert (await node.request("read", "kv/config")).data["max_versions"] == 10_000
+        metadata = (await node.request("read", "kv/metadata/unlimited")).data
+        assert (metadata["max_versions"], len(metadata["custom_metadata"])) == (10_000, 65)
+        versions = (await node.request("read", "kv/metadata/incomplete")).data["versions"]
+        assert [version["destroyed"] for version in versions.values()] == [False, True]
+    assert list_reasons(node.report) == {}
+    assert list_reasons(node.report, "changed").keys() >= {"kv/config", "kv/unlimited", "kv/incomplete", "leased/"}
 
 
 async def test_mount_with_an_unknown_setting_is_omitted_with_a_single_report_entry(tmp_path):

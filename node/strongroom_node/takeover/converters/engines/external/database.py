@@ -3,7 +3,8 @@
 An `Item` is the atomic conversion of one connection, role or lease. Raising `Omitted` skips and reports the item.
 """
 
-from functools import lru_cache
+from functools import lru_cache, partial
+from itertools import chain
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -24,31 +25,50 @@ from strongroom_node.engines.database.records import (
     build_user_key,
 )
 from strongroom_node.engines.database.statements import parse_statements
+from strongroom_node.engines.database.usernames import generate_username
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names.validation import validate_name
+from strongroom_node.sdk.request import Request
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
 from strongroom_node.takeover.converters.core.plugins import prepare_external_plugin
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.engines.external.wal import (
     STATIC_ROTATION_WAL_KIND,
     InterruptedRotations,
     read_static_passwords,
 )
-from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.converters.rotation import compute_due_time, read_rotation_times, schedule_rotation
 from strongroom_node.takeover.converters.structs import is_true_or_absent, read_list_or_single
-from strongroom_node.takeover.errors import FormatInvalid, Omitted, omit_on_error
+from strongroom_node.takeover.errors import FormatInvalid, Omitted
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 from strongroom_node.takeover.records import Outcome, Record
 
-_CONNECTION_DETAIL_FIELDS: Final = (
-    *("connection_url", "username", "password", "username_template", "password_authentication", "disable_escaping"),
-    *("max_open_connections", "max_idle_connections", "max_connection_lifetime"),
-    *("tls_ca", "tls_certificate", "private_key", "tls_certificate_key", "tls_server_name", "tls_skip_verify"),
-    *("host", "port", "tls", "insecure_tls", "ca_cert"),
-    *("write_concern", "socket_timeout", "connect_timeout", "server_selection_timeout"),
-    *("self_managed", "auth_type", "service_account_json", "use_private_ip", "use_psc"),
+_COMMON_DETAILS: Final = (
+    *("username", "password", "username_template", "self_managed"),
+    *("max_open_connections", "max_idle_connections", "max_connection_lifetime", "disable_escaping"),
 )
-"""The fields that Vault's plugins read from `connection_details`, where they are stored as the client sent them."""
+"""The fields of `connection_details` that every plugin keeps. Terraform compares even those that a plugin ignores."""
+
+_SQL_DETAILS: Final = ("connection_url", "tls_ca", "auth_type", "service_account_json", "use_private_ip", "use_psc")
+_REDIS_DETAILS: Final = ("host", "port", "tls", "insecure_tls", "ca_cert")
+_DETAILS_BY_DATABASE: Final = {
+    "postgresql": (*_SQL_DETAILS, "password_authentication", "tls_certificate", "private_key"),
+    "mysql": (*_SQL_DETAILS, "tls_certificate_key", "tls_server_name", "tls_skip_verify"),
+    "mongodb": (
+        *("connection_url", "tls_ca", "tls_certificate_key", "write_concern"),
+        *("socket_timeout", "connect_timeout", "server_selection_timeout"),
+    ),
+    "redis": _REDIS_DETAILS,
+    "valkey": _REDIS_DETAILS,
+}
+"""The other fields that Vault's built-in plugins read, by the first word of the plugin's name.
+
+Vault stores every field that the client sent, including those that nothing reads.
+"""
+
+_DROPPED_NAMES_MAX: Final = 8
+_DROPPED_NAME_CHARACTERS_MAX: Final = 80
 
 
 def convert(mount: SourceMount) -> None:
@@ -90,7 +110,10 @@ def _convert_connection(
     mount: SourceMount, item: Item, name: str, fields: JSONFields, version: str | None, wal: InterruptedRotations
 ) -> None:
     now = mount.conversion.now
-    config = _read_connection(fields, now) if version is None else _read_external_connection(fields, version, now)
+    if version is None:
+        config = _read_connection(mount, item, fields)
+    else:
+        config = _read_external_connection(mount, item, fields, version)
     password = fields.object("connection_details").raw("password")
     wal_data = wal.claim_latest(item, name, lambda data: data.raw("OldPassword") == password)
     pending_password = wal_data.text("NewPassword")
@@ -115,29 +138,66 @@ def _read_engine_settings(fields: JSONFields, now: float) -> dict[str, Any]:
     }
 
 
-def _read_external_connection(fields: JSONFields, version: str, now: float) -> Config:
+def _read_external_connection(mount: SourceMount, item: Item, fields: JSONFields, version: str) -> Config:
     fields.ignore("plugin_version", "running_plugin_version")
-    config = Config(external_version=version, **_read_engine_settings(fields, now))
+    config = Config(external_version=version, **_read_engine_settings(fields, mount.conversion.now))
     details = fields.object("connection_details").read_all()
+    corrections = Corrections(mount, item)
     if details.get("self_managed"):
-        raise Omitted("self_managed is not supported")
-    with omit_on_error("its settings are too large, or its username or password is not a string"):
-        return apply_connection_details(config, details)
+        raise corrections.build_omission("self_managed", "is not supported", "false")
+    return corrections.validate(details, lambda values: apply_connection_details(config, dict(values)))
 
 
-def _read_connection(fields: JSONFields, now: float) -> Config:
+def _read_connection(mount: SourceMount, item: Item, fields: JSONFields) -> Config:
     plugin_name = fields.text("plugin_name")
     if plugin_name not in registry.list_names():
         raise Omitted(f"the plugin {plugin_name} is not supported")
     if (version := fields.text("plugin_version")) and "+builtin" not in version:
         raise Omitted("its external plugin is not in the catalog")
-    details = fields.object("connection_details")
+    data = _read_details(item, fields.object("connection_details"), plugin_name)
+    data |= _read_engine_settings(fields, mount.conversion.now)
+    # These two fields cannot keep a user from being revoked, and omitting the connection would.
+    template = str(data.pop("username_template") or "")
+    statements = data.pop("root_rotation_statements")
+    del data["plugin_name"]
+    corrections = Corrections(mount, item)
+    plugin = registry.load_plugin(plugin_name)
+    with corrections.omit_on_error("connection_url", "is malformed, or has an unsupported option such as sslrootcert"):
+        if plugin.parse_url is not None and (reason := plugin.parse_url(data["connection_url"]).unsupported):
+            raise BadRequest(reason)
+    config = corrections.apply_request(
+        connections.PATHS, "config/{name}", data, partial(_build_connection, plugin_name)
+    )
+    generate = partial(generate_username, template, plugin, "display", "role", 0.0)
+    corrections.report_if_invalid("username_template", "creating users may fail", generate)
+    corrections.report_if_invalid("root_rotation_statements", "rotation fails", partial(_parse, config, statements))
+    return replace(config, username_template=template, root_rotation_statements=statements)
+
+
+def _build_connection(plugin_name: str, request: Request) -> Config:
+    request.fields["plugin_name"] = plugin_name
+    return connections.update_connection(None, request)
+
+
+def _read_details(item: Item, details: JSONFields, plugin_name: str) -> dict[str, Any]:
+    """Read the fields that a plugin uses, in any case as Vault's plugins do. The others restrict nothing."""
     details.ignore("backend")  # Terraform sends it, and no plugin reads it
-    data = {name: details.raw(name) for name in _CONNECTION_DETAIL_FIELDS} | _read_engine_settings(fields, now)
-    request = build_request(connections.PATHS, "config/{name}", data)
-    reason = "its address, root_rotation_statements or username_template is invalid"
-    with omit_on_error(f"{reason}: a URL must not reference files, such as sslrootcert"):
-        return connections.update_connection(None, request)
+    own_names = _DETAILS_BY_DATABASE.get(plugin_name.partition("-")[0])
+    if own_names is None:  # a plugin package, whose counterpart in Vault may read any field
+        return {name: details.raw(name) for name in chain(_COMMON_DETAILS, *_DETAILS_BY_DATABASE.values())}
+    data = {name: details.raw(name) for name in (*_COMMON_DETAILS, *own_names)}
+    dropped_names = []
+    for name in sorted(set(details.list_names()) - {*data, "backend"}):
+        value = details.raw(name)
+        if name.lower() in data and not details.has(name.lower()):
+            data[name.lower()] = value
+        elif value is not None:
+            dropped_names.append(name[:_DROPPED_NAME_CHARACTERS_MAX])
+    if dropped_names:
+        item.report_change(
+            f"fields that its plugin ignores are dropped: {', '.join(dropped_names[:_DROPPED_NAMES_MAX])}"
+        )
+    return data
 
 
 def _is_connection_omitted(mount: SourceMount, name: str) -> bool:
@@ -156,16 +216,16 @@ def _find_connection(mount: SourceMount, item: Item, name: str) -> Config | None
     return CONFIGS.get(mount.view, name)
 
 
-def _validate_statements(config: Config | None, *statement_lists: tuple[str, ...]) -> None:
+def _parse(config: Config | None, statements: tuple[str, ...]) -> None:
+    """Raise BadRequest if a connection's built-in plugin cannot parse the statements."""
     if config is not None and not config.is_external:
-        with omit_on_error("its statements cannot be parsed"):
-            for statements in statement_lists:
-                parse_statements(statements, registry.load_plugin(config.plugin_name).dialect)
+        parse_statements(statements, registry.load_plugin(config.plugin_name).dialect)
 
 
 def _read_role(mount: SourceMount, item: Item, fields: JSONFields) -> Role:
     config = _find_connection(mount, item, fields.text("db_name"))
     fields.ignore("name")
+    corrections = Corrections(mount, item)
     statements = fields.object("statements")  # before Vault 0.10, each field was a string, not a list
     role = Role(
         db_name=fields.text("db_name"),
@@ -176,18 +236,21 @@ def _read_role(mount: SourceMount, item: Item, fields: JSONFields) -> Role:
         default_ttl=fields.seconds("default_ttl"),
         max_ttl=fields.seconds("max_ttl"),
         credential_type=fields.choice("credential_type", CREDENTIAL_TYPES),
-        credential_config=_read_credential_config(fields, config),
+        credential_config=_read_credential_config(corrections, fields, config),
     )
-    _validate_statements(config, *(getattr(role, name) for name in roles.STATEMENT_FIELDS))
+    with corrections.omit_on_error("revocation_statements", "cannot be parsed, so its users would never be revoked"):
+        _parse(config, role.revocation_statements)
+    for name in roles.STATEMENT_FIELDS:
+        corrections.report_if_invalid(name, "using them fails", partial(_parse, config, getattr(role, name)))
     return role
 
 
-def _read_credential_config(fields: JSONFields, config: Config | None) -> dict[str, str]:
+def _read_credential_config(corrections: Corrections, fields: JSONFields, config: Config | None) -> dict[str, str]:
     credential_type = fields.choice("credential_type", CREDENTIAL_TYPES)
     if credential_type != "password":
         source_settings = fields.object("credential_config").read_all()
         settings = {name: str(value) for name, value in source_settings.items() if value}
-        with omit_on_error(f"the credential type {credential_type} is not supported"):
+        with corrections.omit_on_error("credential_type", f"{credential_type} is not supported"):
             roles.validate_credential_type(credential_type, settings, config)
         return settings
     policy = fields.object("credential_config").text("password_policy")
@@ -204,6 +267,7 @@ def _convert_static_role(
     fields.ignore("name")
     account.ignore("schedule", "revoke_user_on_delete")  # the parsed `rotation_schedule`, and a field without effect
     times = read_rotation_times(account, now, is_required=True)
+    corrections = Corrections(mount, item)
     role = StaticRole(
         db_name=fields.text("db_name"),
         username=passwords.current_account.username,
@@ -212,11 +276,13 @@ def _convert_static_role(
         rotation_window=times.window,
         rotation_statements=fields.object("statements").texts("rotation"),
         credential_type=fields.choice("credential_type", CREDENTIAL_TYPES),
-        credential_config=_read_credential_config(fields, config),
+        credential_config=_read_credential_config(corrections, fields, config),
         passwords=passwords,
         skip_import_rotation=fields.boolean("skip_import_rotation"),
     )
-    _validate_statements(config, role.rotation_statements)
+    corrections.report_if_invalid(
+        "rotation_statements", "rotation fails", partial(_parse, config, role.rotation_statements)
+    )
     if config is not None and config.username == role.username:
         item.report_change("its password is no longer rotated, because its user is the connection's root user")
     STATIC_ROLES.put(item.tx, name, None, role)
@@ -243,7 +309,11 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
         "reassign_to": "",
     }
     if role is None or role.db_name != db_name:
-        _validate_statements(config, internal["revocation_statements"])
+        try:
+            _parse(config, internal["revocation_statements"])
+        except BadRequest:
+            reason = "the revocation_statements of its leases cannot be parsed: write the role again to revoke them"
+            mount.report_change(f"roles/{role_name}", reason)
     if config is not None and not config.is_external:
         internal["hosts"] = _list_hosts(config.plugin_name, config.connection_url, config.host, config.port)
     item.tx.for_view(mount.view).put(build_user_key(db_name, username), lease.id.encode())

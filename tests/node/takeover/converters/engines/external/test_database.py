@@ -34,7 +34,7 @@ async def test_unsupported_connections_and_roles_are_omitted_and_legacy_fields_a
     mount.put("config/mssql", build_connection("mssql-database-plugin"))
     mount.put("config/iam", build_connection(auth_type="gcp_iam"))
     mount.put("config/file", build_connection(connection_url=URL + "?sslrootcert=/ca.pem"))
-    mount.put("config/unknown", build_connection(only_on="monday"))
+    mount.put("config/unknown", build_connection() | {"only_on": "monday"})
     mount.put("config/external", build_connection() | {"plugin_version": "v1.0.0"})
     mount.put("role/of-mssql", {"db_name": "mssql"})
     mount.put("static-role/of-mssql-too", build_static_role("mssql"))
@@ -60,11 +60,37 @@ async def test_unsupported_connections_and_roles_are_omitted_and_legacy_fields_a
             *("db/roles/rsa", "db/roles/unclosed", "db/static-roles/own", "db/static-roles/zone"),
         }
         assert "mssql-database-plugin" in reasons["db/config/mssql"]
-        assert "auth_type" in reasons["db/config/iam"]
+        assert reasons["db/config/iam"].endswith("vault write db/config/iam auth_type=VALUE")
+        assert reasons["db/config/file"].endswith("vault write db/config/file connection_url=VALUE")
+        assert reasons["db/roles/unclosed"].endswith("vault write db/roles/unclosed revocation_statements=VALUE")
         assert (await node.request("list", "db/roles")).data["keys"] == ["legacy"]
         assert list((await node.request("read", "db/roles/legacy")).data["creation_statements"]) == ["SELECT 1"]
         assert (await node.request("read", "db/config/pg")).data["connection_details"]["max_open_connections"] == 7
         assert (await node.request("read", "db/config/redis")).data["connection_details"]["tls"] is True
+
+
+async def test_connection_with_stray_or_unusable_fields_is_carried_with_its_roles_and_leases(tmp_path):
+    storage = SourceStorage()
+    mount = storage.mount("db/", "database")
+    stray = {"default_ttl": "s3cret", "port": "none", "tls_skip_verify": True, "Max_Open_Connections": 3}
+    mount.put("config/pg", build_connection(**stray))
+    mount.put("config/long", build_connection(username_template="{{random 100}}"))
+    mount.put("config/rotate", build_connection() | {"root_credentials_rotate_statements": ["ALTER 'x"]})
+    mount.put("role/app", {"db_name": "pg", "statements": {"renewal": ["ALTER 'x"]}})
+    lease = {"secret_type": "creds", "username": "a", "db_name": "pg", "role": "gone", "revocation_statements": ["'"]}
+    put_lease(storage, "db/creds/gone", lease)
+    async with taken_over(storage, tmp_path, hold=True) as node:
+        assert (list_reasons(node.report), node.report["items"]["leases"]) == ({}, 1)
+        details = (await node.request("read", "db/config/pg")).data["connection_details"]
+        assert details == {"connection_url": URL, "username": "manager", "max_open_connections": 3}
+        assert (await node.request("read", "db/roles/app")).data["db_name"] == "pg"
+    changed = list_reasons(node.report, "changed")
+    assert changed["db/config/pg"].endswith("dropped: default_ttl, port, tls_skip_verify")
+    assert changed["db/config/long"].endswith("vault write db/config/long username_template=VALUE")
+    assert changed["db/config/rotate"].endswith("root_rotation_statements=VALUE")
+    assert changed["db/roles/app"].endswith("renew_statements=VALUE")
+    assert "write the role again" in changed["db/roles/gone"]
+    assert "s3cret" not in str(node.report)
 
 
 async def test_rotations_keep_their_due_time_and_their_pending_password(tmp_path):
