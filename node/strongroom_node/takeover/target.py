@@ -32,9 +32,9 @@ class _ImmediateLog:
 
     is_active = True
 
-    def __init__(self, store: BufferedStore) -> None:
+    def __init__(self, store: BufferedStore, index: int) -> None:
         self._store = store
-        self.index = 0
+        self.index = index
 
     def admit(self) -> None:
         """Admit every transaction."""
@@ -61,11 +61,12 @@ class TargetStore:
     """The new cluster's state. No background task runs on it, and each transaction is applied immediately."""
 
     def __init__(
-        self, store: BufferedStore, config: CoreConfig, now: Callable[[], float], runner: asyncio.Runner
+        self, store: BufferedStore, config: CoreConfig, now: Callable[[], float], runner: asyncio.Runner, index: int = 0
     ) -> None:
+        """Open a store whose records have no index above `index`."""
         self.store = store
         self.runner = runner
-        self._log = _ImmediateLog(store)
+        self._log = _ImmediateLog(store, index)
         self.barrier = barrier = Barrier(store, self._log, now)
         barrier.record_cache = RecordCache(_CACHE_BYTES_MAX)
         host = HostServices()
