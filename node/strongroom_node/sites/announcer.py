@@ -109,7 +109,7 @@ class Announcer:
 
     async def _merge_loss_report(self, link: Link) -> None:
         response, _ = await self._client.call(link, LossReportRequest(), Acknowledgment)
-        report = await replay_lost_revocations(self._context, loss_report.decode(response.data))
+        report = await replay_lost_revocations(self._context.namespaces, loss_report.decode(response.data))
         own_report = loss_report.read(self._context.barrier)
         report = replace(report, last_time=own_report.last_time, snapshot="", snapshot_node="")
         state = replace(self._store.read_latest(), merged_loss_report_id=report.id, needs_resend=True)

@@ -7,6 +7,7 @@ lease that such a write created or changed.
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import chain, islice, repeat
+from typing import TYPE_CHECKING, cast
 
 import structlog
 from msgspec.structs import replace
@@ -14,17 +15,19 @@ from msgspec.structs import replace
 from strongroom_node.core.components import Components
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY, PAGE_SIZE, LeaseIndex
 from strongroom_node.lease_index.lease import Lease, decode_lease
-from strongroom_node.sites.context import SiteContext
+from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations, UnrevokedLease
 from strongroom_node.sites.loss_scan import iter_yielding
 from strongroom_node.sites.object_names import APIPathResolver
 
+if TYPE_CHECKING:
+    from strongroom_node.engines.pki.engine import PKIEngine
+
 _log = structlog.get_logger("replication")
 
 
-async def replay_lost_revocations(context: SiteContext, report: LossReport) -> LossReport:
+async def replay_lost_revocations(tree: NamespaceTree, report: LossReport) -> LossReport:
     """Revoke what the report lists. Return the report without revocations, and with API paths resolved on this site."""
-    tree = context.namespaces
     changes = await _resolve_changes(APIPathResolver(tree), report)  # before the revocations delete any request
     unrevoked: list[UnrevokedLease] = []
     for namespace_id, revocations in report.revocations.items():
@@ -33,6 +36,7 @@ async def replay_lost_revocations(context: SiteContext, report: LossReport) -> L
             with tree.keep_open(namespace_id) as runtime:
                 await _repeat_denials(runtime.components, revocations)
                 await _revoke_tokens(runtime.components, revocations)
+                await _revoke_certificates(runtime.components, revocations)
                 unrevoked += await _revoke_leases(runtime.components, revocations)
         else:
             path = report.namespace_paths.get(namespace_id, f"{namespace_id}/")
@@ -102,6 +106,20 @@ async def _revoke_tokens(components: Components, revocations: LostRevocations) -
             await components.tokens.revoke_orphan(key)
     tokens = _list_revoked_tokens(revocations)
     await components.tokens.revoke(*[key async for key in iter_yielding(tokens) if was_revoked(key)])
+
+
+async def _revoke_certificates(components: Components, revocations: LostRevocations) -> None:
+    for mount in list(components.mounts.all().values()):
+        exported = [
+            (lost.serial, lost.revocation, lost.certificate)
+            for lost in revocations.certificates
+            if lost.mount_uuid == mount.uuid
+        ]
+        if exported and mount.type == "pki" and not (mount.tainted or mount.is_external):
+            # Imported here, because a server loads an engine on first use.
+            from strongroom_node.engines.pki.revocation import repeat_revocations  # noqa: PLC0415
+
+            await repeat_revocations(cast("PKIEngine", components.router.get_route(mount).engine), exported)
 
 
 async def _revoke_leases(components: Components, revocations: LostRevocations) -> list[UnrevokedLease]:

@@ -27,6 +27,15 @@ class LostChange(msgspec.Struct, frozen=True, array_like=True):
     """Whether `path` is an API path. Otherwise it is a storage key that this site cannot map to an API path."""
 
 
+class LostCertificateRevocation(msgspec.Struct, frozen=True, array_like=True):
+    """The stored revocation of a certificate in a PKI mount, and the certificate in DER, or b"" if it was deleted."""
+
+    mount_uuid: str
+    serial: str
+    revocation: bytes
+    certificate: bytes
+
+
 class LostRevocations(msgspec.Struct, array_like=True):
     """What the new primary must revoke in one namespace. Tokens are identified by their salted IDs."""
 
@@ -50,6 +59,7 @@ class LostRevocations(msgspec.Struct, array_like=True):
 
     The token is also in `tokens`, so that an older version, which ignores this field, revokes it instead.
     """
+    certificates: list[LostCertificateRevocation] = []
 
 
 class UnrevokedLease(msgspec.Struct, frozen=True, array_like=True):

@@ -1,13 +1,17 @@
 """Build the loss report, which lists the changes in the log entries that the new primary never received.
 
-This runs on a fenced site: a former primary that has learned that another site was promoted.
+This runs on a fenced site: a former primary that has learned that another site was promoted. `operator recover`
+uses it for the log entries after the time that it recovers.
 """
 
 import asyncio
+import re
 from collections import defaultdict
-from collections.abc import AsyncIterator, Container, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable
 from itertools import islice
 from typing import Final, TypeVar
+
+from msgspec.structs import replace
 
 from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.shipping.local_keys import is_replicated_key, merge_replicated_operations
@@ -16,17 +20,20 @@ from strongroom_node.core.approvals.records import decode_pending
 from strongroom_node.core.approvals.store import build_record_key, parse_index_key, parse_record_key
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY, parse_due_key
 from strongroom_node.lease_index.lease import Lease, decode_lease
+from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sites.context import SiteContext
-from strongroom_node.sites.loss_report import LossReport, LostChange, LostRevocations
+from strongroom_node.sites.loss_report import LossReport, LostCertificateRevocation, LostChange, LostRevocations
 from strongroom_node.sites.object_names import APIPathResolver, split_namespace
 from strongroom_node.tokens.record import decode_entry
+from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.entry import FLAGS_OFFSET, read_record_index
 
 T = TypeVar("T")
 
 _READ_BYTES_MAX: Final = 256 << 10
+_CERTIFICATE_REVOCATION_KEY: Final = re.compile(r"logical/([^/]+)/revoked/([^/]+)")
 _SLICE_KEYS: Final = 500
 """Keys processed between yields to the event loop. Like one read of the log, a slice takes a few milliseconds."""
 
@@ -40,6 +47,32 @@ async def iter_yielding(items: Iterable[T]) -> AsyncIterator[T]:
         await asyncio.sleep(0)
 
 
+class ChangedKeys:
+    """The replicated storage keys that a part of the log changed.
+
+    `payloads` has the last encrypted value of each request that needs approval and of each certificate revocation,
+    because these matter even if a later entry deleted them.
+    """
+
+    def __init__(self) -> None:
+        self.keys: dict[bytes, None] = {}
+        self.payloads: dict[bytes, bytes] = {}
+
+    def add_command(self, command: bytes) -> None:
+        """Add the keys that a log command changes. Raises CommandInvalid."""
+        for key, payload in merge_replicated_operations([command]):
+            self.keys[key] = None
+            if payload is not None:
+                relative_key = split_namespace(key.decode())[1]
+                if parse_record_key(relative_key) or _CERTIFICATE_REVOCATION_KEY.fullmatch(relative_key):
+                    self.payloads[key] = payload
+
+    def read_last_value(self, barrier: Barrier, key: bytes) -> bytes | None:
+        """Return a key's plaintext from `payloads`, or else from the store."""
+        payload = self.payloads.get(key)
+        return barrier.read(key) if payload is None else barrier.open(key, bytes(FLAGS_OFFSET) + payload)
+
+
 async def build_loss_report(context: SiteContext, last_surviving: Position | None) -> LossReport:
     """List what this site changed after `last_surviving`, the last log position that the new primary also has.
 
@@ -47,31 +80,33 @@ async def build_loss_report(context: SiteContext, last_surviving: Position | Non
     """
     if last_surviving is None:
         return LossReport(id=random_uuid(), is_exact=False)
-    request_records: dict[bytes, bytes] = {}
     try:
-        keys = await _read_changed_keys(context, last_surviving, request_records)
+        changed = await _read_changed_keys(context, last_surviving)
         is_exact = True
     except LogTruncated:
-        keys = await _scan_written_keys(context, last_surviving.index)
+        changed = await _scan_written_keys(context, last_surviving.index)
         is_exact = False
-    path_resolver = APIPathResolver(context.namespaces)
-    revocations = _RevocationCollector(context, path_resolver)
+    report = await describe_lost_changes(context.namespaces, changed)
+    return replace(report, id=random_uuid(), is_exact=is_exact, last_index=last_surviving.index)
+
+
+async def describe_lost_changes(tree: NamespaceTree, changed: ChangedKeys) -> LossReport:
+    """List the changed objects and the revocations. `tree` must have the state after the changes."""
+    path_resolver = APIPathResolver(tree)
+    revocations = _RevocationCollector(tree, path_resolver, changed)
     changes: dict[str, LostChange] = {}
-    async for key in iter_yielding(keys):
-        is_deleted = context.barrier.backend.get(key) is None
+    async for key in iter_yielding(changed.keys):
+        is_deleted = tree.node.barrier.backend.get(key) is None
         change = path_resolver.describe(key.decode(), is_deleted=is_deleted)
         if change is not None and not change.is_api_path and parse_index_key(split_namespace(change.path)[1]):
-            change = _describe_finished_request(context, path_resolver, change, keys, request_records)
+            change = _describe_finished_request(tree, path_resolver, change, changed)
         # A KV upgrade moves a secret to a new storage key. Deleting the old key must not hide the write to that path.
         if change is not None and not (is_deleted and change.path in changes):
             changes[change.path] = change
         revocations.add(key, is_deleted=is_deleted)
     lost_revocations = await revocations.finish()
-    lineages = map(context.namespaces.store.find_by_id, lost_revocations)
+    lineages = map(tree.store.find_by_id, lost_revocations)
     return LossReport(
-        id=random_uuid(),
-        is_exact=is_exact,
-        last_index=last_surviving.index,
         changes=[changes[path] for path in sorted(changes)],
         revocations=lost_revocations,
         namespace_paths={lineage.namespace.id: lineage.namespace.path for lineage in lineages if lineage is not None},
@@ -79,11 +114,7 @@ async def build_loss_report(context: SiteContext, last_surviving: Position | Non
 
 
 def _describe_finished_request(
-    context: SiteContext,
-    path_resolver: APIPathResolver,
-    change: LostChange,
-    keys: Container[bytes],
-    request_records: Mapping[bytes, bytes],
+    tree: NamespaceTree, path_resolver: APIPathResolver, change: LostChange, changed: ChangedKeys
 ) -> LostChange | None:
     """Identify the request of an index entry from the log, because this site has deleted the request.
 
@@ -91,58 +122,51 @@ def _describe_finished_request(
     """
     namespace_id, index_key = split_namespace(change.path)
     record_key = (change.path.removesuffix(index_key) + build_record_key(parse_index_key(index_key))).encode()
-    if record_key not in keys:
+    if record_key not in changed.keys:
         return None  # the entry was already obsolete
-    if record_key not in request_records or context.namespaces.store.find_by_id(namespace_id) is None:
+    if record_key not in changed.payloads or tree.store.find_by_id(namespace_id) is None:
         return change
-    pending = decode_pending(context.barrier.open(record_key, bytes(FLAGS_OFFSET) + request_records[record_key]))
+    pending = decode_pending(changed.read_last_value(tree.node.barrier, record_key) or b"")
     return path_resolver.describe_request(namespace_id, pending, is_deleted=True)
 
 
-async def _read_changed_keys(
-    context: SiteContext, last_surviving: Position, request_records: dict[bytes, bytes]
-) -> dict[bytes, None]:
-    """Return the replicated storage keys that log entries after `last_surviving` changed. Raises LogTruncated.
-
-    The encrypted records of requests that need approval are added to `request_records`, even if deleted later.
-    """
+async def _read_changed_keys(context: SiteContext, last_surviving: Position) -> ChangedKeys:
+    """Return the replicated storage keys that log entries after `last_surviving` changed. Raises LogTruncated."""
     history = context.history
     index = last_surviving.index
     if not await context.has_position(last_surviving):
         raise LogTruncated("the log has a different entry at the last surviving index")
-    keys: dict[bytes, None] = {}
+    changed = ChangedKeys()
     while entries := await history.read_after(index, _READ_BYTES_MAX):
         for entry in entries:
-            for key, payload in merge_replicated_operations([entry.command or b""]):
-                keys[key] = None
-                if payload is not None and parse_record_key(split_namespace(key.decode())[1]):
-                    request_records[key] = payload
+            changed.add_command(entry.command or b"")
         index = entries[-1].log_index
         await asyncio.sleep(0)
-    return keys
+    return changed
 
 
-async def _scan_written_keys(context: SiteContext, after: int) -> dict[bytes, None]:
+async def _scan_written_keys(context: SiteContext, after: int) -> ChangedKeys:
     """Return the replicated storage keys whose records were last changed after the log index `after`."""
-    keys: dict[bytes, None] = {}
+    changed = ChangedKeys()
     start = b"\x01"
     while records := context.barrier.backend.scan_records(start)(_SLICE_KEYS):
-        keys.update(
+        changed.keys.update(
             (key, None) for key, record in records if is_replicated_key(key) and read_record_index(record) > after
         )
         start = records[-1][0] + b"\x00"
         await asyncio.sleep(0)
-    return keys
+    return changed
 
 
 class _RevocationCollector:
     """Derives the lost revocations, denials and leases from the changed keys."""
 
-    def __init__(self, context: SiteContext, path_resolver: APIPathResolver) -> None:
+    def __init__(self, tree: NamespaceTree, path_resolver: APIPathResolver, changed: ChangedKeys) -> None:
         self._path_resolver = path_resolver
-        self._barrier = context.barrier
-        self._now = context.now()
-        self._namespaces = context.namespaces
+        self._barrier = tree.node.barrier
+        self._now = tree.node.now()
+        self._namespaces = tree
+        self._changed = changed
         self._engine_keys: list[bytes] = []
         self._lease_ids: set[bytes] = set()
         self._revocations: defaultdict[str, LostRevocations] = defaultdict(LostRevocations)
@@ -171,10 +195,29 @@ class _RevocationCollector:
                 self._lease_ids.add(lease.id.encode())
                 self._revocations[namespace_id].leases.append(stored)
                 self._revocations[namespace_id].accounts.append(self._describe_account(namespace_id, lease))
-        elif key.startswith("logical/") and not is_deleted:
-            self._engine_keys.append(full_key)
+        elif key.startswith("logical/"):
+            self._add_engine_record(full_key, is_deleted=is_deleted)
         else:
             self._add_denial(namespace_id, parse_record_key(key))
+
+    def _add_engine_record(self, full_key: bytes, *, is_deleted: bool) -> None:
+        if not is_deleted:
+            self._engine_keys.append(full_key)
+        namespace_id, key = split_namespace(full_key.decode())
+        if (match := _CERTIFICATE_REVOCATION_KEY.fullmatch(key)) is None:
+            return
+        mount_uuid, serial = match.groups()
+        # Imported here, because a server loads an engine on first use.
+        from strongroom_node.engines.pki.revocation import export_revocation  # noqa: PLC0415
+
+        mount_prefix = full_key.removesuffix(f"revoked/{serial}".encode())
+        exported = export_revocation(
+            lambda name: self._changed.read_last_value(self._barrier, mount_prefix + name.encode()), serial
+        )
+        if exported is not None:
+            self._revocations[namespace_id].certificates.append(
+                LostCertificateRevocation(mount_uuid, serial, *exported)
+            )
 
     def _add_denial(self, namespace_id: str, token_key: str) -> None:
         pending = self._path_resolver.find_request(namespace_id, token_key) if token_key else None

@@ -105,6 +105,7 @@ async def test_lost_denial_is_repeated_and_every_lost_request_is_reported_by_acc
 
 
 def test_older_version_decodes_revocations_with_denials():
-    fields = [(field.name, field.type) for field in msgspec.structs.fields(LostRevocations) if field.name != "denials"]
+    fields = [(field.name, field.type) for field in msgspec.structs.fields(LostRevocations)]
+    del fields[[name for name, _ in fields].index("denials") :]
     encoded = msgspec.msgpack.encode(LostRevocations(tokens=["k"], denials=[("k", Participant("e", "bob", "", 0.0))]))
     assert msgspec.msgpack.decode(encoded, type=msgspec.defstruct("Older", fields, array_like=True)).tokens == ["k"]

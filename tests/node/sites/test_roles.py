@@ -7,6 +7,7 @@ from operator import itemgetter
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 from structlog.testing import capture_logs
 
 from strongroom_cluster.errors import LogTruncated
@@ -143,6 +144,25 @@ async def test_revocations_lost_in_a_failover_are_reapplied_and_no_external_acco
     assert [west.core.components.tokens.lookup(token) is not None for token in tokens] == [False] * 4 + [True] * 2
     await pair.until(lambda: pair.accounts.existing == {kept})
     await pair.until(lambda: west.core.components.leases.get_stored(revoked_lease) is None)
+
+
+async def test_certificate_revocation_lost_in_a_failover_is_repeated_with_its_original_time(pair):
+    east, west = pair.east, pair.west
+    await east.request("update", "sys/mounts/pki", type="pki")
+    await east.write("pki/root/generate/internal", common_name="ca", key_type="ec", ttl="24h")
+    await east.request("update", "pki/roles/r", allow_any_name=True, key_type="ec", ttl="1h")
+    issue = partial(east.write, "pki/issue/r", common_name="app")
+    shared, _untouched = await issue(), await issue()
+    await pair.link()
+    await pair.partition()
+    serials = [shared["serial_number"], (await issue())["serial_number"]]
+    times = [(await east.write("pki/revoke", serial_number=serial))["revocation_time"] for serial in serials]
+    west.skew_seconds = 5
+    await west.dr("secondary/promote", force=True)
+    await reconnect(pair, west)
+    assert [(await west.read(f"pki/cert/{serial}"))["revocation_time"] for serial in serials] == times
+    crl = x509.load_pem_x509_crl((await west.read("pki/cert/crl"))["certificate"].encode())
+    assert {entry.serial_number for entry in crl} == {int(serial.replace(":", ""), 16) for serial in serials}
 
 
 async def test_token_renewed_on_the_new_primary_stays_valid_although_it_expired_on_the_old_one(pair):

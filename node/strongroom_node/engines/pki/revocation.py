@@ -1,5 +1,7 @@
 """Revoke a certificate and publish the revocation in its CA's CRL. Used by the API, leases and ACME."""
 
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -22,7 +24,7 @@ from strongroom_node.engines.pki.x509.crl_builder import encode_entry
 from strongroom_node.engines.pki.x509.serials import format_serial, format_serial_key
 from strongroom_node.engines.pki.x509.signer import to_issued_certificate
 from strongroom_node.engines.pki.x509.validity import format_timestamp
-from strongroom_node.sdk.errors import BadRequest, ObjectUnusable
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, RequestError
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 
@@ -127,6 +129,46 @@ def record_revocation(tx: Transaction, serial_number: int, revocation: Revocatio
         serial,
         encode_entry(serial_number, revocation.time, revocation.reason),
     )
+
+
+def export_revocation(read: Callable[[str], bytes | None], serial: str) -> tuple[bytes, bytes] | None:
+    """Return a mount's stored revocation and the certificate's DER, or b"" for it, for `repeat_revocations`.
+
+    `read` returns a record of the mount. Return None if there is no revocation, as in a mount of another type.
+    """
+    try:
+        revocation = records.decode_revocation(read(REVOKED_PREFIX + serial) or b"")
+        packed = read(CERTIFICATE_PREFIX + serial)
+        return records.encode(revocation), records.decode_certificate(packed).certificate if packed else b""
+    except msgspec.DecodeError:
+        return None
+
+
+async def repeat_revocations(engine: PKIEngine, exported: Iterable[tuple[str, bytes, bytes]]) -> None:
+    """Store the revocations that another copy of this mount has made, with their original times. Idempotent.
+
+    Each is a serial number's key, followed by the result of `export_revocation`. The CRLs are rebuilt even with
+    `auto_rebuild`, because clients may already have a CRL with these entries. `refresh_crls` rebuilds those of external
+    keys, so that no HSM is needed here.
+    """
+    pending_keys = []
+    for serial, packed, der in exported:
+        revocation = records.decode_revocation(packed)
+        with engine.view.transaction() as tx:
+            if tx.get(REVOKED_PREFIX + serial) is None:
+                record_revocation(tx, int(serial, 16), revocation)
+            if der and tx.get(CERTIFICATE_PREFIX + serial) is None:
+                certificate = ParsedCertificate(der)
+                names = extract_indexed_names(certificate)
+                put_certificate(tx, build_storage_entries(to_issued_certificate(certificate), revocation.issuer, names))
+        await tx.commit()
+        pending_keys.append((revocation.ca_id, build_pending_key(revocation.ca_id, revocation.not_after, serial)))
+    for ca_id, key in pending_keys:
+        if engine.view.get_modify_index(key):
+            with suppress(RequestError):  # the entry stays pending
+                signer = find_revocation_signer(engine, ca_id)
+                if signer is not None and not signer.signer.is_external:
+                    await publish_if_pending(engine, ca_id, key)
 
 
 async def ensure_on_crl(engine: PKIEngine, ca_id: str, not_after: int, serial: str) -> list[str]:
