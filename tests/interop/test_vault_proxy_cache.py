@@ -7,9 +7,12 @@ from datetime import UTC, datetime
 import pytest
 from support.harness.clients.agents import Application, agent_process
 from support.harness.clients.subscriber import format_policy
+from support.harness.polling import wait_for
 from support.servers.conda import find_program
 from support.servers.proxies import AUTO_TOKEN, ProxyClient, build_listener, is_hit
 from support.servers.server import free_port, running_dev
+
+from strongroom_node.engines.kv.events import UNMOUNT_EVENTS_MAX
 
 pytestmark = pytest.mark.interop
 
@@ -17,8 +20,9 @@ pytestmark = pytest.mark.interop
 class ProxiedServer:
     """A server, and a client of the Vault Proxy in front of it."""
 
-    def __init__(self, app, proxy):
+    def __init__(self, app, proxy, process):
         self.app = app
+        self.process = process
         self.proxy = proxy
 
     def call(self, method, path, /, **body):
@@ -54,7 +58,7 @@ def server(tmp_path_factory):
         config = app.configure(build_listener(port), "cache { cache_static_secrets = true }", AUTO_TOKEN)
         with agent_process(config, "-log-level=debug", binary=find_program("vault", "vault"), command="proxy") as proxy:
             proxy.wait_for(lambda: "finished pre-event stream update" in proxy.log)
-            yield ProxiedServer(app, ProxyClient(f"http://127.0.0.1:{port}"))
+            yield ProxiedServer(app, ProxyClient(f"http://127.0.0.1:{port}"), proxy)
 
 
 def import_history(server, mount, name, *versions):
@@ -80,6 +84,11 @@ def change_secret(server, change, mount, name, times):
             server.call("PUT", f"{tools}/move", **{"from": f"secret/{name}", "to": f"secret/{name}-moved"})
         case ["undo", version]:
             server.call("PUT", f"{tools}/undo", path=f"secret/{name}", to=times[int(version)])
+        case ["custom", method]:
+            server.call(method.upper(), f"{mount}/metadata/{name}", custom_metadata={"owner": "new"})
+        case ["trim"]:
+            server.call("PUT", f"{mount}/metadata/{name}", max_versions=1)
+            server.call("PUT", f"{mount}/data/{name}", data={"value": "new"})
         case ["import"]:
             import_history(server, mount, name, {"created": 1, "data": '{"value":"imported"}'})
 
@@ -89,7 +98,7 @@ def change_secret(server, change, mount, name, times):
     "change",
     [
         *("write", "patch", "delete-data", "delete-1", "delete-2", "undelete", "destroy-1", "destroy-2"),
-        *("delete-metadata", "move", "undo-0", "undo-1", "import"),
+        *("delete-metadata", "move", "undo-0", "undo-1", "import", "custom-put", "custom-patch", "trim"),
     ],
 )
 async def test_proxy_returns_what_the_server_does_after_a_change(server, mount, change):
@@ -114,3 +123,46 @@ async def test_proxy_follows_a_write_and_a_deletion_in_kv_v1(server):
     assert await server.read_through_proxy_and_directly("v1/a") == [(200, {"value": "second"})] * 2
     server.call("DELETE", "v1/a")
     assert await server.read_through_proxy_and_directly("v1/a") == [(404, None)] * 2
+
+
+@pytest.mark.parametrize("namespace", ["", "team/"])
+@pytest.mark.parametrize(("kind", "name"), [("kv", "a/b"), ("kv-v2", "data/a/b")])
+@pytest.mark.parametrize("change", ["unmount", "remount"])
+async def test_proxy_evicts_the_secrets_of_a_mount_that_leaves_its_path(server, namespace, kind, name, change):
+    mount = f"{kind}-{change}"
+    path = f"{namespace}{mount}/{name}"
+    server.call("PUT", f"{namespace}sys/mounts/{mount}", type=kind)
+    server.call("PUT", path, data={"value": "first"})
+    await server.wait_for_earlier_events()
+    await server.cache(path)
+    if change == "unmount":
+        server.call("DELETE", f"{namespace}sys/mounts/{mount}")
+    else:
+        server.call("PUT", f"{namespace}sys/remount", **{"from": mount, "to": f"{mount}-moved"})
+    assert await server.read_through_proxy_and_directly(path) == [(404, None)] * 2
+
+
+@pytest.mark.slow  # the proxy reconnects after ten seconds
+async def test_proxy_evicts_the_secrets_of_a_large_mount_when_it_reconnects(server):
+    server.call("PUT", "sys/mounts/large", type="kv")
+    for number in range(UNMOUNT_EVENTS_MAX + 1):
+        server.call("PUT", f"large/{number}", value="first")
+    await server.wait_for_earlier_events()
+    await server.cache("large/0")
+    connection_count = server.process.log.count("finished pre-event stream update")
+    server.call("DELETE", "sys/mounts/large")
+    wait_for(lambda: server.process.log.count("finished pre-event stream update") > connection_count)
+    assert await server.read_through_proxy_and_directly("large/0") == [(404, None)] * 2
+
+
+@pytest.mark.slow  # periodic work runs once a minute
+async def test_proxy_evicts_an_expired_version(server):
+    server.call("PUT", "secret/metadata/expiring", delete_version_after="10s")
+    server.call("PUT", "secret/data/expiring", data={"value": "first"})
+    await server.wait_for_earlier_events()
+    paths = ["secret/data/expiring", "secret/data/expiring?version=1"]
+    for path in paths:
+        await server.cache(path)
+    wait_for(lambda: "path=secret/data/expiring" in server.process.log.partition("evicting response")[2], seconds=120)
+    for path in paths:
+        assert await server.read_through_proxy_and_directly(path) == [(404, None)] * 2

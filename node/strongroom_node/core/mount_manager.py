@@ -67,6 +67,7 @@ class MountManager:
         components = self._components
         require_removable(components, mount)
         tainted_mount = await self._taint_mount(mount)
+        await self._announce_unmount(mount)
         await components.leases.revoke_prefix(mount.path)
         await self.tear_down(mount)
         # Once the mount is gone, secret sync deletes the copies of its secrets from their destinations.
@@ -96,6 +97,7 @@ class MountManager:
         info = {"source_mount": mount.path, "target_mount": target, "status": "in-progress"}
         self._record_status(migration_id, info)
         try:
+            await self._announce_unmount(mount)
             await components.leases.revoke_prefix(mount.path)
             await components.mounts.replace(tainted_mount, msgspec.structs.replace(mount, path=target, tainted=False))
             components.router.refresh()
@@ -118,6 +120,14 @@ class MountManager:
                 await tear_down(self._components.router.get_route(mount).engine)
             except RequestError as error:
                 _log.error("cannot delete the external objects of a disabled mount", path=mount.path, error=str(error))
+
+    async def _announce_unmount(self, mount: Mount) -> None:
+        try:
+            announce_unmount = self._components.plugins.find_mount_type(mount).announce_unmount
+        except BadRequest:
+            return  # its plugin is not installed
+        if announce_unmount is not None:
+            await announce_unmount(self._components.router.get_route(mount).engine)
 
     async def _taint_mount(self, mount: Mount) -> Mount:
         """Make the mount reject new requests, so that no lease is issued during the revocation."""

@@ -153,6 +153,8 @@ class EngineType:
     for inline authentication."""
     response_headers: tuple[str, ...] = ()
     """Response headers that the engine needs, which are allowed even if `allowed_response_headers` omits them."""
+    announce_unmount: Callable[[Any], Awaitable[None]] | None = None
+    """Emits the events of a mount that is being disabled or moved, once it rejects requests. It may run repeatedly."""
 
     @property
     def has_external_secrets(self) -> bool:

@@ -1,12 +1,15 @@
 """The events that KV mounts, the tools that change them, and the database engine emit."""
 
 import json
+import math
 from functools import partial
 
 import msgspec
 import pytest
 
+from strongroom_node.engines.kv import ENGINE
 from strongroom_node.engines.kv.events import estimate_event_bytes
+from strongroom_node.engines.kv.expiry import EXPIRY
 from strongroom_node.engines.kv.history import digest_metadata
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
@@ -112,6 +115,76 @@ async def test_versions_that_exceed_one_event_are_spread_over_several(node, reco
     numbers = list(range(current - 249, current + 1))
     fields = await record_versions(f"secret/undelete/{name}", versions=numbers)
     assert [number for _, text in fields for number in json.loads(text)] == numbers
+
+
+async def test_write_that_trims_versions_names_them_in_a_trim_event(record, record_versions):
+    assert await record_versions("secret/metadata/a", max_versions=2) == []
+    assert await record_versions("secret/data/a", data={}) == [("destroyed_versions", "[1,2]")]
+    assert (await record("patch", "secret/data/a", data={}))[1:] == ["kv-v2/trim secret/destroy/a"]
+
+
+async def test_change_of_custom_metadata_refreshes_the_stored_versions(record, record_versions):
+    await record("update", "secret/destroy/a", versions=[2])
+    assert await record_versions("secret/metadata/a", custom_metadata={"a": "1"}) == [("undeleted_versions", "[1,3]")]
+    assert await record_versions("secret/metadata/a", custom_metadata={"a": "1"}) == []
+    events = await record("patch", "secret/metadata/a", custom_metadata={"a": "2"})
+    assert events[1:] == ["kv-v2/refresh secret/undelete/a secret/data/a"]
+
+
+async def run_expiry(node, seconds):
+    """Advance the clock and run the periodic work. Return the path and versions of each `expire` event."""
+    node.time += seconds
+    position = node.log.get_position()
+    await ENGINE.periodic(node.core.components.router.find("secret/").engine)
+    events = [logged.event for logged in node.log.read_after(position, 100)]
+    assert {event.type for event in events} <= {"kv-v2/expire"}
+    return [(event.path, event.metadata["deleted_versions"]) for event in events]
+
+
+async def test_each_expired_version_gets_one_event_even_if_it_was_written_before_recording(node):
+    await node.request("update", "secret/config", delete_version_after=100)
+    for _ in range(4):
+        await node.put("a")
+        node.time += 10
+    await node.log.start_recording()
+    assert await run_expiry(node, 59) == []
+    assert await run_expiry(node, 1) == [("secret/delete/a", "[1]")]
+    node.time += 10
+    await node.put("a")  # while the expiry of version 2 is due
+    assert await run_expiry(node, 10) == [("secret/delete/a", "[2,3]")]
+    await node.request("update", "secret/delete/a", versions=[4])
+    assert await run_expiry(node, 1000) == [("secret/delete/a", "[5]")]
+    assert await ENGINE.periodic(node.core.components.router.find("secret/").engine) == math.inf
+
+
+async def test_expiry_index_has_one_entry_for_a_secret_and_follows_a_move(node, record):
+    await record("update", "secret/config", delete_version_after=100, max_versions=2)
+    for _ in range(5):
+        await node.put("a")
+        node.time += 1
+    await record("update", "sys/move", **{"from": "secret/a", "to": "secret/b"})
+    assert len(node.core.components.router.find("secret/").engine.view.walk(EXPIRY)) == 1
+    assert await run_expiry(node, 100) == [("secret/delete/b", "[4,5]")]
+
+
+async def test_disabling_or_moving_a_mount_emits_an_event_for_each_secret_at_its_old_path(node, record):
+    await node.put("a/b")
+    moved = await record("update", "sys/remount", **{"from": "secret", "to": "moved"})
+    assert moved == ["kv-v2/unmount secret/data/a/b"]
+    await record("update", "sys/mounts/kv", type="kv")
+    await record("update", "kv/a", key="hunter2")
+    assert await record("delete", "sys/mounts/kv") == ["kv-v1/unmount kv/a"]
+
+
+async def test_disabling_a_large_mount_emits_one_event_without_a_path(node, record, monkeypatch):
+    monkeypatch.setattr("strongroom_node.engines.kv.events.UNMOUNT_EVENTS_MAX", 1)
+    await node.put("a")
+    await node.put("b")
+    position = node.log.get_position()
+    await record("delete", "sys/mounts/secret")
+    assert [logged.event.metadata for logged in node.log.read_after(position, 100)] == [
+        {"modified": "true", "operation": "unmount", "data_path": "secret/"}
+    ]
 
 
 async def test_kv_v1_emits_events_and_its_upgrade_does_not(record):

@@ -2,7 +2,18 @@
 
 from typing import Final
 
-from strongroom_node.engines.kv import config, data, detailed_metadata, metadata, subkeys, trash, v1, versions
+from strongroom_node.engines.kv import (
+    config,
+    data,
+    detailed_metadata,
+    events,
+    expiry,
+    metadata,
+    subkeys,
+    trash,
+    v1,
+    versions,
+)
 from strongroom_node.engines.kv.engine import KVEngine, is_versioned
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
@@ -27,14 +38,19 @@ def _validate_mount(mount: Mount) -> None:
     is_versioned(mount)
 
 
+async def _run_periodic_work(engine: KVEngine) -> float:
+    return min(await expiry.emit_expiries(engine), await trash.purge_expired(engine))
+
+
 ENGINE = EngineType(
     name="kv",
     summary="Stores arbitrary secrets, with or without versions.",
     create=KVEngine,
     paths_for=_select_paths,
     prepare=_validate_mount,
-    periodic=trash.purge_expired,
-    periodic_during_takeover_hold=trash.purge_expired,
+    periodic=_run_periodic_work,
+    periodic_during_takeover_hold=_run_periodic_work,
+    announce_unmount=events.emit_unmount,
     help="Stores secrets as JSON objects. With the option version=2, every write creates a version that "
     "can be read, deleted, undeleted and destroyed individually.",
 )

@@ -19,6 +19,7 @@ from strongroom_node.engines.kv.engine import (
     require_write_path,
     secret_exists,
 )
+from strongroom_node.engines.kv.events import emit_secret_change
 from strongroom_node.engines.kv.merge_patch import merge_patch
 from strongroom_node.engines.kv.record import Config, SecretMetadata, SecretVersion
 from strongroom_node.engines.kv.store import load_config, load_secret, store_secret
@@ -109,8 +110,18 @@ def add_and_trim_versions(
     erased_keys = [build_data_key(updated_secret, version_number) for version_number in trimmed_versions]
     bodies = ((updated_secret.current_version, body),)
     store_secret(
-        engine, tx, path, updated_secret, bodies=bodies, erased_keys=erased_keys, config=config, operation=operation
+        engine,
+        tx,
+        path,
+        updated_secret,
+        bodies=bodies,
+        erased_keys=erased_keys,
+        config=config,
+        operation=operation,
+        may_expire=updated_secret.versions[-1].deletion_time > 0,
     )
+    if erased_keys and engine.system.events.is_enabled:
+        emit_secret_change(engine, tx, "trim", path, updated_secret, trimmed_versions)
     return updated_secret
 
 

@@ -5,8 +5,8 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.engines.kv.engine import KVEngine
-from strongroom_node.engines.kv.record import SecretMetadata
+from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED_PREFIX, KVEngine, is_versioned
+from strongroom_node.engines.kv.record import SecretMetadata, decode_secret
 from strongroom_storage.transaction import Transaction
 
 _PREFIXES: Final = {
@@ -18,18 +18,32 @@ _PREFIXES: Final = {
     "destroy": ("destroy/", ""),
     "metadata-write": ("metadata/", "metadata/"),
     "metadata-patch": ("metadata/", "metadata/"),
+    "trim": ("destroy/", ""),
+    "expire": ("delete/", ""),
+    "refresh": ("undelete/", "data/"),
 }
-"""For each operation on a KV v2 secret, the prefixes of its event's `path` and `data_path`; "" omits `data_path`."""
+"""For each operation on a KV v2 secret, the prefixes of its event's `path` and `data_path`; "" omits `data_path`.
+
+Vault lacks the last three. They have their own types, so that no subscriber takes them for a client's request, and the
+paths and version fields by which Vault Proxy, which ignores the type, evicts versions from its cache.
+"""
 
 _VERSION_FIELDS: Final = {
     "delete": "deleted_versions",
     "undelete": "undeleted_versions",
     "destroy": "destroyed_versions",
+    "trim": "destroyed_versions",
+    "expire": "deleted_versions",
+    "refresh": "undeleted_versions",
 }
 """The metadata that names an operation's versions. Without it, Vault Proxy does not find the secret in its cache."""
 
-_VERSIONS_PER_EVENT: Final = 100
+VERSIONS_PER_EVENT: Final = 100
 """A longer list of versions takes several events. A hundred numbers of 16 digits leave half of an event for paths."""
+
+UNMOUNT_EVENTS_MAX: Final = 1000
+"""A larger mount gets one event instead of one for each secret, which would push the others' events out of the log."""
+_UNMOUNT_EVENTS_PER_TRANSACTION: Final = 100
 
 _EVENT_OVERHEAD_BYTES: Final = 400
 """Bytes that an event's keys and fixed fields add to a transaction."""
@@ -47,7 +61,7 @@ def emit_secret_change(
 ) -> None:
     """Emit the event of a KV v2 secret. `secret` provides the current and the oldest version.
 
-    A `delete`, `undelete` or `destroy` names those of `versions` that the secret has ever had. This includes trimmed
+    An operation on versions names those of `versions` that the secret has ever had. This includes trimmed
     versions, which a client may still have in its cache.
     """
     prefix, data_prefix = _PREFIXES[operation]
@@ -57,9 +71,19 @@ def emit_secret_change(
         engine.system.events.emit(tx, f"kv-v2/{operation}", metadata)
         return
     numbers = sorted(number for number in versions if 0 < number <= secret.current_version)
-    for start in range(0, len(numbers), _VERSIONS_PER_EVENT):
-        batch = numbers[start : start + _VERSIONS_PER_EVENT]
+    for start in range(0, len(numbers), VERSIONS_PER_EVENT):
+        batch = numbers[start : start + VERSIONS_PER_EVENT]
         engine.system.events.emit(tx, f"kv-v2/{operation}", metadata | {field: msgspec.json.encode(batch).decode()})
+
+
+def emit_custom_metadata_change(engine: KVEngine, tx: Transaction, path: str, secret: SecretMetadata) -> None:
+    """Emit a `refresh` of the stored versions if `secret` changes the custom metadata, which a read of each returns.
+
+    Call this before the record is written.
+    """
+    before = tx.get_cached(METADATA + path, decode_secret)
+    if before is not None and before.custom_metadata != secret.custom_metadata:
+        emit_secret_change(engine, tx, "refresh", path, secret, secret.list_stored_versions())
 
 
 def emit_secret_removal(engine: KVEngine, tx: Transaction, path: str) -> None:
@@ -70,6 +94,27 @@ def emit_secret_removal(engine: KVEngine, tx: Transaction, path: str) -> None:
     """
     emit_change(engine, tx, "kv-v2/data-delete", f"data/{path}")
     emit_change(engine, tx, "kv-v2/metadata-delete", f"metadata/{path}")
+
+
+async def emit_unmount(engine: KVEngine) -> None:
+    """Emit an event for each secret of a mount that no longer serves requests at its path.
+
+    The single event of a large mount has no `path`. That makes Vault Proxy reconnect after ten seconds, and then read
+    everything in its cache again.
+    """
+    if not engine.system.events.is_enabled:
+        return
+    event_type = "kv-v2/unmount" if is_versioned(engine.mount) else "kv-v1/unmount"
+    paths = [f"data/{name}" for name in engine.view.walk(METADATA, limit=UNMOUNT_EVENTS_MAX + 1)]
+    paths += engine.view.walk(UNVERSIONED_PREFIX, limit=UNMOUNT_EVENTS_MAX + 1)
+    if len(paths) > UNMOUNT_EVENTS_MAX:
+        await engine.system.events.send(event_type, {"modified": "true", "operation": "unmount", "data_path": ""})
+        return
+    for start in range(0, len(paths), _UNMOUNT_EVENTS_PER_TRANSACTION):
+        with engine.view.transaction() as tx:
+            for path in paths[start : start + _UNMOUNT_EVENTS_PER_TRANSACTION]:
+                emit_change(engine, tx, event_type, path)
+        await tx.commit()
 
 
 def estimate_event_bytes(engine: KVEngine, path: str, *, is_removal: bool = False) -> int:

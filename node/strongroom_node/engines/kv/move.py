@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from strongroom_node.engines.kv import expiry
 from strongroom_node.engines.kv.engine import METADATA, KVEngine, build_data_key, generate_secret_id
 from strongroom_node.engines.kv.events import estimate_event_bytes
 from strongroom_node.engines.kv.record import Config, SecretMetadata
@@ -52,6 +53,8 @@ class SecretMover:
             + prefix_bytes
             + (0 if self.is_copy else estimate_event_bytes(self.source, name, is_removal=True))
             + estimate_event_bytes(self.target, target_name)
+            + expiry.ENTRY_OVERHEAD_BYTES
+            + len(target_name.encode())
             + len((METADATA + name + METADATA + target_name).encode())
         )
         if self.is_rename:

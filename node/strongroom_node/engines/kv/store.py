@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.engine import CONFIG_STORAGE_KEY, METADATA, KVEngine, build_data_key
-from strongroom_node.engines.kv.events import emit_secret_change, emit_secret_removal
+from strongroom_node.engines.kv.events import emit_custom_metadata_change, emit_secret_change, emit_secret_removal
+from strongroom_node.engines.kv.expiry import update_expiry_index
 from strongroom_node.engines.kv.record import Config, SecretMetadata
 from strongroom_node.sdk.errors import Internal
 from strongroom_storage.transaction import Transaction
@@ -43,6 +44,7 @@ def store_secret(
     config: Config | None = None,
     operation: str = "data-write",
     versions: Iterable[int] = (),
+    may_expire: bool = True,
 ) -> None:
     """Write the metadata of the secret at `path`, or delete it if `secret` is None. `tx` is on the engine's view.
 
@@ -51,6 +53,7 @@ def store_secret(
     renaming a secret moves only its metadata record.
     A caller that has loaded the mount's `config` in this transaction passes it, which saves a lookup.
     `operation` selects the type of the event to emit; "" emits no event. `versions` are those that the event names.
+    A caller whose change adds no deletion time may pass `may_expire=False`, which saves a scan of the versions.
     """
     sync_filter = (config or load_config(tx)).sync_filter
     if sync_filter:
@@ -62,6 +65,9 @@ def store_secret(
             emit_secret_removal(engine, tx, path)
         else:
             emit_secret_change(engine, tx, operation, path, secret, versions)
+            emit_custom_metadata_change(engine, tx, path, secret)
+    if may_expire:
+        update_expiry_index(engine, tx, path, secret)
     for key in erased_keys:
         tx.delete(key)
     if secret is None:

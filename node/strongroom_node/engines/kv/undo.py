@@ -6,11 +6,11 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from strongroom_node.engines.kv import record
+from strongroom_node.engines.kv import expiry, record
 from strongroom_node.engines.kv.author import Author
 from strongroom_node.engines.kv.data import add_and_trim_versions
 from strongroom_node.engines.kv.engine import METADATA, KVEngine, build_data_key, generate_secret_id
-from strongroom_node.engines.kv.events import estimate_event_bytes
+from strongroom_node.engines.kv.events import VERSIONS_PER_EVENT, estimate_event_bytes
 from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.engines.kv.store import list_data_keys, load_config, load_version_data, store_secret
 from strongroom_node.engines.kv.trash import TrashedSecret, decode_trashed, restore_secret
@@ -101,7 +101,10 @@ class SecretUndoer:
             len(record.encode((undo.name, secret, self.author, snapshot_record and snapshot_record.custom_metadata)))
             + _OVERHEAD_BYTES
         )
-        record_bytes += estimate_event_bytes(self.engine, undo.name)
+        # Each write may also replace an expiry entry, and emit a `trim` or `refresh` event for every 100 versions.
+        event_count = 2 + (len(secret.versions) // VERSIONS_PER_EVENT if secret else 0)
+        record_bytes += event_count * estimate_event_bytes(self.engine, undo.name)
+        record_bytes += expiry.ENTRY_OVERHEAD_BYTES + len(undo.name.encode())
         size = record_bytes * (bool(plan.restore_source) + bool(plan.action) + plan.restores_metadata)
         if snapshot_record is not None and plan.restore_source is RestoreSource.SNAPSHOT:
             size += sum(len(self.snapshot.records[key]) + _OVERHEAD_BYTES for key in list_data_keys(snapshot_record))
