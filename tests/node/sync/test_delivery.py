@@ -89,6 +89,15 @@ async def test_outage_is_reported_and_the_delivery_is_retried(synced, store, fau
     assert "error" not in (await synced.read_entries())[0]
 
 
+@pytest.mark.parametrize("kind", ["azure-kv", "gcp-sm"])
+async def test_throttled_delivery_waits_as_long_as_the_destination_requests(synced, store):
+    synced.cloud.inject(store.write_call, status=429, headers={"Retry-After": "50"})
+    await synced.write("app", n=2)
+    assert await synced.settle() == ["EXTERNAL_SERVICE_ERROR"]
+    assert await synced.settle(40) == ["EXTERNAL_SERVICE_ERROR"]
+    assert await synced.settle(20) == ["SYNCED"]
+
+
 async def test_write_with_an_unknown_outcome_is_resent_once(synced, store):
     synced.cloud.inject(store.write_call, status=500, is_after=True)
     await synced.write("app", n=2)

@@ -11,8 +11,9 @@ import msgspec
 
 from strongroom_node.auth.github.engine import is_valid_map_key
 from strongroom_node.sdk import web
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemThrottled, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
+from strongroom_node.sdk.web._status import require_available
 
 T = TypeVar("T")
 
@@ -109,18 +110,15 @@ def _check_status(response: web.WebResponse) -> None:
         return
     if response.status == 401:
         raise PermissionDenied("GitHub rejected the token as invalid")
-    if _is_rate_limited(response):
-        raise SystemThrottled("GitHub's rate limit is exceeded; retry later")
+    require_available(response, system="GitHub", is_throttled=_is_rate_limited(response))
     if response.status == 403:
         raise PermissionDenied(
             "GitHub denied access: the token needs the scope read:org and the organization's approval"
         )
-    raise (SystemUnreachable if response.status >= 500 else UpstreamFailed)(f"GitHub returned status {response.status}")
+    raise UpstreamFailed(f"GitHub returned status {response.status}")
 
 
 def _is_rate_limited(response: web.WebResponse) -> bool:
-    """Return whether the response is a rate limit error. Some have no header and say so only in the body."""
+    """Return whether a 403 is a rate limit error. Some have no header and say so only in the body."""
     has_limit_header = response.headers.get("x-ratelimit-remaining") == "0" or "retry-after" in response.headers
-    return response.status == 429 or (
-        response.status == 403 and (has_limit_header or b"rate limit" in response.body.lower())
-    )
+    return response.status == 403 and (has_limit_header or b"rate limit" in response.body.lower())

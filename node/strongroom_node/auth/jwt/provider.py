@@ -14,6 +14,7 @@ from strongroom_node.auth.jwt.record import Config
 from strongroom_node.sdk.jwt.jws import parse_jwks
 from strongroom_node.sdk.jwt.provider import request_json
 from strongroom_node.sdk.web import WebRequestFailed, create_tls_context, send_request
+from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status
 
 DISCOVERY_PATH: Final = "/.well-known/openid-configuration"
 
@@ -178,10 +179,10 @@ class ProviderClient:
         response = await send_request(
             "POST", url, named_by=self._discovery_url, headers=headers, body=body, tls=self.tls
         )
-        if response.status == HTTPStatus.TOO_MANY_REQUESTS:
+        if is_throttling_status(response.status):
             return {"error": "slow_down"}  # any other code would make the client abandon the login
         # Providers differ in the status that they send with an error: Google's for a pending login is 428.
-        document = response.json() if response.status < HTTPStatus.INTERNAL_SERVER_ERROR else None
+        document = None if is_outage_status(response.status) else response.json()
         if not isinstance(document, dict) or not (document.get("error") or response.status == HTTPStatus.OK):
             raise WebRequestFailed(f"the provider returned status {response.status}")
         return document

@@ -8,10 +8,11 @@ import msgspec
 from strongroom_node.auth.kubernetes.account import ServiceAccount
 from strongroom_node.auth.kubernetes.engine import Config
 from strongroom_node.sdk import web
-from strongroom_node.sdk.errors import PermissionDenied, SystemThrottled, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.errors import PermissionDenied, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.kubernetes.client import KubernetesClient, create_client
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
+from strongroom_node.sdk.web._status import require_available
 
 T = TypeVar("T")
 _CALLER_TOKEN_SOURCE: Final = "the login JWT"
@@ -61,10 +62,7 @@ async def _send(client: KubernetesClient, method: str, path: str, body: bytes | 
         response = await client.send(method, path, body)
     except web.WebRequestFailed as error:
         raise SystemUnreachable(f"the Kubernetes API is unreachable: {error}") from error
-    if response.status == 429:
-        raise SystemThrottled("the Kubernetes API is throttling requests; retry later")
-    if response.status >= 500:
-        raise SystemUnreachable(f"the Kubernetes API returned status {response.status}")
+    require_available(response, system="the Kubernetes API")
     return response
 
 

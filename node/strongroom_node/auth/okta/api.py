@@ -12,7 +12,6 @@ import msgspec
 from strongroom_node.auth.okta.engine import Config
 from strongroom_node.sdk.api import (
     CredentialsInvalid,
-    SystemThrottled,
     SystemUnreachable,
     UpstreamFailed,
     WebClient,
@@ -20,6 +19,7 @@ from strongroom_node.sdk.api import (
     WebResponse,
 )
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
+from strongroom_node.sdk.web._status import require_available
 
 T = TypeVar("T")
 
@@ -133,10 +133,7 @@ class OktaAPI:
             )
         except WebRequestFailed as error:
             raise SystemUnreachable(f"Okta is unreachable: {error}") from None
-        if response.status == 429:
-            raise SystemThrottled("Okta's rate limit is exceeded; retry later")
-        if response.status >= 500:
-            raise SystemUnreachable(f"Okta returned status {response.status}")
+        require_available(response, system="Okta")
         return response
 
 

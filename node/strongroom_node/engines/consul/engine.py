@@ -17,7 +17,6 @@ from strongroom_node.sdk.api import (
     MountContext,
     Records,
     SystemRejected,
-    SystemThrottled,
     SystemUnreachable,
     WebClient,
     WebRequestFailed,
@@ -25,9 +24,9 @@ from strongroom_node.sdk.api import (
     create_tls_context,
     parse_base_url,
 )
-from strongroom_node.sdk.cloud.rest import parse_retry_after
 from strongroom_node.sdk.concurrency._throttling import retry_throttled
 from strongroom_node.sdk.crypto.certificates import load_certificate
+from strongroom_node.sdk.web._status import require_available
 
 REASON_CHARACTERS_MAX: Final = 256
 INVALID_TLS_MESSAGE: Final = "ca_cert is not a certificate, or client_key does not match client_cert"
@@ -120,15 +119,12 @@ class ConsulEngine(Engine):
             )
         except WebRequestFailed as error:
             raise SystemUnreachable(str(error)) from None
-        if response.status == 429 or (response.status == 503 and b"rate limit exceeded" in response.body):
-            raise SystemThrottled(
-                describe_failure(response, config), retry_after_seconds=parse_retry_after(response.headers)
-            )
-        is_outage = response.status == 500 and _OUTAGE_MESSAGE_PATTERN.search(
-            _QUOTED_TEXT_PATTERN.sub("", describe_failure(response, config))
-        )
-        if is_outage or response.status > 500:
-            raise SystemUnreachable(describe_failure(response, config))
+        if response.status >= 400:
+            reason = describe_failure(response, config)
+            # Consul also responds to invalid input with 500.
+            if response.status != 500 or _OUTAGE_MESSAGE_PATTERN.search(_QUOTED_TEXT_PATTERN.sub("", reason)):
+                is_throttled = response.status == 503 and b"rate limit exceeded" in response.body
+                require_available(response, reason=reason, is_throttled=is_throttled)
         return response
 
     async def _get_tls_context(self, config: Config) -> ssl.SSLContext:

@@ -8,11 +8,11 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.sdk import web
-from strongroom_node.sdk.cloud.rest import parse_retry_after
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemThrottled, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.kubernetes.client import KubernetesClient, build_base_url, create_client, is_pod_ca
 from strongroom_node.sdk.records import ROLES_MAX, Records
+from strongroom_node.sdk.web._status import is_throttling_status, parse_retry_after, require_available
 
 HOST_VARIABLES: Final = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT_HTTPS")
 """The environment variables in which Kubernetes gives a pod the API's address."""
@@ -149,7 +149,7 @@ async def _send_with_retries(client: KubernetesClient, method: str, path: str, b
     deadline = loop.time() + THROTTLED_RETRY_TIMEOUT_SECONDS
     for _ in range(THROTTLED_RETRIES_MAX):
         response = await client.send(method, path, body)
-        delay = parse_retry_after(response.headers) if response.status == 429 else None
+        delay = parse_retry_after(response.headers) if is_throttling_status(response.status) else None
         if delay is None or loop.time() + delay > deadline:
             return response
         await asyncio.sleep(delay)
@@ -167,9 +167,7 @@ def _decode_response(client: KubernetesClient, response: web.WebResponse) -> dic
         body = None
     is_from_api = isinstance(body, dict) and "kind" in body
     message = str(body.get("message", ""))[:MESSAGE_CHARACTERS_MAX] if is_from_api else ""
-    if response.status >= 500 or response.status == 429:
-        error_type = SystemThrottled if response.status == 429 else SystemUnreachable
-        raise error_type(f"{client.base_url}: status {response.status} {message}".rstrip())
+    require_available(response, reason=f"{client.base_url}: status {response.status} {message}".rstrip())
     if response.status == 401:
         raise SystemRejected(f"the Kubernetes API rejected {client.bearer_source}; it may have expired")
     if not is_from_api:  # a 404 from a proxy or another server must not be mistaken for "already deleted"

@@ -15,7 +15,6 @@ from strongroom_node.sdk.api import (
     MountContext,
     Records,
     SystemRejected,
-    SystemThrottled,
     SystemUnreachable,
     WebClient,
     WebRequestFailed,
@@ -23,10 +22,10 @@ from strongroom_node.sdk.api import (
     create_tls_context,
     parse_base_url,
 )
-from strongroom_node.sdk.cloud.rest import parse_retry_after
 from strongroom_node.sdk.concurrency._throttling import retry_throttled
 from strongroom_node.sdk.crypto.certificates import load_certificate
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
+from strongroom_node.sdk.web._status import require_available
 
 T = TypeVar("T")
 
@@ -110,12 +109,8 @@ class NomadEngine(Engine):
             )
         except WebRequestFailed as error:
             raise SystemUnreachable(str(error)) from None
-        if response.status == 429:
-            raise SystemThrottled(
-                describe_failure(response, config), retry_after_seconds=parse_retry_after(response.headers)
-            )
-        if response.status >= 500 and not _AUTHORIZATION_ERRORS.search(response.body):
-            raise SystemUnreachable(describe_failure(response, config))
+        if response.status >= 400 and not _AUTHORIZATION_ERRORS.search(response.body):  # those may come with a 500
+            require_available(response, reason=describe_failure(response, config))
         return response
 
     async def _get_tls_context(self, config: Config) -> ssl.SSLContext:

@@ -9,12 +9,12 @@ from urllib.parse import quote
 import msgspec
 
 from strongroom_node.sdk import web
-from strongroom_node.sdk.cloud.rest import parse_retry_after
 from strongroom_node.sdk.concurrency._throttling import retry_throttled
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemThrottled, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.records import ROLES_MAX, Records
+from strongroom_node.sdk.web._status import require_available
 
 REASON_CHARACTERS_MAX: Final = 256
 
@@ -105,10 +105,7 @@ async def send_request(
         )
     except web.WebRequestFailed as error:
         raise SystemUnreachable(str(error)) from None
-    if response.status == 429:  # from a proxy in front of the management API
-        raise SystemThrottled("status 429", retry_after_seconds=parse_retry_after(response.headers))
-    if response.status >= 500 or response.status == 408:
-        raise SystemUnreachable(f"status {response.status}")
+    require_available(response)
     if response.status in {401, 403}:
         raise SystemRejected(
             f"RabbitMQ rejected {connection.username}: {_extract_reason(response) or f'status {response.status}'}"

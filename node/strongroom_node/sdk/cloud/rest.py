@@ -31,6 +31,7 @@ from strongroom_node.sdk.cloud.tokens import TokenCache
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
 from strongroom_node.sdk.errors import RequestError, SystemThrottled, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
+from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status, parse_retry_after
 from strongroom_node.sdk.web.response import WebDisconnected
 
 T = TypeVar("T")
@@ -103,12 +104,6 @@ def build_url(url: str, query: Mapping[str, str] | None) -> str:
     if not query:
         return url
     return url + ("&" if "?" in url else "?") + urlencode(query, quote_via=quote, safe="$")
-
-
-def parse_retry_after(headers: Mapping[str, str]) -> float | None:
-    """Return the seconds of a `Retry-After` header, or None. Azure and GCP never send the HTTP-date form."""
-    text = headers.get("retry-after", "").strip()
-    return float(text) if text.isascii() and text.isdigit() and len(text) < 10 else None
 
 
 class RESTClient:
@@ -318,12 +313,13 @@ class RESTClient:
         self, response: web.WebResponse, details: ErrorDetails, url: str, operation: str, *, is_idempotent: bool
     ) -> RequestError:
         status, service = response.status, self._describe_service(url)
-        if details.cause is ErrorCause.RATE_LIMIT or (status == 429 and details.cause is None):
+        if details.cause is ErrorCause.RATE_LIMIT or (is_throttling_status(status) and details.cause is None):
             retry_after = parse_retry_after(response.headers)
             retry_hint = "later" if retry_after is None else f"in {retry_after:.0f} s"
             reason = f" ({details.reason})" if details.reason else ""
-            return CloudThrottled(f"{service} throttled the call to {operation}; retry {retry_hint}{reason}")
-        if details.cause is None and (status >= 500 or status == 408):
+            message = f"{service} throttled the call to {operation}; retry {retry_hint}{reason}"
+            return CloudThrottled(message, retry_after_seconds=retry_after)
+        if details.cause is None and is_outage_status(status):
             error_type = SystemUnreachable if is_idempotent else CloudOutcomeUnknown
             return error_type(f"{service} responded to the call to {operation} with status {status}")
         return CloudError(self._provider, operation, status, details.code, details.reason)

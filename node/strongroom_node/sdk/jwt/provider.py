@@ -9,6 +9,7 @@ import msgspec
 from strongroom_node.sdk.jwt._failures import ProviderThrottled, ProviderUnreachable
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebRequestFailed, send_request
+from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status
 from strongroom_node.sdk.web.response import INTERNAL_ADDRESS_MESSAGE, WebResponseTooLarge
 
 _OK: Final = 200
@@ -40,9 +41,9 @@ async def request_json(
         raise ProviderUnreachable(str(error)) from error
     if response.status != _OK:
         message = f"the provider returned status {response.status}{_format_error_code(response.body)}"
-        if response.status == 429:
+        if is_throttling_status(response.status):
             raise ProviderThrottled(message)
-        raise (ProviderUnreachable if response.status >= 500 else WebRequestFailed)(message)
+        raise (ProviderUnreachable if is_outage_status(response.status) else WebRequestFailed)(message)
     try:
         return msgspec.convert(response.json(), kind)
     except msgspec.ValidationError:

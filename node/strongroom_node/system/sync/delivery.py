@@ -21,6 +21,7 @@ from strongroom_node.sdk.errors import (
     Internal,
     RequestError,
     SystemRejected,
+    SystemThrottled,
     SystemUnreachable,
     Unavailable,
 )
@@ -262,12 +263,13 @@ class Delivery:
     async def _store_failure(self, original: Association, error: Exception) -> None:
         store, now = self._store, self._components.now()
         status, backoff, message = classify_error(error)
+        requested_delay = (error.retry_after_seconds or 0.0) if isinstance(error, SystemThrottled) else 0.0
         with store.view.transaction() as tx:
             association = store.get_association(self._destination_key, self._secret_id, tx)
             if association is None:
                 return
             failure_count = association.failure_count + 1
-            retry_at = now + backoff.compute_delay(failure_count)
+            retry_at = now + max(backoff.compute_delay(failure_count), min(requested_delay, backoff.max_seconds))
             is_outcome_unknown = original.is_sending or (
                 association.is_sending and status is not SyncStatus.CLIENT_SIDE_ERROR
             )

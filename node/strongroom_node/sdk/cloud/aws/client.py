@@ -20,6 +20,7 @@ from strongroom_node.sdk.errors import BadRequest, SystemThrottled, SystemUnreac
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.system import SystemView
+from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status
 
 _API_VERSIONS: Final = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
 
@@ -157,7 +158,9 @@ class AWS:
             document = msgspec.json.decode(response.body or b"{}", type=dict[str, Any])
         except JSON_ERRORS:
             message = f"AWS returned a non-JSON response to {action}"
-            raise AWSUnavailable(message, is_throttled=response.status == 429, status=response.status) from None
+            raise AWSUnavailable(
+                message, is_throttled=is_throttling_status(response.status), status=response.status
+            ) from None
         if response.status == 200:
             return document
         code = str(document.get("__type", "")).rpartition("#")[2].partition(":")[0]
@@ -232,7 +235,7 @@ async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *
         try:
             return await _send_once(url, headers, body, action)
         except AWSUnavailable as error:
-            if not (error.is_throttled or (error.status >= 500 and not action.startswith("Create"))):
+            if not (error.is_throttled or (is_outage_status(error.status) and not action.startswith("Create"))):
                 raise
         await asyncio.sleep(RETRY_BACKOFF.compute_delay(retry + 1))
     return await _send_once(url, headers, body, action)
@@ -251,8 +254,8 @@ async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: 
 
 
 def _build_error(action: str, status: int, code: str, reason: str) -> AWSUnavailable | AWSErrorResponse:
-    is_throttled = "Throttl" in code or code in _THROTTLING_CODES or status == 429
-    is_outage = status >= 500 and code != "KeyUnavailableException"  # that error of KMS concerns one key
+    is_throttled = "Throttl" in code or code in _THROTTLING_CODES or is_throttling_status(status)
+    is_outage = is_outage_status(status) and code != "KeyUnavailableException"  # that error of KMS concerns one key
     if is_outage or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
         message = f"AWS throttled {action}" if is_throttled else f"AWS responded to {action} with status {status}"
         return AWSUnavailable(message, is_throttled=is_throttled, status=status)
