@@ -111,7 +111,8 @@ class ServerConfig:
     enable_response_header_raft_node_id: bool = setting(values.read_boolean, default=False)
     """Add `X-Vault-Raft-Node-ID` to responses."""
     enable_unauthenticated_access: tuple[str, ...] | None = setting(values.read_strings, None)
-    """Which of `rekey`, `generate-root` and `generate-operation-token` need no token. If not set, all three."""
+    """Which of `rekey`, `generate-root` and `generate-operation-token` need no token. If not set, all three, or after
+    a takeover those of the source."""
     imprecise_lease_role_tracking: bool = setting(values.read_boolean, default=False)
     remove_irrevocable_lease_after: float = setting(values.read_duration, 0.0)
     detect_deadlocks: str = setting(values.read_string, "")

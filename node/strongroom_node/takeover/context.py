@@ -21,6 +21,7 @@ from strongroom_node.takeover.items import Item, Section
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import Report, SourceInfo
 from strongroom_node.takeover.scratch import JoinIndex, ScratchDirectory
+from strongroom_node.takeover.source_settings import SourceSettings
 from strongroom_node.takeover.target import TargetStore
 
 T = TypeVar("T")
@@ -97,6 +98,7 @@ class Conversion:
     report: Report
     now: float
     scratch: ScratchDirectory
+    source_settings: SourceSettings = field(default_factory=SourceSettings)
     namespaces: "dict[str, SourceNamespace]" = field(default_factory=dict)
     """The converted namespaces by ID, each before its children."""
 

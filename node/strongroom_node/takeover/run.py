@@ -29,6 +29,7 @@ from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import Report
 from strongroom_node.takeover.scratch import FREE_BYTES_MIN, ScratchDirectory
 from strongroom_node.takeover.source import copy_source
+from strongroom_node.takeover.source_settings import load_source_settings
 from strongroom_node.takeover.target import TargetStore
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.verification.checks import check_store
@@ -96,6 +97,7 @@ def _run_steps(
     runner.run(destination.require_empty(is_plan=not options.write_target))
     scratch_free_bytes = measure_free_bytes(str(scratch.path))
     seal = create_seals(config.seals, Metrics())[0]
+    source_settings = load_source_settings(options.source_config_paths, options.config_paths, options.environ, config)
     report = Report()
     store = SourceStore(scratch, report)
     source, keys = copy_source(
@@ -112,7 +114,14 @@ def _run_steps(
     with closing(TargetStore(scratch.create_store(), core_config, options.now, runner)) as target:
         root_key = runner.run(initialize_target(RootKeyStore(target.barrier, seal), keys))
         conversion = Conversion(
-            source=source, store=store, target=target, config=config, report=report, now=options.now(), scratch=scratch
+            source=source,
+            store=store,
+            target=target,
+            config=config,
+            report=report,
+            now=options.now(),
+            scratch=scratch,
+            source_settings=source_settings,
         )
         document = _convert(conversion)
         target.finish()

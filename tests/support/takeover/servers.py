@@ -255,9 +255,8 @@ class Source(API):
         """
         flags = [f"-config={self.directory}/new.hcl", "-format=json", *self.freeze()]
         self.seal = self.seal if seal is None else seal
-        self._configure(
-            "new", storage, f'audit_file_dirs = ["{self.directory}"]\nunsafe_allow_api_audit_creation = true'
-        )
+        settings = f'audit_file_dirs = ["{self.directory}"]\nunsafe_allow_api_audit_creation = true\n'
+        self._configure("new", storage, settings + 'enable_unauthenticated_access = ["generate-root"]')
         consents = [f"-omit={entry['path']}" for entry in self._run_command(2, *flags)["omitted"]]
         report = self._run_command(0, *flags, *consents, "-yes")
         self._start("new", BINARY)

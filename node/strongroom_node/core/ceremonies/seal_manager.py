@@ -23,6 +23,7 @@ from strongroom_node.core.ceremonies.seal_health import SealHealthMonitor
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
 from strongroom_node.core.ceremonies.unseal import InvitedNode, ShareUnsealer
+from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.sdk.errors import BadRequest, Internal
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import NotActive, RootKeyInvalid
@@ -83,7 +84,7 @@ class SealManager:
         nodes.
         """
         self.key_store = RootKeyStore(barrier, seal, old_seal)
-        self.access = CeremonyAccess()
+        self.access = CeremonyAccess(ClusterSettings(barrier))
         """Which ceremonies are allowed without a token (`enable_unauthenticated_access`)."""
         self._barrier = barrier
         self._create_root_token = create_root_token

@@ -35,15 +35,6 @@ def test_audit_device_that_the_configuration_does_not_allow_is_reported_as_omitt
     assert not (tmp_path / "logs").exists()
 
 
-@pytest.mark.parametrize(
-    ("access", "paths"), [("", ["sys/generate-root", "sys/rekey"]), ('enable_unauthenticated_access = ["rekey"]', [])]
-)
-def test_report_lists_the_endpoints_that_the_new_configuration_opens_by_default(tmp_path, access, paths):
-    storage = SourceStorage()
-    storage.namespace("team")
-    assert list(list_reasons(plan(storage, tmp_path, access=access), "changed")) == paths
-
-
 async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
     storage = SourceStorage()
     storage.mount("auth/userpass/", "userpass")
