@@ -12,6 +12,7 @@ from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.recovery import IMPORT_DIRECTORY, IMPORTED_FORMAT, StoreDirectory, has_unfinished_import
 from strongroom_cluster.snapshots.stream import ReadView
+from strongroom_cluster.unused_directory import UNUSED_NAMES, has_state, mark_as_unfinished_import
 from strongroom_storage.backend import Change
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import copy_file
@@ -60,7 +61,7 @@ def open_state(backend: LMDBBackend) -> Iterator[ExportedState]:
 
 
 def import_state_into_directory(path: Path, state: ExportedState, local_records: Sequence[Change] = ()) -> None:
-    """Create a journal-based storage in an empty directory. `local_records` holds records specific to that storage.
+    """Create a journal-based storage in an empty or unused directory. `local_records` are specific to that storage.
 
     The journal (the on-disk log) starts after `state.log_index`, so a checkpoint (a durable copy of the store) is
     created too. An error leaves the directory empty. After a crash, servers reject the directory, and the next import
@@ -68,7 +69,9 @@ def import_state_into_directory(path: Path, state: ExportedState, local_records:
     """
     directory = StoreDirectory(path)
     try:
-        require_empty_directory(path)
+        if _is_unused(path):
+            mark_as_unfinished_import(path)
+        _require_no_files(path)
         try:
             _delete_unfinished_import(path)
             _write_files(path, state, local_records)
@@ -84,9 +87,23 @@ def import_state_into_directory(path: Path, state: ExportedState, local_records:
 
 
 def require_empty_directory(path: Path) -> None:
-    """Raise TransferRejected if a directory is not empty, ignoring `_IGNORED_FILES` and unfinished imports."""
+    """Raise TransferRejected unless an import may fill a directory, or StoreLocked if a server runs on it."""
     if not path.exists():
         return
+    if _is_unused(path):
+        StoreDirectory(path).unlock()
+    else:
+        _require_no_files(path)
+
+
+def _is_unused(path: Path) -> bool:
+    """Return whether a server has started on a directory, and has stored nothing."""
+    names = {entry.name for entry in path.iterdir()} - _IGNORED_FILES
+    return bool(names) and names <= UNUSED_NAMES and not has_state(path)
+
+
+def _require_no_files(path: Path) -> None:
+    """Raise TransferRejected if a directory is not empty, ignoring `_IGNORED_FILES` and unfinished imports."""
     names = {entry.name for entry in path.iterdir()} - _IGNORED_FILES.union(_list_unfinished_import(path))
     if sample_names := ", ".join(sorted(names)[:5]):
         raise TransferRejected(f"{path} is not empty: it contains {sample_names}; specify an empty directory")

@@ -120,6 +120,20 @@ class DatabaseConnector:
         finally:
             session.terminate()
 
+    async def reject_vault_data(self, tables: Collection[str]) -> None:
+        """Raise DatabaseRejected if one of the tables has Vault's data. Raises DatabaseUnreachable."""
+        session = await self._connect()
+        try:
+            for table in tables:
+                if await session.has_vault_data(table):
+                    raise DatabaseRejected(
+                        f"the table {table} contains the data of Vault or OpenBao, which this server cannot use in"
+                        ' place: convert it with "strongroom operator takeover", or set `table` to another name to'
+                        " start an empty cluster"
+                    )
+        finally:
+            session.terminate()
+
     async def upgrade_format(self, term: int, node_ids: Collection[str]) -> None:
         """Upgrade to the latest storage format if all `node_ids` are connected and all nodes support that format.
 

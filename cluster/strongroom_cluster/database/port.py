@@ -94,6 +94,9 @@ class DatabaseSession(Protocol):
     async def has_tables(self) -> bool:
         """Return whether the tables exist, without changing anything."""
 
+    async def has_vault_data(self, table: str) -> bool:
+        """Return whether `table` is readable, is in Vault's format and has a keyring."""
+
     async def create_tables(self) -> None:
         """Find the tables, or create them. Several nodes may do so at the same time."""
 

@@ -35,6 +35,8 @@ LOADING_DIRECTORY = "loading"
 STAGED_DIRECTORY = "staged"
 """The subdirectory of the local copy for archives that are being restored."""
 
+_FIRST_DATA_KEY = b"\x01"  # all internal keys sort before this one
+
 
 @dataclass(frozen=True, slots=True)
 class DatabaseSettings:
@@ -50,6 +52,8 @@ class DatabaseSettings:
     log_bytes_min: int = LOG_BYTES_MIN
     trailing_entries: int = TRAILING_ENTRIES
     tables_must_exist: bool = False
+    vault_tables: tuple[str, ...] = ()
+    """The tables that Vault would use with the same stanza. An uninitialized node does not start beside their data."""
 
 
 class DatabaseStore:
@@ -134,6 +138,11 @@ class DatabaseStore:
         except ClusterError as error:
             raise StorageError(f"the database did not store the snapshot: {error}") from error
 
+    @property
+    def is_empty(self) -> bool:
+        """Return whether the local copy has no record of a cluster."""
+        return not self.backend.create_seeker()(_FIRST_DATA_KEY)
+
     async def start(self) -> None:
         """Create the tables if they are missing, and catch up with the database. Raises StorageError."""
         try:
@@ -142,6 +151,8 @@ class DatabaseStore:
             )
             await self._database.claim_node_id(self.settings.address)
             await self.log.start()
+            if self.settings.vault_tables and self.is_empty:
+                await self._database.reject_vault_data(self.settings.vault_tables)
         except LocalCopyDiverged as error:
             raise StoreCorrupt(str(error)) from error
         except ClusterError as error:

@@ -18,13 +18,12 @@ LEADERSHIP_TIMEOUT_SECONDS: Final = LEASE_SECONDS + 2
 
 _RETRY_INTERVAL_SECONDS: Final = 0.05
 _IN_USE_MESSAGE: Final = "the tables are in use: drop them, or choose other names with `table`"
-_FIRST_DATA_KEY: Final = b"\x01"  # all internal keys sort before this one
 
 
 async def import_state_into_database(settings: DatabaseSettings, state: ExportedState) -> None:
     """Write a state into the tables, creating them if they are missing. Raises StorageError."""
     async with hold_leadership(settings) as store:
-        if store.backend.create_seeker()(_FIRST_DATA_KEY) or state.log_index <= store.applied_index:
+        if not store.is_empty or state.log_index <= store.applied_index:
             raise TransferRejected(_IN_USE_MESSAGE)
         await _upgrade_format(store, settings.node_id)  # an older version may misread the state
         await store.import_state(state.records(), state.log_index, state.term)
@@ -48,7 +47,7 @@ async def _upgrade_format(store: DatabaseStore, node_id: str) -> None:
 async def require_empty_database(settings: DatabaseSettings) -> None:
     """Raise StorageError unless the tables hold no state. Missing tables are created."""
     async with hold_leadership(settings) as store:
-        if store.backend.create_seeker()(_FIRST_DATA_KEY):
+        if not store.is_empty:
             raise TransferRejected(_IN_USE_MESSAGE)
 
 

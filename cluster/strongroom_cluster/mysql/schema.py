@@ -68,7 +68,11 @@ class Tables:
         self.snapshot_parts = self._qualify("state")
 
     def _qualify(self, suffix: str) -> str:
-        return f"{quote_identifier(self._database)}.{quote_identifier(f'{self._prefix}_{suffix}')}"
+        return self.qualify(f"{self._prefix}_{suffix}")
+
+    def qualify(self, table: str) -> str:
+        """Return the quoted name of any table in the cluster's database."""
+        return f"{quote_identifier(self._database)}.{quote_identifier(table)}"
 
     def build_create_statements(self, history_id: str) -> list[str]:
         """Build the statements that create whatever is missing. `history_id` is a random ID for a new log.

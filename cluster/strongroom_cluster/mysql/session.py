@@ -43,6 +43,7 @@ _MAINTENANCE_TIMEOUT_SECONDS: Final = 30.0  # for compaction, which scans the lo
 _TERM_ATTEMPTS_MAX: Final = 3  # another node may choose the same random term
 
 _NO_SUCH_DATABASE_OR_TABLE: Final = frozenset({1049, 1146})
+_NO_SUCH_COLUMN_OR_PRIVILEGE: Final = frozenset({1054, 1142, 1143})
 _LEASE_AGE: Final = "TIMESTAMPDIFF(MICROSECOND, renewed, UTC_TIMESTAMP(6))"
 _MICROSECONDS_PER_SECOND: Final = 1_000_000
 
@@ -91,6 +92,16 @@ class MySQLSession:
             return bool(await self._query(f"SELECT 1 FROM {self._tables.leader}"))
         except StatementFailed as error:
             if error.code not in _NO_SUCH_DATABASE_OR_TABLE:
+                raise
+            return False
+
+    async def has_vault_data(self, table: str) -> bool:
+        """Look for the keyring in the table of that name in the cluster's database."""
+        name = self._tables.qualify(table)
+        try:
+            return bool(await self._query(f"SELECT 1 FROM {name} WHERE vault_key = 'core/keyring'"))
+        except StatementFailed as error:
+            if error.code not in _NO_SUCH_DATABASE_OR_TABLE | _NO_SUCH_COLUMN_OR_PRIVILEGE:
                 raise
             return False
 

@@ -9,7 +9,7 @@ import structlog
 from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow, LogExtent
 from strongroom_cluster.database.port import BATCH_BYTES_MAX, DatabaseRejected, EntryStatus, LogEntry, StoredSnapshot
 from strongroom_cluster.postgresql.connection import PostgresqlConnection
-from strongroom_cluster.postgresql.schema import Statements, build_statements
+from strongroom_cluster.postgresql.schema import Statements, build_statements, quote_identifier
 
 _log = structlog.get_logger("strongroom.postgresql")
 
@@ -17,6 +17,12 @@ _CREATE_LOCK_KEY: Final = 0x5354524F4E47  # "STRONG": the advisory lock for crea
 # Rows deleted per statement, so that no statement runs long.
 _DELETE_ENTRIES_MAX: Final = 1000
 _DELETE_PARTS_MAX: Final = 64
+_FIND_VAULT_TABLE: Final = (
+    "SELECT nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace"
+    " JOIN pg_attribute ON attrelid = c.oid WHERE relname::text = $1::text AND nspname::text = ANY ($2::text[])"
+    " AND attname IN ('parent_path', 'path', 'key') AND has_table_privilege(c.oid, 'SELECT')"
+    " GROUP BY nspname HAVING count(*) = 3"
+)
 
 
 @dataclass(slots=True)
@@ -58,6 +64,14 @@ class PostgresqlSession:
     async def has_tables(self) -> bool:
         """Return whether the tables are on the role's search path."""
         return bool(await self._query(self._sql.find_schema, self._connection.schemas))
+
+    async def has_vault_data(self, table: str) -> bool:
+        """Look for the keyring in each table of that name on the role's search path."""
+        for row in await self._query(_FIND_VAULT_TABLE, table, self._connection.schemas):
+            name = f"{quote_identifier(row[0])}.{quote_identifier(table)}"
+            if await self._query(f"SELECT 1 FROM {name} WHERE path = '/core/' AND key = 'keyring'"):  # noqa: S608
+                return True
+        return False
 
     async def create_tables(self) -> None:
         """Find the tables on the role's search path, or create them in its first schema."""

@@ -28,6 +28,7 @@ from strongroom_storage.errors import StoreLocked
 
 _log = structlog.get_logger("strongroom.database")
 
+_DEFAULT_VAULT_TABLES = {"mysql": ("vault",), "postgresql": ("vault_kv_store", "openbao_kv_store")}
 _WILDCARD_HOSTS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 -- compared with, not bound
 
 
@@ -116,6 +117,7 @@ def _build_settings(config: ServerConfig, dialect: DatabaseDialect, stored_id: s
         _choose_advertised_address(config, port),
         dialect,
         connect_retries_max=settings.get("max_connect_retries", 1),
+        vault_tables=(settings["table"],) if settings.get("table") else _DEFAULT_VAULT_TABLES[dialect.name],
     )
 
 

@@ -3,9 +3,12 @@
 from strongroom_cluster.store import open_store
 from strongroom_node.runtime.cluster_backend import StandaloneBackend
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, StorageType
+from strongroom_node.storages.vault_data import reject_vault_directory
 
 
 def _open(context: StorageContext) -> OpenedStorage:
+    if context.directory is not None:
+        reject_vault_directory(context.directory)
     return OpenedStorage(open_store(context.directory, on_failure=context.on_failure), StandaloneBackend)
 
 

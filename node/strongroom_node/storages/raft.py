@@ -7,12 +7,14 @@ from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.runtime.cluster.raft import RaftBackend
 from strongroom_node.storages.raft_settings import build_raft_settings, check_data_belongs_to_node, record_data_owner
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, StorageType
+from strongroom_node.storages.vault_data import reject_vault_directory
 
 
 def _open(context: StorageContext) -> OpenedStorage:
     storage = context.config.storage
     if storage is None or storage.raft is None or context.directory is None:
         raise ConfigInvalid('storage "raft" needs a path')
+    reject_vault_directory(context.directory)
     settings = build_raft_settings(context.config, storage.raft)
     check_data_belongs_to_node(context.directory, settings.node_id)
     store = open_raft_store(
