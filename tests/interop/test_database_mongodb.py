@@ -8,7 +8,7 @@ import pytest
 import trustme
 from cryptography import x509
 from pymongo.asynchronous.srv_resolver import _SrvResolver
-from support.harness.hold import try_everything_on_hold
+from support.harness.hold import try_everything_on_hold, try_own_credential
 from support.harness.node import running_node
 from support.harness.polling import wait_until
 from support.servers.databases.mongodb import PASSWORD, running_mongodb
@@ -223,5 +223,6 @@ async def test_creation_fails_if_its_write_concern_is_not_met(node):
 async def test_no_mongodb_user_changes_during_the_takeover_hold(node, mongodb):
     lease = await node.request("read", "database/creds/app")
     before = mongodb.list_users()
-    assert ("creds/app", "read") in await try_everything_on_hold(node, "database/", [lease])
+    await try_everything_on_hold(node, "database/", [lease])
+    await try_own_credential(node, "read", "database/creds/app")
     assert mongodb.list_users() == before

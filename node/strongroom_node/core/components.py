@@ -17,7 +17,7 @@ from strongroom_node.core.leased_secrets import LeasedSecrets
 from strongroom_node.core.mounts import external
 from strongroom_node.core.mounts.connections import ExternalSystems
 from strongroom_node.core.mounts.plugins import PluginCatalog
-from strongroom_node.core.mounts.router import Router
+from strongroom_node.core.mounts.router import EngineFactory, Router
 from strongroom_node.core.mounts.system_view import EngineServices
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.services import NodeServices
@@ -133,7 +133,8 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     tokens = deps.create_token_store(index)
     acl_resolver = deps.create_acl_resolver(policies, identity, tokens)
     # The catalog creates the router's engines, and gives them services that use the router.
-    router = Router(mounts, lambda mount: plugins.create_engine(mount), node.path_tables, node.engine_close_tasks)  # noqa: PLW0108
+    create_engine: EngineFactory = lambda mount: plugins.create_engine(mount)  # noqa: E731, PLW0108
+    router = Router(mounts, create_engine, node.path_tables, node.engine_close_tasks, node.takeover_hold.is_on_hold)
     authorizers = Authorizers(acl_resolver, router)
     wrapping, approvals = _build_wrapping(node, deps, tokens, acl_resolver)
     services = _build_engine_services(node, scope, mounts, policies, acl_resolver, authorizers, index, tokens, wrapping)
@@ -141,7 +142,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     router.on_all_closed.append(services.external_keys.close_backends)
     secrets = LeasedSecrets(mounts, router, node.takeover_hold)
     leases = LeaseStore(scope, index, tokens, now, secrets, on_deleted=LeaseEventSender(node.event_log, namespace, now))
-    task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, is_on_hold=secrets.is_on_hold)
+    task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, hold=secrets)
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, authorizers, expiration)
     plugins.register(build_token_engine_type(tokens, support))
@@ -247,9 +248,7 @@ def _build_engine_services(
         login_pool=PoolShare(node.login_pool, tokens.namespace.tenant),
         api_address=node.config.api_addr.rstrip("/"),
         undo_window=node.config.undo_window,
-        intents=IntentStore(
-            scope, index, tokens, node.now, node.require_primary, node.takeover_hold.require_no_takeover_hold
-        ),
+        intents=IntentStore(scope, index, tokens, node.now, node.require_active_on_primary_site),
         tasks=tasks,
         sync=sync_store.SyncStore(*sync_views, tasks, lambda: mounts.all()["sys/"].accessor, node.now),
         external_systems=connections,

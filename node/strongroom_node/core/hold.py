@@ -3,20 +3,30 @@
 A takeover converts a Vault or OpenBao backup into our storage, and a recovery rebuilds a cluster from its own backups.
 In both cases the old cluster may still be running.
 The hold is replicated to secondary sites and included in snapshots, so every copy of the converted data is on hold too.
+
+A mount on hold may issue, renew and revoke its *own* credentials: new ones, which the old cluster does not know.
 """
 
 import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
 import structlog
 
+from strongroom_node.ha.catch_up.ledger import CatchUpLedger
+from strongroom_node.lease_index.lease import Lease
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import LISTS, Operation
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import VALUE_BYTES_MAX
+from strongroom_storage.transaction import Transaction
 
 _PREFIX: Final = "core/takeover/"
 _STATE_KEY: Final = "state"
@@ -37,6 +47,10 @@ class TakeoverState(msgspec.Struct, frozen=True):
     converted_at: float
     activated_at: float = 0.0
     is_recovery: bool = False
+    activated_mounts: dict[str, str] = {}
+    """The path of each mount that was activated before the cluster, by UUID."""
+    trial_mounts: dict[str, str] = {}
+    """The path of each mount whose external plugin may run on hold, by UUID."""
 
     @property
     def origin(self) -> str:
@@ -47,8 +61,30 @@ class TakeoverState(msgspec.Struct, frozen=True):
 _decode_state: Final = msgspec.msgpack.Decoder(TakeoverState).decode
 
 
+@dataclass(slots=True)
+class _Permit:
+    is_valid: bool = True
+
+
+_own_credentials_permit: Final[ContextVar[_Permit | None]] = ContextVar("own_credentials_permit", default=None)
+
+
+@contextmanager
+def permit_own_credentials() -> Iterator[None]:
+    """Let the block change external systems on hold, to issue, renew or revoke a credential of this cluster's own."""
+    permit = _Permit()
+    token = _own_credentials_permit.set(permit)
+    try:
+        yield
+    finally:
+        permit.is_valid = False  # a task that the block has started inherits the context, but not the permission
+        _own_credentials_permit.reset(token)
+
+
 def is_rejected_on_hold(engine_type: EngineType, path: Path, operation: Operation) -> bool:
     """Return whether the hold rejects an operation before its handler runs. See `Path.allowed_during_takeover_hold`."""
+    if path.issues_own_credentials:
+        return False
     if operation in LISTS or (operation in _READS and not path.side_effects and path.where is not Where.ACTIVE):
         return False
     return (
@@ -63,6 +99,7 @@ class TakeoverHold:
 
     def __init__(self, barrier: Barrier) -> None:
         self._view = barrier.view(_PREFIX)
+        self.catch_up = CatchUpLedger(barrier)
 
     def get_state(self) -> TakeoverState | None:
         """Return the state, or None if this cluster was not created by a takeover. Raises BarrierSealed."""
@@ -72,6 +109,21 @@ class TakeoverHold:
         """Return whether the cluster is on hold, awaiting activation. Raises BarrierSealed."""
         state = self.get_state()
         return state is not None and not state.activated_at
+
+    def is_mount_on_hold(self, mount: Mount) -> bool:
+        """Return whether neither the cluster nor a mount has been activated."""
+        state = self.get_state()
+        return state is not None and not state.activated_at and mount.uuid not in state.activated_mounts
+
+    def is_on_trial(self, mount: Mount) -> bool:
+        """Return whether an operator has allowed a mount's external plugin to run on hold."""
+        state = self.get_state()
+        return state is not None and mount.uuid in state.trial_mounts
+
+    def is_own_lease(self, lease: Lease) -> bool:
+        """Return whether a lease was issued during this hold. One from an earlier hold belongs to the old cluster."""
+        state = self.get_state()
+        return state is not None and lease.hold_start != 0 and lease.hold_start == state.converted_at
 
     def require_no_takeover_hold(self) -> None:
         """Raise ClusterOnHold if the cluster has not been activated yet."""
@@ -94,6 +146,7 @@ class TakeoverHold:
             for name in tx.list_page(_REPORT_PREFIX):
                 tx.delete(_REPORT_PREFIX + name)
         await tx.commit()
+        await self.catch_up.erase_all()  # a recovered copy of a cluster on hold must not keep its source's key
         encoded = msgspec.json.encode(report)
         for number, offset in enumerate(range(0, len(encoded), _REPORT_CHUNK_BYTES)):
             with self._view.transaction() as tx:
@@ -103,22 +156,83 @@ class TakeoverHold:
 
     async def activate(self, now: float) -> None:
         """Release the hold permanently. Idempotent. Raises BadRequest if the cluster was not created by a takeover."""
-        state = self.get_state()
-        if state is None:
-            raise BadRequest("cannot activate: this cluster was not created by `operator takeover` or `recover`")
-        if not state.activated_at:
-            await self._store_state(msgspec.structs.replace(state, activated_at=now))
+        with self._view.transaction() as tx:
+            state = _require_state(tx)
+            if not state.activated_at:
+                self.catch_up.erase_source(tx)
+                _put_state(tx, msgspec.structs.replace(state, activated_at=now))
+        await tx.commit()
+        await self.catch_up.erase_all()
+
+    async def activate_mount(self, mount: Mount, path: str) -> None:
+        """Release the hold of one mount permanently, like `activate`. `path` includes the mount's namespace.
+
+        This ends the possibility of a catch-up, whose snapshot would lack the passwords that the mount has rotated.
+        """
+        with self._view.transaction() as tx:
+            state = _require_state(tx)
+            if not state.activated_at:
+                self.catch_up.erase_source(tx)
+                mounts = state.activated_mounts | {mount.uuid: path}
+                _put_state(tx, msgspec.structs.replace(state, activated_mounts=mounts))
+        await tx.commit()
+        await self.catch_up.erase_all()
+
+    async def start_trial(self, mount: Mount, path: str) -> None:
+        """Let a mount's external plugin run on hold. `path` includes the mount's namespace."""
+        with self._view.transaction() as tx:
+            state = _require_state(tx)
+            self.catch_up.require_not_running()
+            _put_state(tx, msgspec.structs.replace(state, trial_mounts=state.trial_mounts | {mount.uuid: path}))
+        await tx.commit()
 
     async def warn_until_activated(self) -> None:
         """Log a warning periodically until the cluster is activated."""
         while (state := self.get_state()) is not None and self.is_on_hold():
             _log.warning(
-                f"cluster is on hold after a {state.origin}: no external credential is created, revoked or rotated",
+                f"cluster is on hold after a {state.origin}: no credential of the old cluster is revoked or rotated",
                 advice="shut down the old cluster permanently, then write to sys/takeover/activate",
             )
             await asyncio.sleep(WARNING_INTERVAL_SECONDS)
 
     async def _store_state(self, state: TakeoverState) -> None:
         with self._view.transaction() as tx:
-            tx.put(_STATE_KEY, msgspec.msgpack.encode(state))
+            _put_state(tx, state)
         await tx.commit()
+
+
+def _require_state(tx: Transaction) -> TakeoverState:
+    state = tx.get_cached(_STATE_KEY, _decode_state)
+    if state is None:
+        raise BadRequest("cannot activate: this cluster was not created by `operator takeover` or `recover`")
+    return state
+
+
+def _put_state(tx: Transaction, state: TakeoverState) -> None:
+    tx.put(_STATE_KEY, msgspec.msgpack.encode(state))
+
+
+class MountHold:
+    """The hold as it applies to one mount's engine."""
+
+    def __init__(self, hold: TakeoverHold, mount: Mount, namespace_id: str) -> None:
+        self._hold = hold
+        self._mount = mount
+        self._namespace_id = namespace_id
+
+    def require_released(self) -> None:
+        """Raise ClusterOnHold unless the engine may change its external system now."""
+        if self._hold.is_mount_on_hold(self._mount) and not self._is_permitted():
+            raise self._hold.create_error()
+
+    def mark_own_lease(self, tx: Transaction, lease: Lease) -> Lease:
+        """Return a new lease as it must be stored: marked as this cluster's own if it is issued on hold."""
+        state = self._hold.get_state()
+        if state is None or not self._hold.is_mount_on_hold(self._mount) or not self._is_permitted():
+            return lease
+        self._hold.catch_up.record_lease(tx, self._namespace_id, lease.id)
+        return msgspec.structs.replace(lease, hold_start=state.converted_at)
+
+    def _is_permitted(self) -> bool:
+        permit = _own_credentials_permit.get()
+        return (permit is not None and permit.is_valid) or self._hold.is_on_trial(self._mount)

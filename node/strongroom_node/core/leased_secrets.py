@@ -1,17 +1,18 @@
 """Calls engines outside of requests, to revoke and renew secrets and to run due tasks."""
 
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import NamedTuple
 
 import structlog
 
-from strongroom_node.core.hold import TakeoverHold
+from strongroom_node.core.hold import TakeoverHold, permit_own_credentials
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.lease_index.lease import Lease
 from strongroom_node.sdk.engine import SecretType
-from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, Internal, RequestError, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, Internal, RequestError, SystemUnreachable
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.request import LeaseTerms, Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
@@ -42,11 +43,22 @@ class LeasedSecrets:
         """
         return self._hold.is_on_hold()
 
-    def is_blocked_by_hold(self, lease: Lease) -> bool:
-        """Return whether the post-takeover hold forbids revoking and renewing a lease. This depends on its mount."""
-        mount = self._mounts.get_by_accessor(lease.mount_accessor) if self._hold.is_on_hold() else None
-        if mount is None or lease.is_token:
+    def is_mount_on_hold(self, accessor: str) -> bool:
+        """Return whether the hold applies to a mount. It applies to one that no longer exists, too."""
+        if not self._hold.is_on_hold():
             return False
+        mount = self._mounts.get_by_accessor(accessor)
+        return mount is None or self._hold.is_mount_on_hold(mount)
+
+    def is_blocked_by_hold(self, lease: Lease) -> bool:
+        """Return whether the hold forbids revoking and renewing a lease, because the old cluster has it too."""
+        mount = self._mounts.get_by_accessor(lease.mount_accessor) if self._hold.is_on_hold() else None
+        if mount is None or lease.is_token or self._hold.is_own_lease(lease):
+            return False
+        return self._hold.is_mount_on_hold(mount) and self.has_external_secrets(mount)
+
+    def has_external_secrets(self, mount: Mount) -> bool:
+        """Return whether revoking a mount's leases may change an external system."""
         try:
             return self._router.get_route(mount).type.has_external_secrets
         except RequestError:
@@ -56,9 +68,10 @@ class LeasedSecrets:
         """Revoke a leased secret through its engine. Raises if that fails."""
         handler = self._find_handler(lease)
         if handler is not None and handler.secret_type.revoke is not None:
-            await handler.secret_type.revoke(
-                handler.route.engine, _build_request(Operation.REVOKE, handler.route, lease)
-            )
+            with self._permit_if_own(lease):
+                await handler.secret_type.revoke(
+                    handler.route.engine, _build_request(Operation.REVOKE, handler.route, lease)
+                )
 
     async def revoke_together(self, leases: Sequence[Lease]) -> bool:
         """Revoke leases of one mount and secret type as a batch. Return False if the engine has no batch revocation."""
@@ -68,9 +81,10 @@ class LeasedSecrets:
         route, secret_type = handler
         if secret_type.revoke_together is None:
             return False
-        await secret_type.revoke_together(
-            route.engine, [_build_request(Operation.REVOKE, route, lease) for lease in leases]
-        )
+        with self._permit_if_own(*leases):
+            await secret_type.revoke_together(
+                route.engine, [_build_request(Operation.REVOKE, route, lease) for lease in leases]
+            )
         return True
 
     def delete_records(self, tx: Transaction, leases: Sequence[Lease]) -> None:
@@ -93,19 +107,21 @@ class LeasedSecrets:
         if handler is None or handler.secret_type.renew is None:
             raise BadRequest("lease is not renewable")
         if self.is_blocked_by_hold(lease):
-            raise ClusterOnHold
+            raise self._hold.create_error()
         route = handler.route
         request = _build_request(Operation.RENEW, route, lease)
         request.increment = increment
-        return await handler.secret_type.renew(route.engine, request) or Response()
+        with self._permit_if_own(lease):
+            return await handler.secret_type.renew(route.engine, request) or Response()
 
     async def extend_expiry(self, lease: Lease, expire_time: float) -> None:
         """Have the engine set a lease's new expiry in the external system."""
         handler = self._find_handler(lease)
         if handler is not None and handler.secret_type.extend_expiry is not None:
-            await handler.secret_type.extend_expiry(
-                handler.route.engine, _build_request(Operation.RENEW, handler.route, lease), expire_time
-            )
+            with self._permit_if_own(lease):
+                await handler.secret_type.extend_expiry(
+                    handler.route.engine, _build_request(Operation.RENEW, handler.route, lease), expire_time
+                )
 
     async def run_task(self, accessor: str, kind: str, name: str) -> float | None:
         """Run an engine's task and return its next due time, or None. Raises SystemUnreachable for a tainted mount."""
@@ -127,6 +143,9 @@ class LeasedSecrets:
                 name = lease.internal.get(handler.secret_type.account_field) or ""
                 return ", ".join(map(str, name)) if isinstance(name, list | tuple) else str(name)
         return ""
+
+    def _permit_if_own(self, *leases: Lease) -> AbstractContextManager[None]:
+        return permit_own_credentials() if all(map(self._hold.is_own_lease, leases)) else nullcontext()
 
     def _find_handler(self, lease: Lease) -> _SecretHandler | None:
         """Return the route and secret type of a lease, or None if its mount no longer exists."""

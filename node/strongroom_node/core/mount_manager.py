@@ -24,10 +24,10 @@ def require_removable(components: Components, mount: Mount) -> None:
 
     A cluster that was converted from a Vault backup is on hold until it is activated, and changes no external system.
     """
-    if not components.takeover_hold.is_on_hold():
+    if not components.takeover_hold.is_mount_on_hold(mount):
         return
     lease = components.leases.find_first(mount.path)
-    if lease is not None and components.secrets.is_blocked_by_hold(lease):
+    if lease is not None and not lease.is_token and components.secrets.has_external_secrets(mount):
         raise components.takeover_hold.create_error()
     with suppress(BadRequest):  # its plugin is not installed
         if components.plugins.find_mount_type(mount).tear_down is not None:

@@ -6,8 +6,8 @@ from typing import Any, Protocol
 from strongroom_node.core.components import Components
 from strongroom_node.core.conditions import ConditionChecker
 from strongroom_node.core.field_warnings import warn_of_ignored_fields
-from strongroom_node.core.hold import is_rejected_on_hold
 from strongroom_node.core.logins import LoginProcessor
+from strongroom_node.core.mounts.held_requests import HeldRequests
 from strongroom_node.core.mounts.response_headers import filter_response_headers
 from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.core.mounts.table import build_no_route_error
@@ -70,6 +70,7 @@ class Pipeline:
         self._require_active = node.require_active
         self._conditions = ConditionChecker(components, node.require_active)
         self._check_quotas = node.quotas.check
+        self._held_requests = HeldRequests(node.takeover_hold, components.leases)
 
     async def handle(self, request: Request, route: Route | None) -> Response | None:  # noqa: C901, PLR0912 -- all steps, in their order
         """Handle a request that belongs to this namespace, on the route that its router found for the path.
@@ -254,8 +255,8 @@ class Pipeline:
         handler = declaration.rebuild_response if request.written else declaration.handlers.get(request.operation)
         if handler is None:
             raise UnsupportedOperation(verbs=declaration.verbs)
-        if route.has_external_systems or declaration.allowed_during_takeover_hold is False:
-            self._check_hold(request, route, declaration)
+        if route.needs_hold_check or declaration.allowed_during_takeover_hold is False:
+            handler = self._held_requests.guard_handler(request, route, declaration, handler)
         if request.data:
             request.fields = coerce_fields(declaration.fields, request.data, request.fields)
             if request.met_conditions:
@@ -286,13 +287,6 @@ class Pipeline:
             return deferral
         request.approval = None
         return await self._call_engine(request, route)
-
-    def _check_hold(self, request: Request, route: Route, declaration: Path) -> None:
-        """Enforce the hold: after a migration from Vault, the cluster changes no external system until activated."""
-        if self._components.takeover_hold.is_on_hold() and is_rejected_on_hold(
-            route.type, declaration, request.operation
-        ):
-            raise self._components.takeover_hold.create_error()
 
     def _recheck_route(self, request: Request, route: Route | None) -> Route:
         """Return the route, rechecked for a write, because a write to a replaced mount could be lost.

@@ -92,10 +92,14 @@ class NodeServices:
         Only the primary site's active node may change them. After a takeover (an offline migration from Vault or
         OpenBao), no node may change them until the operator activates the cluster.
         """
+        await self.require_active_on_primary_site()
+        self.takeover_hold.require_no_takeover_hold()
+
+    async def require_active_on_primary_site(self) -> None:
+        """Raise NotActive or WriteFenced like `require_primary`, for a caller that checks its own mount's hold."""
         self.barrier.fence.require_unfenced()
         await self.require_active()
         self.barrier.fence.require_unfenced()
-        self.takeover_hold.require_no_takeover_hold()
 
     def close(self) -> None:
         """Stop the thread pools."""

@@ -6,7 +6,7 @@ intent with the final lease. A revocation first *claims* the intent, after which
 """
 
 from collections.abc import Awaitable, Callable
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from msgspec.structs import replace
 
@@ -81,12 +81,20 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
     return lease, granted_ttl.warnings
 
 
+class IntentHold(Protocol):
+    """The hold after a takeover, as it applies to the mount that issues a lease."""
+
+    def require_released(self) -> None:
+        """Raise ClusterOnHold unless the mount may change its external system now."""
+
+    def mark_own_lease(self, tx: Transaction, lease: Lease) -> Lease:
+        """Return a new lease as it must be stored."""
+
+
 class IntentStore:
     """Prepares leases before their secrets are created. `now` returns Unix seconds.
 
-    `require_active` raises NotActive unless this node is confirmed as the active node. `require_no_takeover_hold`
-    raises ClusterOnHold while the cluster is on hold: it has taken over a Vault cluster's data, but may not change
-    external systems until it is activated.
+    `require_active` raises NotActive unless this node is confirmed as the active node.
     """
 
     def __init__(
@@ -96,12 +104,10 @@ class IntentStore:
         tokens: TokenStore,
         now: Callable[[], float],
         require_active: Callable[[], Awaitable[None]],
-        require_no_takeover_hold: Callable[[], None],
     ) -> None:
         self.index = index
         self.tokens = tokens
         self.require_active = require_active
-        self.require_no_takeover_hold = require_no_takeover_hold
         self._scope = scope
         self._now = now
 
@@ -114,6 +120,8 @@ class IntentStore:
         pending_creation: PendingCreation = NO_EXTERNAL_CREATION,
         system: str = "",
         due_seconds: float = DUE_SECONDS,
+        *,
+        hold: IntentHold,
     ) -> "LeaseIntent":
         """Prepare the lease of a requested secret; see `sdk/intents.py`. `limits` are the mount's.
 
@@ -125,7 +133,7 @@ class IntentStore:
         engine_view = self._scope.view("" if request.mount is None else request.mount.storage_prefix)
         lease = replace(lease, system=system)
         return LeaseIntent(
-            self, lease, pending_creation, secret, warnings, engine_view, require_live_mount, due_seconds
+            self, lease, pending_creation, secret, warnings, engine_view, require_live_mount, due_seconds, hold
         )
 
     def is_stored(self, lease_id: str) -> bool:
@@ -153,6 +161,7 @@ class LeaseIntent:
         engine_view: StorageView,
         require_live_mount: Callable[[], object],
         due_seconds: float,
+        hold: IntentHold,
     ) -> None:
         """Create the intent without storing it. `write` callbacks get a transaction on `engine_view`."""
         self._intents = intents
@@ -164,6 +173,7 @@ class LeaseIntent:
         self._engine_view = engine_view
         self._require_live_mount = require_live_mount
         self._due_seconds = due_seconds
+        self._hold = hold
         self._intent_lease: Lease | None = None
 
     @property
@@ -185,19 +195,19 @@ class LeaseIntent:
         """Store the intent before the secret is created."""
         if self._intent_lease is not None:
             raise Internal("the intent has already been started")
-        self._intents.require_no_takeover_hold()
+        self._hold.require_released()
         intent_lease = replace(
             self._lease,
             intent=self._pending_creation,
             internal=dict(self._secret.internal),
             due=self._lease.issue_time + self._due_seconds,
         )
-        await self._store_lease(intent_lease, write)
-        self._intent_lease = intent_lease
+        self._intent_lease = await self._store_lease(intent_lease, write)
 
     async def check(self) -> None:
         """Raise unless this node is the active node and the stored intent is unchanged."""
         await self._intents.require_active()
+        self._hold.require_released()
         if self._intent_lease is None or self._index.view.get("id/" + self.lease_id) != encode_lease(
             self._intent_lease
         ):
@@ -225,7 +235,7 @@ class LeaseIntent:
                 self._write_engine_records(tx, write)
         await tx.commit()
 
-    async def _store_lease(self, lease: Lease, write: Write | None) -> None:
+    async def _store_lease(self, lease: Lease, write: Write | None) -> Lease:
         with self._index.view.transaction() as tx:
             # Checked atomically with the write: disabling a mount revokes only the leases that already exist.
             self._require_live_mount()
@@ -233,9 +243,11 @@ class LeaseIntent:
                 self._intents.tokens.require_existing(tx, lease.token)
             if self._intent_lease is not None and not self._is_intent_unchanged(tx):
                 raise Unavailable(INTENT_LOST_MESSAGE)
+            lease = self._hold.mark_own_lease(tx, lease)
             self._index.put(tx, lease, self._intent_lease)
             self._write_engine_records(tx, write)
         await tx.commit()
+        return lease
 
     def _is_intent_unchanged(self, tx: Transaction) -> bool:
         """Return whether the stored intent is unchanged, and so neither claimed nor revoked."""

@@ -98,6 +98,10 @@ class LeaseRevoker:
         self._sleep = sleep
         self._running: dict[str, asyncio.Future[None]] = {}
 
+    def is_blocked_by_hold(self, lease: Lease) -> bool:
+        """Return whether a lease may not be revoked because its mount is on hold."""
+        return self._secrets.is_blocked_by_hold(lease)
+
     def get_running_revocation(self, lease_id: str) -> asyncio.Future[None] | None:
         """Return a future that completes with the running revocation of this lease, or None if none is running."""
         return self._running.get(lease_id)
@@ -200,9 +204,7 @@ class LeaseRevoker:
 
     async def _revoke_secrets(self, leases: list[Lease]) -> list[Exception | None]:
         """Revoke the secrets through their engine, and return each one's error, or None on success."""
-        if leases and self._secrets.is_blocked_by_hold(leases[0]):  # a restored snapshot is on hold
-            return [ClusterOnHold()] * len(leases)
-        if len(leases) > 1:
+        if len(leases) > 1 and not any(map(self._secrets.is_blocked_by_hold, leases)):
             try:
                 async with asyncio.timeout(REVOCATION_TIMEOUT_SECONDS):
                     if await self._secrets.revoke_together(leases):
@@ -214,6 +216,8 @@ class LeaseRevoker:
         return list(await asyncio.gather(*(self._attempt_revocation(lease) for lease in leases)))
 
     async def _attempt_revocation(self, lease: Lease) -> Exception | None:
+        if self._secrets.is_blocked_by_hold(lease):  # a restored snapshot is on hold
+            return ClusterOnHold()
         try:
             async with asyncio.timeout(REVOCATION_TIMEOUT_SECONDS):
                 await self._secrets.revoke(lease)

@@ -7,6 +7,7 @@ store instead of in memory.
 import asyncio
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Final
 
 import structlog
@@ -108,13 +109,22 @@ class RevocationQueues:
         for start in range(0, len(all_leases), POSTPONE_BATCH_SIZE):
             await self._revoker.mark_postponed(all_leases[start : start + POSTPONE_BATCH_SIZE])
 
-    def start_workers(self, *, include_postponed: bool = True) -> None:
-        """Start a task for each idle system that has queued leases or, with `include_postponed`, postponed leases."""
-        for name in self._index.view.list_page(POSTPONED_INDEX) if include_postponed else ():
-            self._queues.setdefault(name.rstrip("/"), SystemQueue())
+    def start_workers(self, *, is_on_hold: bool = False) -> None:
+        """Start a task for each idle system that has queued leases, or postponed ones that the hold does not block."""
+        for name in self._index.view.list_page(POSTPONED_INDEX):
+            if not is_on_hold or self._is_first_lease_revocable(f"{POSTPONED_INDEX}/{name}"):
+                self._queues.setdefault(name.rstrip("/"), SystemQueue())
         for key, queue in self._queues.items():
             self._start_worker(key, queue)
         self._wait_budget_seconds = CAPACITY_WAIT_SECONDS
+
+    def _is_first_lease_revocable(self, prefix: str) -> bool:
+        view = self._index.view
+        for name in view.walk(prefix, limit=1):
+            with suppress(*DECODE_ERRORS):
+                lease = self._index.get_lease((view.get(prefix + name) or b"").decode())
+                return lease is None or not self._revoker.is_blocked_by_hold(lease)
+        return False
 
     def _start_worker(self, key: str, queue: SystemQueue) -> None:
         if key not in self.running and queue.get_batch_size(self._now()):
@@ -198,7 +208,7 @@ class RevocationQueues:
                 lease = None
             if lease is None or not lease.is_revocation_postponed:
                 stale_keys.append(name)
-            elif not self.has_lease(lease.id):
+            elif not self.has_lease(lease.id) and not self._revoker.is_blocked_by_hold(lease):
                 self._enqueue_lease(queue, lease)
         if stale_keys:
             with view.transaction() as tx:

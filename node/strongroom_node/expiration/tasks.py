@@ -9,7 +9,7 @@ import math
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final
+from typing import Final, Protocol
 
 import structlog
 from msgspec import msgpack
@@ -95,6 +95,16 @@ class TaskStore:
             self._index.notify_due(task.at)
 
 
+class TaskHold(Protocol):
+    """The hold after a takeover, which pauses the tasks of each mount until it or the cluster is activated."""
+
+    def is_on_hold(self) -> bool:
+        """Return whether the cluster is on hold."""
+
+    def is_mount_on_hold(self, accessor: str) -> bool:
+        """Return whether a mount is on hold."""
+
+
 class TaskRunner:
     """Runs due tasks through their engines. `now` returns Unix seconds, and `monotonic` measures durations."""
 
@@ -105,12 +115,12 @@ class TaskRunner:
         now: Callable[[], float],
         monotonic: Callable[[], float],
         *,
-        is_on_hold: Callable[[], bool],
+        hold: TaskHold,
     ) -> None:
         self.running = BackgroundTasks()
         self._tasks = tasks
         self._run = run
-        self._is_on_hold = is_on_hold
+        self._hold = hold
         self._now = now
         self._running_by_system: Counter[str] = Counter()
         self._monotonic = monotonic
@@ -131,13 +141,12 @@ class TaskRunner:
     def find_next_due(self, tx: Transaction) -> float:
         """Return when the first task may start, including uncommitted writes; infinity if there is none."""
         first_keys = tx.for_view(self._tasks.view).walk(TASK_DUE_INDEX, limit=1)
-        earliest_start = self._now() + HOLD_RECHECK_SECONDS if self._is_on_hold() else self._find_failover_delay_end()
+        is_on_hold = self._hold.is_on_hold()
+        earliest_start = self._now() + HOLD_RECHECK_SECONDS if is_on_hold else self._find_failover_delay_end()
         return max(earliest_start, parse_due_key(first_keys[0])[0]) if first_keys else math.inf
 
     async def start_due_tasks(self) -> float | None:
-        """Start the due tasks, and return the next due time, or None. While the cluster is on hold, none start."""
-        if self._is_on_hold():
-            return None
+        """Start the due tasks, and return the next due time, or None. Those of a mount on hold stay due."""
         if self._clock_steps.needs_correction():
             await self._correct_due_times()
             self._clock_steps.mark_due_times_corrected()
@@ -172,7 +181,7 @@ class TaskRunner:
                 if due_time > self._now():
                     await self._reschedule_tasks(rescheduled)
                     return due_time
-                if key not in self.running:
+                if key not in self.running and not self._hold.is_mount_on_hold(key.partition("/")[0]):
                     self._start_task(entry, key, rescheduled)
             await self._reschedule_tasks(rescheduled)
             after = entries[-1]

@@ -167,7 +167,7 @@ class ExpirationWorker:
             if not first_due_key or first_due_key == previous_key:
                 break  # no token is due, or the same entry is still due because it could not be rescheduled
             previous_key = first_due_key  # scan again: the leases of the revoked tokens are now due
-        self.revocation_queues.start_workers(include_postponed=not self._leases.secrets.is_on_hold())
+        self.revocation_queues.start_workers(is_on_hold=self._leases.secrets.is_on_hold())
         times = (
             next_due_time,
             self.revocation_queues.get_next_probe_time(),

@@ -91,6 +91,8 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     They are stored here because a batch token has no record of its own.
     """
+    hold_start: float = 0.0
+    """For a lease that was issued while the cluster was on hold, the start of that hold, which identifies it."""
 
     @property
     def is_token(self) -> bool:

@@ -36,7 +36,7 @@ class NamespaceRuntime:
         self.mount_manager = MountManager(components, node.remount_statuses)
         self.logins = LoginProcessor(components)
         self.periodic = PeriodicRunner(
-            components.mounts, components.router.get_route, is_on_hold=components.takeover_hold.is_on_hold
+            components.mounts, components.router.get_route, is_on_hold=components.takeover_hold.is_mount_on_hold
         )
         self.admission = None if components.namespace.is_root else TenantAdmission(node, lineage)
         self.pipeline = (

@@ -213,6 +213,8 @@ class Path:
     """Whether an update keeps every stored field that it omits, so that the web UI sends only the changed fields.
 
     Otherwise the UI sends back what it has read, and makes the user enter the fields that a read omits."""
+    issues_own_credentials: bool = False
+    """Whether the path only creates new credentials and changes nothing that exists, so that it works on hold."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)

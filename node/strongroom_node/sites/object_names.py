@@ -61,7 +61,7 @@ _OMITTED_PREFIXES: Final = (
     *("sync/queue/", "sync/secrets/", "sync/remote/"),
     *("core/trash/", "core/continuity/", "sys/quota/changes", "sys/policy/ttl/"),
     *("events/", "webhooks/state/", "webhooks/queue/"),
-    *("core/takeover/report/", "core/takeover/lockouts/"),
+    *("core/takeover/report/", "core/takeover/lockouts/", "core/takeover/catch-up/"),
 )
 """Keys that the report omits: tokens, leases, counters, and records that only change with a reported object.
 

@@ -25,6 +25,7 @@ PROTECTED_PREFIXES = (
     "core/wrapping-key",
     "core/audit/devices",
     "core/backup/",
+    "core/takeover/catch-up/",
     "token/batch-key",
     "token/salt",
     "token/vault-batch-keys",

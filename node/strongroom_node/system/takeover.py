@@ -10,7 +10,9 @@ import structlog
 
 from strongroom_node.core.denied_objects import find_denied_paths
 from strongroom_node.expiration.tasks import HOLD_RECHECK_SECONDS
-from strongroom_node.sdk.errors import NotFound
+from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path
@@ -49,6 +51,8 @@ async def read_takeover(engine: "SystemEngine", request: Request) -> Response:
             "state": "active" if state.activated_at else "held",
             "converted_at": format_micros(seconds_to_micros(int(state.converted_at))),
             "activated_at": format_micros(seconds_to_micros(int(state.activated_at))) if state.activated_at else None,
+            "activated_mounts": sorted(state.activated_mounts.values()),
+            "trial_mounts": sorted(state.trial_mounts.values()),
             **report,
         },
         warnings=warnings,
@@ -59,10 +63,46 @@ async def activate_cluster(engine: "SystemEngine", _request: Request) -> None:
     """End the hold, and start the revocations and tasks that have waited in any namespace."""
     await engine.components.takeover_hold.activate(engine.components.now())
     _log.info("cluster activated after a takeover")
+    await _resume_paused_work(engine)
+
+
+async def activate_mount(engine: "SystemEngine", request: Request) -> None:
+    """End the hold of one mount, and start its revocations and tasks."""
+    mount, path = _find_mount(engine, request)
+    await engine.components.takeover_hold.activate_mount(mount, path)
+    _log.info("mount activated", path=path)
+    await _resume_paused_work(engine)
+
+
+async def start_trial(engine: "SystemEngine", request: Request) -> None:
+    """Let the external plugin of a mount on hold serve reads and logins."""
+    mount, path = _find_mount(engine, request)
+    if not mount.is_external:
+        raise BadRequest(f"{path} has no external plugin; a built-in engine issues new credentials on hold anyway")
+    await engine.components.takeover_hold.start_trial(mount, path)
+    _log.info("plugin trial started", path=path)
+
+
+def _find_mount(engine: "SystemEngine", request: Request) -> tuple[Mount, str]:
+    """Return the mount that a request names, and its path including the namespace."""
+    path = request.get("mount", "").strip("/") + "/"
+    descendants = engine.components.descendants
+    namespace_id, relative_path = descendants.locate(path)
+    mount = descendants.open(namespace_id).mounts.all().get(relative_path)
+    if mount is None:
+        raise BadRequest(f'no mount has the path "{path}"')
+    if relative_path == "sys/":
+        raise BadRequest("secret sync and webhooks start only with the whole cluster, at sys/takeover/activate")
+    return mount, path
+
+
+async def _resume_paused_work(engine: "SystemEngine") -> None:
     engine.components.expiration.wake()
     # The ledger records when each namespace next has work. Work that the hold postponed becomes due now.
     await engine.core.namespaces.ledger.advance_due_times(HOLD_RECHECK_SECONDS)
 
+
+_MOUNT_FIELDS: Final = {"mount": Text("Path of the mount, with its namespace and, for an auth method, `auth/`.")}
 
 PATHS = (
     Path(
@@ -78,5 +118,25 @@ PATHS = (
         on_secondary=OnSecondary.NO_REDIRECT,
         reaches=Reach.OWN_OBJECTS,
         help="End the hold after a takeover, allowing the cluster to modify external systems. This cannot be undone.",
+    ),
+    Path(
+        "takeover/activate/{mount+}",
+        fields=_MOUNT_FIELDS,
+        update=activate_mount,
+        sudo=True,
+        on_secondary=OnSecondary.NO_REDIRECT,
+        reaches=Reach.OWN_OBJECTS,
+        help="End the hold of one mount. This cannot be undone, and no catch-up is possible afterwards.",
+        title="Activate one mount",
+    ),
+    Path(
+        "takeover/try/{mount+}",
+        fields=_MOUNT_FIELDS,
+        update=start_trial,
+        sudo=True,
+        on_secondary=OnSecondary.NO_REDIRECT,
+        reaches=Reach.OWN_OBJECTS,
+        help="Let the external plugin of a mount on hold start, and serve reads and logins.",
+        title="Try a plugin",
     ),
 )

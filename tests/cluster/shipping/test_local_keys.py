@@ -19,7 +19,7 @@ LOCAL = {
 }
 SHARED = {
     *("audit/devices", "auth/", "mounts/", "trash/", "usage-began", "wrapping-key"),
-    *("plugins/", "takeover/", "takeover/lockouts/", "takeover/report/", "takeover/state"),
+    *("plugins/", "takeover/", "takeover/catch-up/", "takeover/lockouts/", "takeover/report/", "takeover/state"),
     *("continuity/", "continuity/enabled", "continuity/markers/"),
     *("config/audited-headers", "config/cors", "config/ui-headers", "config/versions"),
 }

@@ -156,7 +156,7 @@ def test_agent_application_and_terraform_keep_working_through_a_cutover_and_a_fa
     cutover_time = time.time()
     assert retry(lambda: site.api.get("sys/takeover"))["state"] == "held"
     application.wait_for_tasks("renew_token", "decrypt")
-    assert site.api.status("GET", "database/creds/app") == 503
+    assert site.api.status("GET", "database/creds/app") == 200
 
     site.api.post("sys/takeover/activate")
     application.wait_for_tasks()

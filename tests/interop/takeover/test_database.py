@@ -157,8 +157,10 @@ def overdue(source):
     def try_changes(server):
         retry(lambda: time.time() > state.due_at + 1)
         server.post("sys/leases/revoke", lease_id=state.revoked["lease_id"], sync=False)
+        own = server.call("GET", "held/creds/app")
+        assert can_log_in(postgres, own["data"])
+        server.post("sys/leases/revoke", lease_id=own["lease_id"], sync=True)
         statuses = [
-            server.status("GET", "held/creds/app"),
             server.status("POST", "held/rotate-root/pg"),
             server.status("POST", "held/rotate-role/frequent"),
             server.status("POST", "sys/leases/renew", lease_id=state.valid["lease_id"]),
@@ -176,7 +178,7 @@ def test_no_user_or_password_changes_during_the_takeover_hold(server, overdue):
     if server.is_reference:
         pytest.skip("Vault has no hold")
     on_hold = overdue.on_hold.result()
-    assert on_hold.statuses == [503] * 5
+    assert on_hold.statuses == [503] * 4
     assert on_hold.users == overdue.users
     assert on_hold.can_use_static
 

@@ -23,9 +23,9 @@ def list_engine_records(harness):
 
 
 def is_stored(harness, lease_id):
-    return IntentStore(
-        harness.barrier, harness.index, harness.tokens, harness.clock, harness.require_active, lambda: None
-    ).is_stored(lease_id)
+    return IntentStore(harness.barrier, harness.index, harness.tokens, harness.clock, harness.require_active).is_stored(
+        lease_id
+    )
 
 
 async def test_intent_determines_the_lease_id_and_ttl_before_the_secret_is_created(harness, owner):

@@ -310,6 +310,21 @@ async def test_sealing_stops_a_plugin_with_a_call_in_flight(node, tmp_path):
     assert isinstance(await hanging, PluginFailed)
 
 
+async def test_plugin_on_trial_serves_reads_and_its_own_leases_but_no_writes(node):
+    creds = {"reply": encode_reply(secret=PluginSecret(YEAR, "{}"), data="{}")}
+    carried = (await node.request("read", "fake/creds", **creds)).secret.lease_id
+    await node.request("update", "fake/items/a", value=1)
+    hold = node.core.components.takeover_hold
+    await hold.start({}, node.now())
+    await hold.start_trial(node.core.components.mounts.get("fake/"), "fake/")
+    assert (await node.request("list", "fake/items")).data["keys"] == ["a"]
+    for operation in ("update", "delete"):
+        assert isinstance(await node.expect_error(operation, "fake/items/a"), ClusterOnHold)
+    own = (await node.request("read", "fake/creds", **creds)).secret.lease_id
+    assert await node.request("update", "sys/leases/revoke", lease_id=own) is None
+    assert (await node.request("update", "sys/leases/revoke", lease_id=carried)).status == 202
+
+
 async def test_no_plugin_starts_on_a_secondary_site_or_before_a_migrated_cluster_is_activated(
     node, tmp_path, monkeypatch
 ):

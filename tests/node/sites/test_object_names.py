@@ -24,6 +24,7 @@ DECISIONS = {
     "core/config/cors": "sys/config/cors",
     "core/plugins/secret/x": "sys/plugins/catalog/secret/x",
     "core/takeover/state": "sys/takeover",
+    "core/takeover/catch-up/source": OMITTED,
     "core/takeover/lockouts/x": OMITTED,  # a lost unlock leaves the user locked out
     "core/takeover/report/0": OMITTED,  # written once, before the cluster starts
     "counters/x": OMITTED,

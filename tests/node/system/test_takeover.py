@@ -25,6 +25,7 @@ async def test_converted_cluster_is_on_hold_and_serves_the_takeover_report(tmp_p
     storage.mount("scheduler/", "alicloud")
     async with taken_over(storage, tmp_path, hold=True) as node:
         state = {"state": "held", "converted_at": "2023-11-14T22:13:20Z", "activated_at": None}
+        state |= {"activated_mounts": [], "trial_mounts": []}
         assert (await node.request("read", "sys/takeover")).data == state | node.report
         assert [entry["path"] for entry in node.report["omitted"]] == ["scheduler/"]
 

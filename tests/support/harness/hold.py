@@ -26,7 +26,8 @@ async def run_all_work(node, seconds=0.0):
 async def try_everything_on_hold(node, mount, leases=(), bodies=None):
     """Start the hold, and call every operation of a mount. Return the paths and operations that the hold rejected.
 
-    Each placeholder is `app`. `bodies` has the fields of writes by path, and may name more paths. Nothing is deleted.
+    Each placeholder is `app`. `bodies` has the fields of writes by path, and may name more paths. Nothing is deleted,
+    and no new credential is issued.
     The caller checks that the external system is unchanged.
     """
     await start_hold(node)
@@ -35,7 +36,7 @@ async def try_everything_on_hold(node, mount, leases=(), bodies=None):
     for declaration in route.table.paths:
         for operation in declaration.handlers.keys() - {Operation.CREATE}:
             is_rejected = is_rejected_on_hold(route.type, declaration, operation)
-            if is_rejected or operation is not Operation.DELETE:
+            if is_rejected or not (operation is Operation.DELETE or declaration.issues_own_credentials):
                 calls[re.sub(r"\{.*?\}", "app", declaration.pattern), operation] = is_rejected
     for (path, operation), is_rejected in calls.items():
         try:
@@ -55,6 +56,17 @@ async def try_everything_on_hold(node, mount, leases=(), bodies=None):
         assert (await node.request("update", "sys/leases/revoke", lease_id=lease_id)).status == 202
     await run_all_work(node, 2 * DAY)
     return rejected
+
+
+async def try_own_credential(node, operation, path):
+    """Issue, renew and revoke a credential on hold, without a delay. Return the response that issued it."""
+    issued = await node.request(operation, path)
+    lease_id = issued.secret.lease_id
+    if issued.secret.renewable:
+        await node.request("update", "sys/leases/renew", lease_id=lease_id)
+    assert await node.request("update", "sys/leases/revoke", lease_id=lease_id) is None
+    assert node.core.components.leases.get_stored(lease_id) is None
+    return issued
 
 
 async def activate(node):

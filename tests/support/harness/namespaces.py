@@ -73,7 +73,10 @@ class Accounts:
             name="accounts",
             summary="Creates accounts.",
             create=Engine,
-            paths=(Path("creds", read=self._create, where=Where.ACTIVE),),
+            paths=(
+                Path("creds", read=self._create, where=Where.ACTIVE),
+                Path("own", read=self._create, where=Where.ACTIVE, issues_own_credentials=True),
+            ),
             secrets=(SecretType("account", revoke=self._revoke, renew=self._renew, account_field="name"),),
             tear_down=self._tear_down,
         )

@@ -49,6 +49,15 @@ class Engines:
     def is_on_hold(self):
         return False
 
+    def is_mount_on_hold(self, accessor):
+        return False
+
+    def require_released(self):
+        pass
+
+    def mark_own_lease(self, tx, lease):
+        return lease
+
     def is_blocked_by_hold(self, lease):
         return False
 
@@ -90,7 +99,7 @@ class TokenHarness:
         self.tokens = TokenStore(self.barrier, self.index, self.clock)
         self.leases = LeaseStore(self.barrier, self.index, self.tokens, self.clock, Engines(self), self.pause)
         self.tasks = TaskStore(self.index, self.clock)
-        runner = TaskRunner(self.tasks, self._run_task, self.clock, self.clock, is_on_hold=lambda: False)
+        runner = TaskRunner(self.tasks, self._run_task, self.clock, self.clock, hold=Engines(self))
         self.worker = ExpirationWorker(self.leases, self.tokens, self.index, runner, self.clock)
 
     async def close(self):
@@ -141,8 +150,10 @@ class TokenHarness:
         """Build the lease of a secret that does not exist yet."""
         request = Request(operation=Operation.READ, path=path, mount=mount, auth=entry)
         secret = Secret(kind="creds", **{"ttl": 600.0, **more})
-        intents = IntentStore(self.barrier, self.index, self.tokens, self.clock, self.require_active, lambda: None)
-        return intents.prepare_intent(request, secret, limits, self.require_mounted, pending_creation, system)
+        intents = IntentStore(self.barrier, self.index, self.tokens, self.clock, self.require_active)
+        return intents.prepare_intent(
+            request, secret, limits, self.require_mounted, pending_creation, system, hold=Engines(self)
+        )
 
     async def lease(self, entry, **more):
         """Register a secret's lease, and return the response."""

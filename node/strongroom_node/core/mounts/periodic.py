@@ -28,7 +28,7 @@ class PeriodicRunner:
     """Runs the `periodic` hook of each mount that declares one. A slow mount does not block the others."""
 
     def __init__(
-        self, mounts: MountTable, get_route: Callable[[Mount], Route], *, is_on_hold: Callable[[], bool]
+        self, mounts: MountTable, get_route: Callable[[Mount], Route], *, is_on_hold: Callable[[Mount], bool]
     ) -> None:
         self._mounts = mounts
         self._get_route = get_route
@@ -59,7 +59,7 @@ class PeriodicRunner:
             route = self._get_route(mount)
             if route.type.periodic is None:
                 return math.inf
-            hook = route.type.periodic_during_takeover_hold if self._is_on_hold() else route.type.periodic
+            hook = route.type.periodic_during_takeover_hold if self._is_on_hold(mount) else route.type.periodic
             if hook is None:
                 return 0.0  # the cluster is on hold after a takeover; the hook runs once the cluster is activated
             async with asyncio.timeout(HOOK_TIMEOUT_SECONDS):

@@ -41,12 +41,11 @@ class Route:
     table: PathTable
     canonicalizable_paths: Mapping[int, NamedPath] = field(default_factory=dict)
     """The paths that capture a name that must be canonicalized, such as a case-insensitive username, by `id(path)`."""
-    has_external_systems: bool = field(init=False)
-    """A cached copy of `EngineType.has_external_systems`, which is too slow to compute for each request."""
+    needs_hold_check: bool = False
+    """Whether the engine has external systems, or the cluster was on hold when the route was created.
 
-    def __post_init__(self) -> None:
-        """Precompute `has_external_systems`."""
-        self.has_external_systems = self.type.has_external_systems
+    A hold starts only with a new state, which closes every route. Other routes thus never pay for a check.
+    """
 
     def match(self, relative_path: str, operation: Operation) -> tuple[Path, dict[str, str]] | None:
         """Find the declaration of a path below the mount, and the fields that the path captures."""
@@ -114,11 +113,17 @@ class Router:
     """
 
     def __init__(
-        self, mounts: MountTable, create_engine: EngineFactory, tables: PathTables, close_tasks: BackgroundTasks
+        self,
+        mounts: MountTable,
+        create_engine: EngineFactory,
+        tables: PathTables,
+        close_tasks: BackgroundTasks,
+        is_on_hold: Callable[[], bool],
     ) -> None:
         """Create the router. Routes are built on first use, and `close_tasks` owns the tasks that close engines."""
         self._mounts = mounts
         self._create_engine = create_engine
+        self._is_on_hold = is_on_hold
         self._loaded_mounts: dict[str, Mount] | None = None
         self._longest_path_length = 0
         """The length of the longest mount path, which bounds the prefix search."""
@@ -256,6 +261,7 @@ class Router:
         route = Route(
             mount=mount, type=engine_type, engine=engine, table=path_table[0], canonicalizable_paths=path_table[1]
         )
+        route.needs_hold_check = engine_type.has_external_systems or self._is_on_hold()
         if engine_type is not UNAVAILABLE_TYPE:  # otherwise the next use tries again
             self._routes[mount.path] = route
         return route

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from strongroom_node.core.acl_resolver import ACLResolver
-from strongroom_node.core.hold import TakeoverHold
+from strongroom_node.core.hold import MountHold, TakeoverHold
 from strongroom_node.core.mounts.connections import ExternalSystems
 from strongroom_node.core.mounts.external import ExternalCatalog
 from strongroom_node.core.mounts.table import MountTable
@@ -73,6 +73,7 @@ class MountSystemView:
     def __init__(self, services: EngineServices, mount: Mount) -> None:
         self._services = services
         self._mount = mount
+        self._hold = MountHold(services.takeover_hold, mount, services.namespace.id)
         self.now = services.now
         self.namespace = services.namespace
         self.external_plugins = services.external_plugins
@@ -147,8 +148,9 @@ class MountSystemView:
         mounts, mount = self._services.mounts, self._mount
         require_mounted = partial(mounts.require_mounted, mount, request.path)
         pending_creation = PendingCreation(wait_seconds, second_revocation_seconds)
+        limits = mounts.get_mount_ttl_limits(mount)
         return self._services.intents.prepare_intent(
-            request, secret, mounts.get_mount_ttl_limits(mount), require_mounted, pending_creation, system, due_seconds
+            request, secret, limits, require_mounted, pending_creation, system, due_seconds, hold=self._hold
         )
 
     def is_mounted(self) -> bool:
@@ -173,10 +175,11 @@ class MountSystemView:
     async def require_active(self) -> None:
         """Raise NotActive unless this node is confirmed as the active node, or ClusterOnHold."""
         await self._services.intents.require_active()
+        self._hold.require_released()
 
     def require_no_takeover_hold(self) -> None:
         """Raise ClusterOnHold while changes to external systems are suspended after a takeover from Vault."""
-        self._services.takeover_hold.require_no_takeover_hold()
+        self._hold.require_released()
 
     async def retry_revocations(self, system: str = "") -> None:
         """Probe an external system at the next request, and retry the revocation of its irrevocable leases now."""

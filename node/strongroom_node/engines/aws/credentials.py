@@ -51,6 +51,7 @@ PATHS = tuple(
             "arn": Text("ARN of an STS session."),
         },
         side_effects=True,
+        issues_own_credentials=True,
         help="Generate credentials for a role.",
         ui_hidden=prefix == "sts",
         title="Generate credentials",

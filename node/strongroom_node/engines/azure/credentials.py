@@ -179,6 +179,7 @@ PATHS = (
             "client_secret": Text("Client secret (password) of the application.", secret=True),
         },
         side_effects=True,
+        issues_own_credentials=True,
         help="Create a service principal, or a password of the role's application.",
         title="Generate credentials",
     ),

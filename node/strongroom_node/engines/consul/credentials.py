@@ -145,6 +145,7 @@ PATHS = (
             "partition": Text("The token's admin partition."),
         },
         side_effects=True,
+        issues_own_credentials=True,
         help="Create a Consul token, which is deleted when its lease expires.",
         title="Generate a token",
     ),

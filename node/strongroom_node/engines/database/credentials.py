@@ -343,6 +343,7 @@ PATHS = (
             "private_key_type": Text("Type of private_key."),
         },
         side_effects=True,
+        issues_own_credentials=True,
         help="Generate a database user, which is deleted when its lease expires.",
         title="Generate credentials",
     ),

@@ -220,6 +220,7 @@ def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:
         update=handler,
         where=Where.ACTIVE,
         side_effects=True,
+        issues_own_credentials=True,
         response_fields={
             "private_key_data": Text("The key file, in base64.", secret=True),
             "key_algorithm": Text("Algorithm of the key."),

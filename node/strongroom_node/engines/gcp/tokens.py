@@ -27,6 +27,7 @@ def declare_token_path(pattern: str, prefix: str, handler: Handler) -> Path:
         update=handler,
         where=Where.ACTIVE,
         side_effects=True,
+        issues_own_credentials=True,
         response_fields={
             "token": Text("OAuth access token.", secret=True),
             "token_ttl": Int("Remaining lifetime of the token, in seconds."),

@@ -202,6 +202,7 @@ PATHS = (
         },
         update=_issue_token,
         where=Where.ACTIVE,
+        issues_own_credentials=True,
         response_fields={
             "service_account_name": Text("Name of the service account."),
             "service_account_namespace": Text("Namespace of the service account."),

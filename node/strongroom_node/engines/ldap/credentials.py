@@ -116,6 +116,7 @@ PATHS = (
             "distinguished_names": StringList("DN of each record in `creation_ldif`."),
         },
         side_effects=True,
+        issues_own_credentials=True,
         help="Create an account.",
         title="Generate credentials",
     ),

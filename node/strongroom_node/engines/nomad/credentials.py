@@ -151,6 +151,7 @@ PATHS = (
             "accessor_id": Text("The token's accessor ID."),
         },
         side_effects=True,
+        issues_own_credentials=True,
         help="Create a Nomad token, which is deleted when its lease expires.",
         title="Generate a token",
     ),

@@ -100,6 +100,7 @@ PATHS = (
         where=Where.ACTIVE,
         response_fields={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
         side_effects=True,
+        issues_own_credentials=True,
         help="Create a user.",
         title="Generate credentials",
     ),

@@ -43,7 +43,7 @@ class PeriodicHarness:
         return Route(mount=mount, type=kind, engine=None, table=PathTable(()))
 
     async def run_hooks(self):
-        await PeriodicRunner(self, self.route_of, is_on_hold=lambda: False).run_hooks()
+        await PeriodicRunner(self, self.route_of, is_on_hold=lambda _mount: False).run_hooks()
         return self.visited
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 from support.fakes.strict_aws import list_access_keys
-from support.harness.hold import activate, try_everything_on_hold
+from support.harness.hold import activate, try_everything_on_hold, try_own_credential
 
 pytestmark = pytest.mark.integration
 
@@ -18,6 +18,8 @@ async def test_iam_is_not_modified_during_the_takeover_hold(node, aws, moto):
     rejected = await try_everything_on_hold(node, "aws/", [lease], {"roles/app": role})
     assert aws.calls == []
     assert not {"config/root", "config/lease", "roles/app", "static-creds/app"} & {path for path, _ in rejected}
+    await try_own_credential(node, "read", "aws/creds/app")
+    aws.calls.clear()
     await activate(node)
     assert "DeleteUser" in {call["Action"] for call in aws.calls}
     assert list_access_keys(moto, "held") != keys

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 from support.harness.due_work import revoke_all_due
+from support.harness.hold import try_own_credential
 from support.harness.node import running_node
 from support.samples.certificates import SampleCA
 
@@ -203,9 +204,9 @@ async def test_role_rejects_an_unsupported_credential_type_and_its_read_omits_th
     assert (await node.request("read", "db/roles/a")).data["credential_config"] == settings
 
 
-async def test_takeover_hold_prevents_user_creation_and_rotations(node, database):
+async def test_takeover_hold_prevents_rotations_but_not_new_users(node, database):
     await node.core.components.node.takeover_hold.start({}, node.time)
-    await node.expect_error("read", "db/creds/app")
+    await try_own_credential(node, "read", "db/creds/app")
     await node.expect_error("update", "db/rotate-root/one")
     await node.expect_error("update", "db/static-roles/fixed", db_name="one", username="app", rotation_period=60)
     assert database.users == {"root": "first", "app": "old"}

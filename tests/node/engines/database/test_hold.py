@@ -3,7 +3,7 @@
 import secrets
 
 import pytest
-from support.harness.hold import activate, try_everything_on_hold
+from support.harness.hold import activate, try_everything_on_hold, try_own_credential
 
 from strongroom_node.sdk.errors import NotFound
 
@@ -26,6 +26,8 @@ async def test_database_is_not_modified_during_the_takeover_hold(node, run_sql):
         "rotate-root/pg": {},
     }
     rejected = {path for path, _ in await try_everything_on_hold(node, "database/", [lease], bodies)}
+    own_user = (await try_own_credential(node, "read", "database/creds/readonly")).data["username"]
+    assert not run_sql(f"SELECT 1 FROM pg_roles WHERE rolname = '{own_user}'")
     assert run_sql(query) == before
     assert rejected & {*bodies, "static-creds/app"} == {"static-roles/new", "rotate-root/pg"}
     assert isinstance(await node.expect_error("read", "database/static-roles/new"), NotFound)

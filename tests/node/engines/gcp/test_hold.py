@@ -2,7 +2,7 @@
 
 from support.fakes.gcp.discovery import PROJECT
 from support.fakes.gcp.mounts import PROJECT_NAME, SCOPE, format_bindings
-from support.harness.hold import activate, try_everything_on_hold
+from support.harness.hold import activate, try_everything_on_hold, try_own_credential
 
 
 async def test_gcp_is_not_modified_during_the_takeover_hold(node, gcp, app):
@@ -20,5 +20,7 @@ async def test_gcp_is_not_modified_during_the_takeover_hold(node, gcp, app):
     rejected = await try_everything_on_hold(node, "gcp/", [lease], bodies)
     assert [str(request) for request in gcp.requests if request.method != "GET" and request.path != "/token"] == []
     assert not {"config", "impersonated-account/app"} & {path for path, _ in rejected}
+    await try_own_credential(node, "read", "gcp/static-account/app/key")
+    assert len(app.keys) == 1
     await activate(node)
     assert not app.keys

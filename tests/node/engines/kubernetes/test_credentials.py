@@ -11,7 +11,7 @@ from support.fakes.kubernetes import FakeObjectStore
 from support.fakes.scripted_auth import log_in, mount_scripted
 from support.fakes.vault import TLSServer, running_fake
 from support.harness.due_work import revoke_all_due
-from support.harness.hold import activate, try_everything_on_hold
+from support.harness.hold import activate, try_everything_on_hold, try_own_credential
 from support.harness.namespaces import create_namespaces, run_due_work
 from support.harness.node import running_node
 from support.servers.real_services import Kubernetes
@@ -345,7 +345,8 @@ async def test_a_throttled_call_is_retried_within_limits(
 async def test_kubernetes_is_not_modified_during_the_takeover_hold(node, cluster, namespace):
     lease = await node.request("update", "k8s/creds/app")
     before = list_objects(cluster, namespace)
-    assert await try_everything_on_hold(node, "k8s/", [lease]) == {("creds/app", "update")}
+    assert await try_everything_on_hold(node, "k8s/", [lease]) == set()
+    await try_own_credential(node, "update", "k8s/creds/app")
     assert list_objects(cluster, namespace) == before != {}
     await activate(node)
     assert list_objects(cluster, namespace) == {}

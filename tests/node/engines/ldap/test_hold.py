@@ -1,7 +1,7 @@
 """On hold after a takeover, no path, task or revocation of this engine changes the directory."""
 
 import pytest
-from support.harness.hold import activate, try_everything_on_hold
+from support.harness.hold import activate, try_everything_on_hold, try_own_credential
 
 from strongroom_node.sdk.errors import NotFound
 
@@ -20,6 +20,7 @@ async def test_directory_is_not_modified_during_the_takeover_hold(node, tree):
         "static-role/app": {"rotation_period": "2h"},
     }
     rejected = {path for path, _ in await try_everything_on_hold(node, "ldap/", leases, bodies)}
+    await try_own_credential(node, "read", "ldap/creds/app")
     assert await tree.read_entries() == before
     assert rejected & {*bodies, "config", "role/app", "static-cred/app"} == {"static-role/new"}
     assert isinstance(await node.expect_error("read", "ldap/static-role/new"), NotFound)
