@@ -4,6 +4,8 @@ The latest entries are cached in memory, and older ones are read from the stored
 """
 
 import asyncio
+from array import array
+from bisect import bisect_left
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -19,6 +21,9 @@ TAIL_BYTES_MAX: Final = 16 << 20
 
 ENTRY_OVERHEAD_BYTES: Final = 64
 """Added to the size of each entry, so that a limit in bytes also limits the number of empty entries."""
+
+APPLY_TIMES_MAX: Final = 1 << 18
+"""The apply times kept in memory, in 4 MiB. At least the latest half is exact: 20 minutes at 100 commands a second."""
 
 _CACHED_OFFSETS_MAX: Final = 64
 
@@ -59,6 +64,29 @@ async def _read_nothing(_first: int, _last: int, _bytes_max: int) -> list[Commit
     return []
 
 
+class ApplyTimes:
+    """When this node applied its commands, which the log does not record. `now` returns Unix seconds."""
+
+    def __init__(self, now: Callable[[], float], applied_index: int) -> None:
+        self._now = now
+        self._indexes = array("Q")
+        self._times = array("d")
+        self.record(applied_index)
+
+    def record(self, index: int) -> None:
+        """Record that an entry was applied now. At the limit, drop every other time of the older half."""
+        if len(self._indexes) >= APPLY_TIMES_MAX:
+            del self._indexes[: APPLY_TIMES_MAX // 2 : 2]
+            del self._times[: APPLY_TIMES_MAX // 2 : 2]
+        self._indexes.append(index)
+        self._times.append(self._now())
+
+    def find_time(self, index: int) -> float:
+        """Return when an entry was applied, or the next known time after that."""
+        position = bisect_left(self._indexes, index)
+        return self._times[position] if position < len(self._times) else self._now()
+
+
 class LogHistory:
     """The applied entries of a node's log. Nothing is cached or retained until `retain` is called."""
 
@@ -69,6 +97,8 @@ class LogHistory:
         """The last applied entry with a command. Reset to None if retention is toggled or the state is replaced."""
         self._machine = machine
         self._read_stored = read_stored
+        self._keep_bytes_by_reader: dict[str, int] = {}
+        self._apply_times: ApplyTimes | None = None
         self._tail: dict[int, CommittedEntry] = {}
         self._tail_bytes = 0
         self._tail_first = 0
@@ -80,16 +110,24 @@ class LogHistory:
         index = self._machine.applied_index
         return self._tail.get(index) or CommittedEntry(index, self._machine.applied_term, None)
 
-    def retain(self, keep_bytes: int) -> None:
-        """Keep the last `keep_bytes` of the log readable from now on. 0 turns retention off."""
-        was_retaining, self.keep_bytes = self.keep_bytes > 0, keep_bytes
-        if not keep_bytes:
+    def retain(self, keep_bytes: int, reader: str = "replication") -> None:
+        """Keep the last `keep_bytes` of the log readable from now on. Retention is off while all readers set 0."""
+        was_retaining = self.keep_bytes > 0
+        self._keep_bytes_by_reader[reader] = keep_bytes
+        self.keep_bytes = max(self._keep_bytes_by_reader.values())
+        if not self.keep_bytes:
             self._machine.on_entry = None
             self._tail.clear()
-            self.last_write = None
+            self.last_write = self._apply_times = None
         elif not was_retaining:
             self._machine.on_entry = self._append_to_tail
             self._append_to_tail(self._machine.applied_index, self._machine.applied_term, None)
+
+    def track_apply_times(self, now: Callable[[], float]) -> ApplyTimes:
+        """Record when each command is applied, until retention is turned off. Idempotent. Requires `retain`."""
+        if self._apply_times is None:
+            self._apply_times = ApplyTimes(now, self._machine.applied_index)
+        return self._apply_times
 
     async def wait_for_entry(self, after: int, timeout_seconds: float) -> None:
         """Wait up to `timeout_seconds` for an entry above index `after`. Requires `retain`."""
@@ -143,6 +181,8 @@ class LogHistory:
         entry = self._tail[index] = CommittedEntry(index, term, command)
         if command:
             self.last_write = entry
+        if self._apply_times is not None:
+            self._apply_times.record(index)
         self._tail_bytes += entry.size_bytes
         while self._tail_bytes > TAIL_BYTES_MAX and self._tail_first < index:
             self._tail_bytes -= self._tail.pop(self._tail_first).size_bytes

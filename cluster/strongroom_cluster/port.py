@@ -192,6 +192,11 @@ class ClusterStore(Protocol):
         ...
 
     @property
+    def history(self) -> LogHistory:
+        """Return the committed commands, which can be read from an index."""
+        ...
+
+    @property
     def peer_connections(self) -> "PeerConnections":
         """Return the connections to the other nodes."""
         ...

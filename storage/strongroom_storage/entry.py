@@ -35,7 +35,7 @@ KEYRING_KEY: Final = b"core/keyring"
 
 # Keys that must be readable before unsealing. Only these may hold plain or root-key-encrypted records, and the barrier
 # rejects them for ordinary values. The key, not the flags, determines how a record must be encrypted.
-_BOOTSTRAP_PREFIXES: Final = (KEYRING_KEY, b"core/seal", b"core/recovery", b"core/hsm/")
+BOOTSTRAP_PREFIXES: Final = (KEYRING_KEY, b"core/seal", b"core/recovery", b"core/hsm/")
 
 
 def encode_key(path: str) -> bytes:
@@ -58,7 +58,7 @@ def encode_key(path: str) -> bytes:
 
 def is_bootstrap_key(key: bytes) -> bool:
     """Return whether a key's record is readable while the barrier is sealed."""
-    return key.startswith(_BOOTSTRAP_PREFIXES)
+    return key.startswith(BOOTSTRAP_PREFIXES)
 
 
 def encode_value_key(path: str) -> bytes:

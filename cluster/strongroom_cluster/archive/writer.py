@@ -51,6 +51,8 @@ class ArchiveWriter:
         self._counts: dict[str, RecordCount] = {}
         self._size_counter = StreamSizeCounter()
         self.state_bytes = 0
+        self.sums = b""
+        """The content of `SHA256SUMS`, once all chunks have been read."""
 
     def iter_chunks(self) -> Iterator[bytes]:
         """Yield the gzipped tar in chunks. Raises StoreCorrupt if the view of the store is closed early."""
@@ -119,7 +121,7 @@ class ArchiveWriter:
             digest.update(chunk)
             yield chunk
         yield tar.build_padding(self.state_bytes)
-        sums = layout.encode_sums(
+        self.sums = sums = layout.encode_sums(
             {layout.META_FILE: hashlib.sha256(meta).hexdigest(), layout.STATE_FILE: digest.hexdigest()}
         )
         yield from self._encode_file(layout.SUMS_FILE, sums)

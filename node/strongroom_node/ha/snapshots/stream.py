@@ -83,7 +83,7 @@ class SnapshotStreamer:
         archive = ArchiveWriter(view, (index, last_term), self._store.log.members, archive_origin, authenticator)
         self._open_streams.add(stream)
         _log.info("snapshot started", index=index)
-        return ArchiveInProgress(view, index, archive, archive.iter_chunks(), self._executor)
+        return ArchiveInProgress(view, index, archive, archive.iter_chunks(), self._executor, now)
 
     def unregister_stream(self, stream: "ArchiveStream") -> None:
         """Unregister a stream whose archive is complete or aborted."""
@@ -99,6 +99,7 @@ class ArchiveInProgress:
     archive: ArchiveWriter
     iterator: Iterator[bytes]
     executor: ThreadPoolExecutor
+    state_time: float
     started_at: float = field(default_factory=time.monotonic)
     size: int = 0
 
@@ -120,6 +121,16 @@ class ArchiveStream:
     def index(self) -> int:
         """Return the log index of the archive, or 0 before it has started."""
         return 0 if self._archive is None else self._archive.index
+
+    @property
+    def state_time(self) -> float:
+        """Return when the archive's state was current, in Unix seconds, or 0 before it has started."""
+        return 0.0 if self._archive is None else self._archive.state_time
+
+    @property
+    def sums(self) -> bytes:
+        """Return the checksums of a complete archive's files."""
+        return b"" if self._archive is None else self._archive.archive.sums
 
     def __aiter__(self) -> AsyncIterator[bytes]:
         """Return the iterator over the chunks."""
