@@ -1,14 +1,16 @@
-"""The server's features under the system call, address family and capability restrictions of its systemd unit."""
+"""The server's features under the restrictions of its systemd unit."""
 
+import os
 import shutil
 import signal
 import socket
+import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 from support.fakes.plugin import install_fake_plugin
-from support.harness.faults import unit_sandbox
+from support.harness.faults import unit_namespaces, unit_sandbox
 from support.harness.polling import wait_for
 from support.servers.server import BINARY, running_production
 
@@ -19,41 +21,70 @@ UNIT = Path(__file__).resolve().parents[2] / "deploy/systemd/strongroom.service"
 NOT_RESTRICTIONS = {
     "EnvironmentFile", "ExecReload", "ExecStart", "KillMode", "LimitMEMLOCK", "LimitNOFILE", "LogsDirectory",
     "LogsDirectoryMode", "Restart", "RestartSec", "StateDirectory", "StateDirectoryMode", "TimeoutStopSec", "Type",
-    "AmbientCapabilities",
+    "AmbientCapabilities", "RuntimeDirectory",
 }  # fmt: skip
-NOT_APPLIED = {
-    "Group", "PrivateDevices", "PrivateTmp", "PrivateUsers", "ProtectClock", "ProtectControlGroups", "ProtectHome",
-    "ProtectHostname", "ProtectKernelLogs", "ProtectKernelModules", "ProtectKernelTunables", "ProtectProc",
-    "ProtectSystem", "RemoveIPC", "User",
-}  # fmt: skip
-"""Restrictions that need another user or a mount namespace."""
+NOT_APPLIED = {"ProtectClock", "ProtectKernelLogs", "ProtectKernelModules", "RemoveIPC"}
+"""The first three remove capabilities and system calls that the unit lacks anyway. The last acts after the exit."""
 
 CONFIGURATION = """
 plugin_directory = "{folder}"
 plugin_auto_register = true
+pid_file = "{folder}/run/server.pid"
 plugin "secret" "fake" {{
   command = "fake"
   sha256sum = "{sha256}"
   args = ["secret"]
 }}
-audit "file" "file" {{ options {{ file_path = "{folder}/audit.log" }} }}
+audit "file" "file" {{ options {{ file_path = "{folder}/logs/audit.log" }} }}
 audit "socket" "socket" {{ options {{ address = "127.0.0.1:{audit_port}" socket_type = "udp" }} }}
 listener "tcp" {{ address = "{{{{ GetInterfaceIP `lo` }}}}:0" tls_disable = true }}
-listener "unix" {{ address = "{folder}/api.sock" }}
+listener "unix" {{ address = "{folder}/run/api.sock" }}
 """
 
 
 def test_every_directive_of_the_unit_is_applied_or_listed():
-    assert set(unit_sandbox.read_service_section(UNIT)) <= unit_sandbox.APPLIED | NOT_RESTRICTIONS | NOT_APPLIED
+    applied = unit_sandbox.APPLIED | unit_namespaces.APPLIED
+    assert set(unit_sandbox.read_service_section(UNIT)) <= applied | NOT_RESTRICTIONS | NOT_APPLIED
 
 
 @pytest.fixture
-def launcher(tmp_path):
-    """Return a program that runs `strongroom` under the unit's restrictions."""
+def namespace_command(tmp_path):
+    """Return the command that applies all of the unit's restrictions, or None if this machine does not allow that."""
     if shutil.which("systemd-analyze") is None:
         pytest.skip("NOT TESTED: there is no systemd-analyze here")
+    tmp_path.chmod(0o755)
+    for name in unit_namespaces.DIRECTORIES.values():
+        (tmp_path / name).mkdir(mode=0o700)
+    as_user = ["setpriv", f"--reuid={unit_namespaces.USER_ID}", f"--regid={unit_namespaces.USER_ID}", "--clear-groups"]
+    probe = ["unshare", "--mount", *as_user, "unshare", "--user", "test", "-r", BINARY]
+    if os.geteuid() or not shutil.which("unshare") or subprocess.run(probe, check=False).returncode:
+        return None
+    return [sys.executable, "-P", unit_namespaces.__file__, str(UNIT), str(tmp_path)]
+
+
+@pytest.mark.integration
+def test_only_the_units_directories_are_writable_in_its_namespaces(tmp_path, namespace_command):
+    if namespace_command is None:
+        pytest.skip("NOT TESTED: the unit's user and mounts need root, namespaces, and a checkout that others can read")
+    (tmp_path / "shared").mkdir()
+    (tmp_path / "shared").chmod(0o777)
+    script = f"""
+        id -u
+        ls /proc/1 2>/dev/null
+        cd {tmp_path}
+        for name in data logs run shared; do touch $name/file 2>/dev/null && echo $name; done
+        grep -E 'CapBnd|CapEff|NoNewPrivs' /proc/self/status | cut -f2
+    """
+    result = subprocess.run([*namespace_command, "/bin/sh", "-c", script], check=True, capture_output=True, text=True)
+    assert result.stdout.split() == [str(unit_namespaces.USER_ID), "data", "logs", "run", "0" * 16, "0" * 16, "1"]
+
+
+@pytest.fixture
+def launcher(tmp_path, namespace_command):
+    """Return a program that runs `strongroom` under as many of the unit's restrictions as this machine allows."""
+    command = namespace_command or [sys.executable, "-P", unit_sandbox.__file__, str(UNIT)]
     script = tmp_path / "launch"
-    script.write_text(f'#!/bin/sh\nexec {sys.executable} -P {unit_sandbox.__file__} {UNIT} {BINARY} "$@"\n')
+    script.write_text(f'#!/bin/sh\nexec {" ".join(command)} {BINARY} "$@"\n')
     script.chmod(0o755)
     return script
 
@@ -63,7 +94,7 @@ def stall_and_read_log(server):
     server.process.send_signal(signal.SIGSTOP)
     with socket.socket(socket.AF_UNIX) as client, pytest.raises(TimeoutError):  # noqa: PT012 -- any step may time out
         client.settimeout(0.3)
-        client.connect(str(server.home / "api.sock"))
+        client.connect(str(server.home / "run/api.sock"))
         client.recv(1)
     server.process.send_signal(signal.SIGCONT)
     return server.log
@@ -100,8 +131,10 @@ def test_documented_features_work_under_the_units_restrictions(tmp_path, launche
             }
             root.call("POST", "sys/storage/raft/snapshot-auto/config/hourly", schedule)
             wait_for(lambda: list(snapshots.glob("*.snap")), lambda: server.log)
+            status_path = "sys/storage/raft/snapshot-auto/status/hourly"
+            assert wait_for(lambda: root.call("GET", status_path).data()["verified_result"]) == "good", server.log
 
-            wait_for(lambda: "fake/items/a" in (tmp_path / "audit.log").read_text())
+            wait_for(lambda: "fake/items/a" in (tmp_path / "logs/audit.log").read_text())
             wait_for(lambda: b"fake/items/a" in collector.recv(65_536))
             wait_for(lambda: "event loop stalled" in stall_and_read_log(server))
             server.process.send_signal(signal.SIGHUP)
