@@ -7,7 +7,7 @@ import msgspec
 
 from strongroom_node.auth.jwt.entra import EntraDirectory, EntraSettings
 from strongroom_node.auth.jwt.google import GoogleDirectory, GoogleSettings
-from strongroom_node.auth.jwt.poll_limiter import PollLimiter
+from strongroom_node.auth.jwt.poll_limiter import PollLimiter, StartLimiter
 from strongroom_node.auth.jwt.provider import DiscoveryDocument, ProviderClient
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config, Role
 from strongroom_node.sdk.engine import Engine, MountContext
@@ -37,6 +37,7 @@ class TokenIssuer:
         self.metadata: ProviderCache[DiscoveryDocument] = ProviderCache(self.provider.fetch_discovery_document, now)
         self.exchange_semaphore = asyncio.Semaphore(CONCURRENT_CODE_EXCHANGES_MAX)
         self.poll_limiter = PollLimiter()
+        self.start_limiter = StartLimiter()
         self._static_keys = tuple(load_pem_key(encoded) for encoded in config.jwt_validation_pubkeys)
         self._key_sets: list[KeySet] = [
             ProviderCache((self.provider if source is config else ProviderClient(source)).fetch_keys, now)

@@ -35,6 +35,7 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
         raise BadRequest("missing client_nonce")
     now = engine.system.now()
     if role.role_type == "oidc" and role.callback_mode == CALLBACK_MODE_DEVICE:
+        issuer.start_limiter.count_start(request.remote_address, now)
         pending_login = state.create_state(config.state_key, name, "", client_nonce, now, CALLBACK_MODE_DEVICE)
         return await polling.start_device_login(issuer, pending_login, role)
     if not config.oidc_client_secret:

@@ -3,13 +3,14 @@
 import asyncio
 import base64
 import re
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
 from strongroom_node.auth.jwt import oidc, poll_limiter, state
 from strongroom_node.auth.jwt.provider import ProviderClient
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UpstreamFailed
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, TooManyRequests, UpstreamFailed
 
 SERVER = "https://vault.example/v1/auth/oidc/oidc/callback"
 
@@ -138,6 +139,22 @@ async def test_device_poll_reports_an_unusable_response_as_a_provider_failure(oi
     monkeypatch.setattr("strongroom_node.auth.jwt.provider.send_request", respond)
     with pytest.raises(UpstreamFailed, match=f"returned status {status}"):
         await poll(oidc_mount, started)
+
+
+async def test_device_logins_above_the_limit_do_not_reach_the_provider(oidc_mount, provider, monkeypatch):
+    monkeypatch.setattr(poll_limiter, "STARTS_PER_ADDRESS_MAX", 1)
+    monkeypatch.setattr(poll_limiter, "STARTS_MAX", 2)
+    await start(oidc_mount, "device")
+    start_from = partial(oidc_mount.request, "update", "oidc/auth_url", {"client_nonce": "mine"})
+    with pytest.raises(TooManyRequests):
+        await start_from(address="192.0.2.7")
+    await start_from(address="192.0.2.8")
+    request_count = len(provider.requests)
+    with pytest.raises(TooManyRequests):
+        await start_from(address="192.0.2.9")
+    assert len(provider.requests) == request_count
+    oidc_mount.clock.advance(poll_limiter.START_WINDOW_SECONDS)
+    assert (await start_from(address="192.0.2.7")).data["user_code"]
 
 
 def test_poll_limiter_is_bounded_and_survives_a_clock_that_goes_back(monkeypatch):
