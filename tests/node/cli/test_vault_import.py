@@ -140,6 +140,25 @@ async def test_policy_with_a_control_group_or_mfa_is_imported_and_only_its_mfa_m
     assert bool(re.search(listing, text)) == has_methods
 
 
+@pytest.mark.parametrize("enforced_keys", [["expiration"], []])
+async def test_expiring_policy_is_imported_with_its_expiry_only_if_the_target_enforces_that(
+    strongroom, source, target, enforced_keys
+):
+    target.script("sys/import", respond_with_data(SUPPORT | {"enforced_policy_keys": enforced_keys}))
+    source.script("sys/policies/acl", respond_with_data({"keys": ["p"]}))
+    policy = {"policy": 'path "a" { capabilities = ["read"] }'}
+    source.script(
+        "sys/policies/acl/p", respond_with_data(policy | {"expiration": "2100-01-01T02:00:00.123456789+02:00"})
+    )
+    stored = respond_with_data(policy | {"expiration": "2100-01-01T00:00:00Z"})
+    target.script("sys/policies/acl/p", fail(404), stored if enforced_keys else fail(404))
+    code, text = await strongroom("-yes")
+    writes = [json.loads(sent.body) for sent in target.sent_to("sys/policies/acl/p") if sent.method == "POST"]
+    expected = [policy | {"expiration": "2100-01-01T00:00:00+00:00"}] if enforced_keys else []
+    assert (code, writes) == (0, expected)
+    assert ("would not expire on the target" in text) == (not enforced_keys)
+
+
 async def test_import_reports_no_restriction_for_null_mfa_methods(strongroom, source):
     script_policy(source, '{"path": {"a": {"capabilities": ["read"], "mfa_methods": null}}}')
     assert "mfa_methods" not in (await strongroom())[1]

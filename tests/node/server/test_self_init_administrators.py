@@ -63,6 +63,15 @@ async def test_holder_of_a_policy_that_no_login_leads_to_does_not_count(cluster,
 
 
 ADMIN = {"token_policies": ["admin"]}
+CONFIGS = {
+    "azure": {"tenant_id": "t", "resource": "https://127.0.0.1/"},
+    "github": {"organization": "o", "organization_id": 1, "base_url": "https://127.0.0.1/"},
+    "kubernetes": {"kubernetes_host": "https://127.0.0.1", "disable_local_ca_jwt": True},
+    "ldap": {"url": "ldap://127.0.0.1"},
+    "oidc": {"jwt_validation_pubkeys": [trustme.CA().cert_pem.bytes().decode()]},
+    "okta": {"org_name": "o"},
+    "radius": {"host": "127.0.0.1", "secret": "s"},
+}
 
 
 @pytest.mark.parametrize(
@@ -81,10 +90,29 @@ ADMIN = {"token_policies": ["admin"]}
         ("radius", "users/u", {"policies": "admin"}),
     ],
 )
-async def test_policies_are_found_in_every_built_in_auth_method(cluster, method, path, data):
+async def test_policies_are_found_in_every_built_in_auth_method_once_it_is_configured(cluster, method, path, data):
     await cluster.request("update", f"sys/auth/{method}", type=method)
     await cluster.request("update", f"auth/{method}/{path}", **data)
+    if method in CONFIGS and path != "config":
+        assert not await is_administrable(cluster)
+        await cluster.request("update", f"auth/{method}/config", **CONFIGS[method])
     assert await is_administrable(cluster)
+
+
+async def test_policy_that_expires_does_not_count(cluster):
+    await cluster.request("update", "auth/approle/role/r", **ADMIN, **NO_SECRET_ID)
+    await cluster.request("update", "sys/policies/acl/admin", policy=EVERYTHING, ttl="1h")
+    assert not await is_administrable(cluster)
+
+
+@pytest.mark.parametrize(("kind", "fields"), [("entity", {}), ("group", {"type": "external"})])
+async def test_alias_on_an_unconfigured_mount_does_not_count(cluster, kind, fields):
+    await cluster.request("update", "sys/auth/okta", type="okta")
+    holder = await cluster.request("update", f"identity/{kind}", policies=["admin"], **fields)
+    accessor = cluster.core.components.mounts.all()["auth/okta/"].accessor
+    alias = {"name": "admins", "mount_accessor": accessor, "canonical_id": holder.data["id"]}
+    await cluster.request("update", f"identity/{kind}-alias", **alias)
+    assert not await is_administrable(cluster)
 
 
 @pytest.mark.parametrize(("kind", "fields"), [("entity", {}), ("group", {"type": "external"})])

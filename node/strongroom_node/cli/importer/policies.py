@@ -1,6 +1,7 @@
 """ACL policies and password policies."""
 
 import re
+from datetime import UTC, datetime
 from typing import Final
 
 from strongroom_client.response import Body
@@ -27,14 +28,20 @@ def _list_condition_keys(text: str) -> list[str]:
     return [key for key in _CONDITION_KEYS if key in names]
 
 
+def _normalize_time(text: object) -> str:
+    """Return an RFC 3339 time in UTC and whole seconds, because the servers differ in time zone and precision."""
+    try:
+        return datetime.fromisoformat(str(text)).astimezone(UTC).isoformat(timespec="seconds")
+    except (ValueError, OverflowError):
+        raise NotImportable("the policy expires, but its expiration is not an RFC 3339 time") from None
+
+
 class PasswordPolicies(Collection):
     """Password policies, whose text is copied unchanged."""
 
     async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
         """Read the policy's text."""
         response = await server.read(self.prefix + name)
-        if response and response.get("expiration"):
-            raise NotImportable("the policy expires on the source, but would not expire on the target")
         return None if response is None else {"policy": response["policy"]}
 
 
@@ -50,10 +57,19 @@ class ACLPolicies(PasswordPolicies):
         """Return the names of the policies that can be written."""
         return [name for name in await super().list_names() if name not in _IMMUTABLE_POLICIES]
 
+    async def read(self, server: ReadOnlyServer, name: str) -> Body | None:
+        """Read the policy's text, and its expiry if it has one."""
+        response = await server.read(self.prefix + name)
+        if response is None:
+            return None
+        expiry = {"expiration": _normalize_time(response["expiration"])} if response.get("expiration") else {}
+        return {"policy": response["policy"], **expiry}
+
     async def build_comparable_states(self, name: str, source: Body, target: Body | None) -> tuple[Body, Body | None]:
         """Translate the accessors in the source's templates."""
         accessors = self.context.accessors
-        desired = {"policy": _TEMPLATE_ACCESSOR.sub(lambda match: accessors.get(match[0], match[0]), source["policy"])}
+        text = _TEMPLATE_ACCESSOR.sub(lambda match: accessors.get(match[0], match[0]), source["policy"])
+        desired = {**source, "policy": text}
         if keys := _list_condition_keys(source["policy"]):
             if not self._is_enforced_on_target(keys):
                 if desired == target:
@@ -66,7 +82,9 @@ class ACLPolicies(PasswordPolicies):
         return desired, target
 
     def check_importable(self, _name: str, source: Body, _target: Body | None) -> None:
-        """Reject a policy that needs an approval or a second factor, if the target might grant access without them."""
+        """Reject a policy that expires, or needs an approval or a second factor, if the target might ignore that."""
+        if "expiration" in source and not self._is_enforced_on_target(["expiration"]):
+            raise NotImportable("the policy expires on the source, but would not expire on the target")
         keys = _list_condition_keys(source["policy"])
         if not self._is_enforced_on_target(keys):
             raise NotImportable(

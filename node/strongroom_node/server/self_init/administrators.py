@@ -5,6 +5,7 @@ from contextlib import aclosing
 from typing import Final, cast
 
 import structlog
+from msgspec.structs import replace
 
 from strongroom_node.auth.approle.engine import AppRoleEngine
 from strongroom_node.auth.approle.secret_id_store import SECRET_ID_PREFIX
@@ -19,6 +20,9 @@ from strongroom_node.system.policy_tools.holders import PolicyHolder, iter_holde
 _PREFIXES: Final = ("sys/policies/acl/", "sys/policy/", "sys/auth/")
 _RECOVERY_KEYS_PATH: Final = "sys/rotate/recovery/init"
 """With a write to this path or below one of `_PREFIXES`, a client can grant itself whatever else it needs."""
+
+_METHODS_THAT_NEED_CONFIG: Final = frozenset({"azure", "github", "jwt", "kubernetes", "ldap", "oidc", "okta", "radius"})
+"""The built-in auth methods that reject every login until their `config` is written."""
 
 _ROOT_POLICY: Final = "root"
 _DESCRIBED_CLIENTS_MAX: Final = 5
@@ -49,6 +53,7 @@ async def explain_lockout(components: Components, tokens: Collection[str], *, is
         "no user, role or token could administer the cluster after the initialize requests"
         f" ({'; '.join(clients[:_DESCRIBED_CLIENTS_MAX]) or 'none has a policy'}): give one a policy that may"
         f" write to sys/policies/acl/*, or with sudo to sys/auth/* or {_RECOVERY_KEYS_PATH}; a login cannot have root,"
+        " a policy that expires does not count, an auth method needs its config,"
         " and an AppRole role needs a role_id that a request sets, and a secret ID"
     )
 
@@ -71,14 +76,35 @@ async def _iter_clients(
 def _can_log_in(components: Components, holder: PolicyHolder) -> bool:
     identity = components.identity
     if holder.kind == "auth":  # a token role needs a token, and a login with the root policy is rejected
-        return not holder.path.startswith("auth/token/") and _ROOT_POLICY not in holder.policy_names
+        route = components.router.find(holder.path)
+        return (
+            not holder.path.startswith("auth/token/")
+            and _ROOT_POLICY not in holder.policy_names
+            and (route is None or _is_configured(components, route.mount.accessor))
+        )
     if holder.kind == "entity":
         entity = identity.get_entity(holder.entity_id)
-        return entity is not None and bool(entity.aliases)
+        return entity is not None and any(_is_configured(components, alias.mount_accessor) for alias in entity.aliases)
     group = identity.get_group_by_name(holder.path.removeprefix("identity/group/name/"))
     return group is not None and bool(
-        group.alias or groups.count_members(identity.view, group.id) or groups.list_children(identity.view, group.id)
+        (group.alias and _is_configured(components, group.alias.mount_accessor))
+        or groups.count_members(identity.view, group.id)
+        or groups.list_children(identity.view, group.id)
     )
+
+
+def _is_configured(components: Components, accessor: str) -> bool:
+    """Return whether an auth mount has the configuration that its logins need."""
+    mount = components.mounts.get_by_accessor(accessor)
+    return mount is not None and (
+        mount.is_external
+        or mount.type not in _METHODS_THAT_NEED_CONFIG
+        or components.scope.view(mount.storage_prefix).get("config") is not None
+    )
+
+
+def _expires(components: Components, policy_name: str) -> bool:
+    return any(stored.settings.expires_at for stored in components.policies.load_policies((policy_name,)))
 
 
 def _lacks_approle_credentials(components: Components, path: str, is_known: Callable[[str], bool]) -> bool:
@@ -96,6 +122,9 @@ async def _can_administer(components: Components, entry: TokenEntry) -> bool:
     identity_policies = components.authorizers.validate_token(entry, None)
     if not isinstance(identity_policies, tuple):
         return False
+    # What counts is the access that remains once the policies with an expiry are gone.
+    entry = replace(entry, policies=tuple(name for name in entry.policies if not _expires(components, name)))
+    identity_policies = tuple(name for name in identity_policies if not _expires(components, name))
     try:
         authorizer = await components.authorizers.load_for_token(entry, identity_policies)
     except PolicyLimitExceeded:

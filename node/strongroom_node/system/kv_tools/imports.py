@@ -57,8 +57,10 @@ async def read_supported_features(engine: "SystemEngine", _request: Request) -> 
             "secret_types": [*components.plugins.list_names("secret"), *LEGACY_TYPES],
             "default_policy": DEFAULT_TEXT,
             # Listed only if all nodes run the same version, because an older node would grant access without enforcing
-            # a rule's control group or MFA methods.
-            "enforced_policy_keys": ["control_group", "mfa_methods"] if engine.has_uniform_version() else [],
+            # a rule's control group or MFA methods, or a policy's expiry.
+            "enforced_policy_keys": ["control_group", "mfa_methods", "expiration"]
+            if engine.has_uniform_version()
+            else [],
             "fingerprint_key": components.tokens.derive_key(
                 _FINGERPRINT_KEY_PURPOSE + components.namespace.id.encode()
             ).hex(),
@@ -165,7 +167,7 @@ PATHS: Final = (
             "auth_types": StringList("Types of the auth methods that can be enabled."),
             "secret_types": StringList("Types of the secrets engines that can be enabled."),
             "default_policy": Text("The unmodified text of the built-in default policy."),
-            "enforced_policy_keys": StringList("The policy rule conditions that all nodes support."),
+            "enforced_policy_keys": StringList("The restrictions of policies that all nodes support."),
             "fingerprint_key": Text("HMAC key for the fingerprints in an import's state file.", secret=True),
         },
         reaches=Reach.OWN_OBJECTS,

@@ -28,6 +28,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Bool, Duration, Map, StringList, Text
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
@@ -299,7 +300,7 @@ def _compile_and_explain(
         explanation = replace(explanation, suggested_rule="")
     is_exempt = explanation.reason is Reason.NO_POLICY_NEEDED
     decisions = {operation.value: is_exempt or is_allowed(acl, query, operation) for operation in operations}
-    hints = _build_hints(acl, target, decisions)
+    hints = _build_hints(acl, target, decisions) + _describe_expiries(subject, namespace, explanation)
     if namespace != subject.namespace and (explanation.rules or explanation.suggested_rule):
         namespace_label = "the root namespace" if namespace.is_root else f"the namespace {namespace.path}"
         prefix = subject.namespace.path.removeprefix(namespace.path)
@@ -315,6 +316,17 @@ def _compile_and_explain(
         "operations": decisions,
         "hints": hints,
     }
+
+
+def _describe_expiries(subject: _Subject, namespace: Namespace, explanation: Explanation) -> list[str]:
+    """Return a hint for each expiring policy that has one of the deciding rules, which belong to `namespace`."""
+    names = {name for name, _, _ in explanation.rules}
+    return [
+        f"The policy {name} expires at {format_micros(seconds_to_micros(stored.settings.expires_at))}."
+        for layer in subject.layers
+        for name, stored in layer.policies.items()
+        if layer.namespace == namespace and name in names and stored.settings.expires_at
+    ]
 
 
 def has_api_prefix(target: RoutedQuery) -> bool:

@@ -192,7 +192,7 @@ async def test_sys_import_lists_enforced_policy_keys_only_while_all_nodes_run_th
     for version, keys in (
         ("1.21.0+strongroom.older", []),
         ("", []),
-        (PRODUCT_VERSION, ["control_group", "mfa_methods"]),
+        (PRODUCT_VERSION, ["control_group", "mfa_methods", "expiration"]),
     ):
         await node_records.store_record("second", NodeRecord(version=version))
         assert (await node.request("read", f"{prefix}sys/import")).data["enforced_policy_keys"] == keys

@@ -146,3 +146,10 @@ async def test_a_path_with_the_api_prefix_gets_a_hint_and_no_suggested_rule(node
     data = (await node.request("update", "sys/explain", await node.token("none"), path="/v1/secret/data/db")).data
     assert (data["suggested_rule"], 'starts with "v1/"' in data["hints"][0]) == ("", True)
     assert 'starts with "v1/"' in repr((await node.request("update", "sys/who", path="/v1/secret/data/db")).warnings)
+
+
+async def test_expiry_of_a_policy_is_shown_if_it_has_a_deciding_rule(node, app):
+    await node.request("update", "sys/policies/acl/app", policy=READ_TEAM, expiration="2100-01-01T00:00:00Z")
+    [hint] = (await explain(node, app, "read", "secret/data/team/db"))["hints"]
+    assert hint.startswith("The policy app expires at 2100-01-01T00:00:00")
+    assert (await explain(node, app, "read", "secret/data/other"))["hints"] == []
