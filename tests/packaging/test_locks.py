@@ -58,3 +58,14 @@ def test_every_dependency_is_locked_at_or_above_its_minimum_version() -> None:
         version = [int(part) for part in re.findall(r"\d+", locked[normal(match[1])])]
         bound = [int(part) for part in match[3].split(".")]
         assert version >= bound, requirement
+
+
+def test_manual_names_the_platforms_for_which_google_re2_has_wheels() -> None:
+    packages = tomllib.loads((PROJECT / "uv.lock").read_text())["package"]
+    [wheels] = [package["wheels"] for package in packages if package["name"] == "google-re2"]
+    names = " ".join(wheel["url"] for wheel in wheels)
+    manual = (PROJECT / "docs/operations/install.md").read_text()
+    assert ("musl systems are not supported" in manual) == ("musllinux" not in names)
+    [glibc_minor] = re.findall(r"glibc 2\.(\d+) or later", manual)
+    for machine in ("x86_64", "aarch64"):
+        assert min(map(int, re.findall(rf"manylinux_2_(\d+)_{machine}", names))) <= int(glibc_minor)

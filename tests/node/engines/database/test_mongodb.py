@@ -1,9 +1,11 @@
 """The MongoDB plugin's settings and statements. `tests/interop/test_database_mongodb.py` has a real server."""
 
 import base64
+from pathlib import Path
 from urllib.parse import quote
 
 import pytest
+from pymongo.common import MIN_SUPPORTED_SERVER_VERSION
 from support.harness.node import running_node
 
 from strongroom_node.engines.database.plugins import mongodb
@@ -177,3 +179,8 @@ async def test_missing_driver_is_reported_with_the_name_of_the_extra(node, monke
 async def test_connection_is_rejected_while_an_older_node_is_in_the_cluster(node, monkeypatch):
     monkeypatch.setattr(StorageView, "is_format_readable", lambda _view, number: number <= 3)
     assert "upgrade" in str(await node.expect_error("update", "database/config/mongo", "root", CONNECTION))
+
+
+def test_manual_names_the_oldest_server_that_the_driver_supports():
+    manual = Path(__file__).parents[4] / "docs/reference/engines/database-mongodb.md"
+    assert f"MongoDB {MIN_SUPPORTED_SERVER_VERSION} or later" in manual.read_text()
