@@ -104,7 +104,7 @@ Sources: the manual of Vault 1.19, and the manual and source of OpenBao's main b
 
 STANZA_PARAMETERS_WITHOUT_EFFECT = {
     "Fixed limits apply, and the warning states them.": """
-        max_entry_size max_mount_and_namespace_table_entry_size max_transaction_size""",
+        max_mount_and_namespace_table_entry_size max_transaction_size""",
     "It tunes a component that we lack, and does not decide who may read or write.": """
         autopilot_reconcile_interval lock_wait_time max_connection_lifetime max_idle_connections max_parallel
         raft_log_verification_interval raft_log_verifier_enabled raft_wal snapshot_interval transaction_max_parallel""",

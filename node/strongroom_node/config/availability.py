@@ -81,7 +81,8 @@ IGNORED_RAFT_PREFIXES: Final = (
     "autopilot_reconcile",
     "autopilot_redundancy",
     "autopilot_upgrade",
-    "max_",
+    "max_mount",
+    "max_transaction",
     "raft_",
     "snapshot_interval",
 )

@@ -23,7 +23,6 @@ from strongroom_storage.seal.shares import KEY_BYTES
 
 _RECORD_LIMIT: Final = f"a record of up to {VALUE_BYTES_MAX} bytes is stored, and a larger one is rejected"
 _FIXED_RAFT_LIMITS: Final = {
-    "max_entry_size": _RECORD_LIMIT,
     "max_mount_and_namespace_table_entry_size": _RECORD_LIMIT,
     "max_transaction_size": (
         f"a transaction of up to {TRANSACTION_BYTES_MAX} bytes is stored, and a larger one is rejected"
@@ -119,6 +118,9 @@ def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
         for name in _list_non_default_fields(config.storage.raft, availability.IGNORED_RAFT_PREFIXES):
             limit = f": {_FIXED_RAFT_LIMITS[name]}" if name in _FIXED_RAFT_LIMITS else ""
             yield ConfigNotice(f'{name} of storage "raft" has no effect in this version{limit}', location)
+        if (entry_bytes_max := config.storage.raft.max_entry_size) not in {0, VALUE_BYTES_MAX}:
+            effect = "limits only KV secrets, and otherwise" if entry_bytes_max < VALUE_BYTES_MAX else "is capped:"
+            yield ConfigNotice(f'max_entry_size of storage "raft" {effect} {_RECORD_LIMIT}', location)
 
 
 def _report_risky_settings(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:

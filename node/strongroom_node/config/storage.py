@@ -62,6 +62,7 @@ class RaftConfig:
     """The number of new log entries that a checkpoint waits for. The log must also have grown in size."""
     snapshot_interval: float = setting(values.read_duration, 120.0)
     max_entry_size: int = setting(values.read_size, 1_048_576)
+    """The largest KV secret that clients may write, up to 1 MiB."""
     max_transaction_size: int = setting(values.read_size, 8_388_608)
     max_mount_and_namespace_table_entry_size: int = setting(values.read_size, 0)
     autopilot_reconcile_interval: float = setting(values.read_duration, 10.0)

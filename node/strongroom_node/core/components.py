@@ -248,6 +248,7 @@ def _build_engine_services(
         login_pool=PoolShare(node.login_pool, tokens.namespace.tenant),
         api_address=node.config.api_addr.rstrip("/"),
         undo_window=node.config.undo_window,
+        entry_bytes_max=node.config.entry_bytes_max,
         intents=IntentStore(scope, index, tokens, node.now, node.require_active_on_primary_site),
         tasks=tasks,
         sync=sync_store.SyncStore(*sync_views, tasks, lambda: mounts.all()["sys/"].accessor, node.now),

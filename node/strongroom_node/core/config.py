@@ -7,6 +7,7 @@ from typing import Any, Final
 from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.plugin_host.binary import HostSettings, PluginBinary
+from strongroom_storage.entry import VALUE_BYTES_MAX
 
 SYSTEM_TTL_SECONDS: Final = 768 * 3600.0
 """32 days: Vault's default for default_lease_ttl and max_lease_ttl."""
@@ -38,6 +39,8 @@ class CoreConfig:
     tracks_usage: bool = True
     undo_window: float = 0.0
     """How long removed KV v2 secrets and disabled mounts can still be restored."""
+    entry_bytes_max: int = VALUE_BYTES_MAX
+    """The largest KV secret that a client may write: `max_entry_size`."""
     plugin_settings: HostSettings = field(default_factory=HostSettings)
     pkcs11_libraries: dict[str, str] = field(default_factory=dict)
     declared_plugins: tuple[PluginBinary, ...] = ()

@@ -84,6 +84,9 @@ class SystemView(Protocol):
     def max_lease_ttl(self) -> float:
         """Return the mount's maximum lease TTL in seconds."""
 
+    def _get_entry_bytes_max(self) -> int:
+        """Return the server's `max_entry_size`."""
+
     def undo_window(self) -> float:
         """Return for how many seconds removed data must stay restorable; 0 if removal is final."""
 

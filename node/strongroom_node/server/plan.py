@@ -22,6 +22,7 @@ from strongroom_node.storages import registry as storages
 from strongroom_node.storages.raft_settings import build_join_targets, extract_dial_address
 from strongroom_node.telemetry.log import LogSettings
 from strongroom_node.telemetry.metrics import MetricsSettings, get_hostname
+from strongroom_storage.entry import VALUE_BYTES_MAX
 
 AUDIT_DIRECTORIES = (Path("/vault/logs"), Path("/vault/audit"), Path("/var/log"))
 """Default directories allowed for audit files, in addition to the directory of the server's own log."""
@@ -175,6 +176,7 @@ def build_core_config(config: ServerConfig, options: ServerOptions, root_token: 
         joins_as_non_voter=raft is not None and raft.retry_join_as_non_voter,
         snapshot_dirs=config.snapshot_dirs,
         undo_window=config.undo_window,
+        entry_bytes_max=raft.max_entry_size if raft is not None and raft.max_entry_size > 0 else VALUE_BYTES_MAX,
         data_directory=get_storage_directory(config),
         tracks_usage=not config.disable_usage_tracking,
         pkcs11_libraries=dict(config.pkcs11_libraries),

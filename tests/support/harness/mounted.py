@@ -24,6 +24,7 @@ from strongroom_node.sdk.response import Response, Secret
 from strongroom_node.sdk.tasks import Task
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.crypto.entropy import random_bytes
+from strongroom_storage.entry import VALUE_BYTES_MAX
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
@@ -101,6 +102,9 @@ class System:
 
     def max_lease_ttl(self) -> float:
         return 2764800.0
+
+    def _get_entry_bytes_max(self) -> int:
+        return VALUE_BYTES_MAX
 
     def undo_window(self) -> float:
         return 0.0

@@ -45,6 +45,7 @@ class EngineServices:
     login_pool: PoolShare
     api_address: str
     undo_window: float
+    entry_bytes_max: int
     intents: IntentStore
     tasks: TaskStore
     sync: SyncStore
@@ -96,6 +97,9 @@ class MountSystemView:
     def max_lease_ttl(self) -> float:
         """Return the mount's maximum lease TTL in seconds."""
         return self._services.mounts.get_mount_ttl_limits(self._mount).max
+
+    def _get_entry_bytes_max(self) -> int:
+        return self._services.entry_bytes_max
 
     def undo_window(self) -> float:
         """Return the server's `undo_window` in seconds."""

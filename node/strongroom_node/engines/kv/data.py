@@ -105,6 +105,8 @@ def add_and_trim_versions(
 
     Only `undo.py` passes `origin`: the number and creation time of the version that first had the restored data.
     """
+    if len(body) > engine.entry_bytes_max and origin is None:  # an undo restores what was accepted before
+        raise engine.build_size_error(body)
     now = engine.now()
     updated_secret, trimmed_versions = record.add_version(config, secret or new_secret(now), now, author, origin)
     erased_keys = [build_data_key(updated_secret, version_number) for version_number in trimmed_versions]

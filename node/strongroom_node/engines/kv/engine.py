@@ -47,6 +47,11 @@ class KVEngine(Engine):
         super().__init__(context)
         self.is_upgraded = False
         self.upgrade_lock = asyncio.Lock()
+        self.entry_bytes_max = self.system._get_entry_bytes_max()  # noqa: SLF001  -- not part of the plugin API
+
+    def build_size_error(self, body: bytes) -> BadRequest:
+        """Return the error for a secret that exceeds `entry_bytes_max`."""
+        return BadRequest(f"the secret has {len(body)} bytes, but max_entry_size is {self.entry_bytes_max}")
 
     def now(self) -> int:
         """Return the current time in microseconds since the epoch."""

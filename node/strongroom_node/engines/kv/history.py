@@ -131,6 +131,9 @@ async def replace_history(engine: KVEngine, path: str, history: ImportedHistory,
             raise BadRequest("check-and-set parameter did not match the current metadata")
         old_metadata = stored or msgspec.structs.replace(new_secret(engine.now()), at_path_since=engine.now())
         new_metadata, bodies = build_record(history, old_metadata)
+        for _, body in bodies:
+            if len(body) > engine.entry_bytes_max:
+                raise engine.build_size_error(body)
         erased_keys = set(list_data_keys(old_metadata)).difference(list_data_keys(new_metadata))
         if engine.system.events.is_enabled:
             _emit_version_changes(engine, tx, path, old_metadata, new_metadata, dict(bodies))

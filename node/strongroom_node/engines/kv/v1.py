@@ -51,6 +51,8 @@ async def write(engine: KVEngine, request: Request) -> Response | None:
     if not request.data:
         raise BadRequest("missing data fields")
     body = extract_v1_body(request)
+    if len(body) > engine.entry_bytes_max:
+        raise engine.build_size_error(body)
     with engine.view.transaction() as tx:
         tx.put(UNVERSIONED_PREFIX + path, body)
         if engine.system.events.is_enabled:
