@@ -6,6 +6,7 @@ from strongroom_client.common.inline_auth import FAILED_HEADER
 from strongroom_node.http.errors import INTERNAL_ERROR, get_error_headers, get_outcome_headers, map_error_to_status
 from strongroom_node.http.response import build_error_response, build_json_response
 from strongroom_node.sdk.errors import RedirectToActive, RequestError
+from strongroom_node.sdk.internal._error_headers import get_plugin_headers
 from strongroom_node.sdk.response import EncodedResponse
 
 _log = structlog.get_logger("http")
@@ -20,6 +21,8 @@ def build_exception_response(
     5xx response reports the outcome as unknown.
     """
     response = _build_response(error, request_id, target)
+    if plugin_headers := get_plugin_headers(error):
+        response = response.with_headers(plugin_headers)
     if isinstance(error, RequestError) and error.is_from_inline_login:
         response = response.with_headers({FAILED_HEADER: "true"})
     return (

@@ -12,6 +12,7 @@ from support.harness.node import running_node
 from support.harness.plugins import list_plugin_processes
 from support.harness.polling import wait_until
 
+from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.plugin_host import instance, process, rpc
 from strongroom_node.plugin_host.backend import paths
 from strongroom_node.plugin_host.backend.declaration import build_external_engine_type
@@ -24,8 +25,10 @@ from strongroom_node.plugin_host.backend.messages import (
     PluginResponse,
     PluginSecret,
     PluginWrapInfo,
+    ProtoError,
     RequestReply,
     StorageEntry,
+    StringList,
 )
 from strongroom_node.plugin_host.binary import HostSettings
 from strongroom_node.plugin_host.errors import PluginFailed, PluginUnavailable
@@ -338,3 +341,15 @@ async def test_no_plugin_starts_on_a_secondary_site_or_before_a_migrated_cluster
     await node.core.periodic.run_hooks()
     assert b'"/sys/mounts"' in (await node.request("read", "sys/internal/specs/openapi")).raw.body
     assert not list_plugin_processes(tmp_path)
+
+
+async def test_error_response_has_the_allowed_headers_and_a_long_key_is_stored(node):
+    await node.request("update", "sys/mounts/fake/tune", allowed_response_headers=["www-authenticate", "X-Split"])
+    values = {"Www-Authenticate": "Negotiate", "Set-Cookie": "a", "X-Split": "a\r\nb: c"}
+    message = PluginResponse(headers={name: StringList([value]) for name, value in values.items()})
+    reply = encode_message(RequestReply(message, ProtoError(type=3, text="authentication required", code=401))).hex()
+    response = build_exception_response(await node.expect_error("read", "fake/login", "", reply=reply))
+    assert (response.status, response.headers) == (401, {"Www-Authenticate": "Negotiate"})
+
+    await node.request("update", f"fake/items/{'a' * 600}", value=1)
+    assert (await node.request("read", f"fake/items/{'a' * 600}")).data == {"value": 1}

@@ -8,6 +8,7 @@ from strongroom_node.plugin_host.backend import messages
 from strongroom_node.plugin_host.backend.messages import NANOSECONDS_PER_SECOND
 from strongroom_node.plugin_host.backend.requests import build_timestamp
 from strongroom_node.plugin_host.backend.responses import decode_object
+from strongroom_node.plugin_host.backend.storage import PluginStorage
 from strongroom_node.plugin_host.backend_setup import reply_with
 from strongroom_node.plugin_host.messages import Callbacks, NumberMessage, TextMessage
 from strongroom_node.sdk.engine import Engine
@@ -22,6 +23,7 @@ class MountCallbacks:
 
     def __init__(self, engine: Engine, *, is_alive: Callable[[], bool]) -> None:
         self._view = engine.view
+        self._storage = PluginStorage(engine.view)
         self._mount = engine.mount
         self._system = engine.system
         self._is_alive = is_alive
@@ -62,19 +64,21 @@ class MountCallbacks:
 
     async def _get(self, key: TextMessage) -> messages.EntryMessage:
         self._require_alive()
-        value = self._view.get(key.value) if key.value and not key.value.endswith("/") else None
+        value = self._storage.get(key.value)
         return messages.EntryMessage(None if value is None else messages.StorageEntry(key.value, value))
 
     async def _list(self, page: messages.ListPageArgs) -> messages.StringList:
         self._require_alive()
-        return messages.StringList(self._view.list_page(page.prefix, page.after, page.limit if page.limit > 0 else -1))
+        return messages.StringList(
+            self._storage.list_page(page.prefix, page.after, page.limit if page.limit > 0 else -1)
+        )
 
     async def _put(self, arguments: messages.EntryMessage) -> Empty:
         entry = arguments.entry or messages.StorageEntry()
-        return await self._commit(lambda tx: tx.put(entry.key, entry.value))
+        return await self._commit(lambda tx: self._storage.put(tx, entry.key, entry.value))
 
     async def _delete(self, key: TextMessage) -> Empty:
-        return await self._commit(lambda tx: tx.delete(key.value))
+        return await self._commit(lambda tx: self._storage.delete(tx, key.value))
 
     async def _commit(self, write: Callable[[Transaction], None]) -> Empty:
         def submit() -> Transaction:

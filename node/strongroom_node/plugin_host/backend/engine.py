@@ -21,6 +21,7 @@ from strongroom_node.plugin_host.host import PluginHost
 from strongroom_node.plugin_host.instance import PluginInstance
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable, UnsupportedOperation, format_multierror
+from strongroom_node.sdk.internal._error_headers import attach_plugin_headers
 from strongroom_node.sdk.login import Renewal
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.protobuf_messages import Empty
@@ -204,7 +205,13 @@ class PluginEngine(Engine):
     async def _process_reply(self, request: Request, reply: messages.RequestReply) -> Response | None:
         """Validate and convert a reply. The lease is stored last, so an error leaves no lease behind."""
         is_login = request.declaration is paths.UNAUTHENTICATED
-        data = responses.decode_data(self._name, reply, is_login=is_login)
+        try:
+            data = responses.decode_data(self._name, reply, is_login=is_login)
+        except RequestError as error:
+            if reply.response is not None:
+                allowed_names = self.mount.config.allowed_response_headers
+                attach_plugin_headers(error, responses.select_error_headers(reply.response, allowed_names))
+            raise
         if (message := reply.response) is None:
             return None
         if request.operation is Operation.LIST:

@@ -2,6 +2,7 @@
 
 import base64
 import re
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -95,7 +96,7 @@ def build_response(
     A raw body that must be wrapped stays in the data, because the pipeline would return it unwrapped.
     """
     response = Response(data=data, warnings=[sanitize_text(text) for text in message.warnings[:WARNINGS_MAX]])
-    response.headers = {header: ", ".join(values.values) for header, values in message.headers.items()}
+    response.headers = _join_headers(message)
     plugin_wrap_ttl = 0.0 if message.wrap_info is None else _to_seconds(message.wrap_info.ttl)
     response.wrap_ttl = min(filter(None, (wrap_ttl, plugin_wrap_ttl)), default=0.0)
     if message.redirect:
@@ -107,6 +108,17 @@ def build_response(
     if not all(map(_HEADER_VALUE.fullmatch, response.headers.values())):
         raise PluginFailed(plugin_name, "the response has an invalid header")
     return response
+
+
+def _join_headers(message: messages.PluginResponse) -> dict[str, str]:
+    return {header: ", ".join(values.values) for header, values in message.headers.items()}
+
+
+def select_error_headers(message: messages.PluginResponse, allowed_names: Iterable[str]) -> dict[str, str]:
+    """Return the allowed and valid headers of a response that accompanies an error."""
+    allowed = {name.lower() for name in allowed_names}
+    headers = _join_headers(message).items()
+    return {name: value for name, value in headers if name.lower() in allowed and _HEADER_VALUE.fullmatch(value)}
 
 
 def _build_raw_response(plugin_name: str, data: dict[str, Any]) -> EncodedResponse:

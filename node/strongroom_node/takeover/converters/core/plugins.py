@@ -20,6 +20,7 @@ from strongroom_node.core.mounts.external import (
 )
 from strongroom_node.plugin_host.backend.paths import SECRET_KIND
 from strongroom_node.plugin_host.backend.requests import RESPONSE_DATA_KEY, encode_json
+from strongroom_node.plugin_host.backend.storage import PluginStorage
 from strongroom_node.takeover.context import (
     Conversion,
     ConvertedLease,
@@ -154,9 +155,10 @@ def prepare_external_plugin(
 
 
 def _copy_records(mount: SourceMount) -> None:
+    storage = PluginStorage(mount.view)
     for record in mount.scan():
         with mount.item("", "plugin_records", is_essential=True) as item:
-            item.tx.put(record.name, item.read(record))
+            storage.put(item.tx, record.name, item.read(record))
 
 
 def _convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> ConvertedLease:

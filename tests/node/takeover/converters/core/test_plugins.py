@@ -7,7 +7,9 @@ import pytest
 from support.takeover.storage import SourceStorage, list_reasons, taken_over
 from support.takeover.tokens import put_lease, put_token
 
+from strongroom_node.core.mounts.plugins import get_storage_prefix
 from strongroom_node.plugin_host.backend.requests import RESPONSE_DATA_KEY
+from strongroom_node.plugin_host.backend.storage import PluginStorage
 
 pytestmark = pytest.mark.integration
 
@@ -33,7 +35,7 @@ async def test_external_plugin_mounts_keep_their_records_and_the_plugin_is_allow
     pin(storage, "shop", "v2.0.0")
     storage.namespace("other")
     storage.namespace("team").mount("shop/", "shop", plugin_version="v1.0.0").put("a/b", b"\0raw")
-    storage.mount("shop/", "shop", plugin_version="v1.0.0", running_sha256="00")
+    storage.mount("shop/", "shop", plugin_version="v1.0.0", running_sha256="00").put("long/" * 200 + "a", b"\0raw")
     storage.mount("kv/", "kv")
     storage.mount("auth/oci/", "oci")
     internal = {"secret_type": "key", "count": 0, "nested": {"a": [1]}}
@@ -47,6 +49,8 @@ async def test_external_plugin_mounts_keep_their_records_and_the_plugin_is_allow
         assert DIGEST.hexdigest() in changes["sys/plugins/catalog/auth/oci"]
         assert not components.mounts.get("kv/").is_external
         mount = components.mounts.get("shop/")
+        view = components.scope.view(get_storage_prefix(mount))
+        assert PluginStorage(view).get("long/" * 200 + "a") == b"\0raw"
         assert (mount.backend_uuid, components.plugins.find_binary(mount).env) == ("b", ("A=c",))
         assert components.leases.get(lease_id).internal == internal | {RESPONSE_DATA_KEY: '{"id":1}'}
         assert components.tokens.lookup(token).internal == {"plugin": {"role": "web"}, "alias": ""}

@@ -1,0 +1,95 @@
+"""A plugin's storage, in which a key may be longer than the store allows.
+
+A key that fits is stored as it is. A longer one is stored at `.long-keys/<head><SHA-256 of the key>`, as the key, a NUL
+and the value. The head is the key's leading directories, so that a listing reads only the records below one head.
+"""
+
+from hashlib import sha256
+from typing import Final
+
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.entry import KEY_BYTES_MAX
+from strongroom_storage.errors import KeyInvalid, KeyTooLong
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+PLUGIN_KEY_BYTES_MAX: Final = 32_768
+"""The limit of Vault's Raft storage."""
+
+_LONG_PREFIX: Final = ".long-keys/"
+_HEAD_BYTES_MAX: Final = 256
+"""Leaves room for the prefixes of a namespace and a mount, and for the digest."""
+_LONG_KEYS_FORMAT: Final = 5
+"""The storage format that long keys need. An older node would not find them."""
+
+
+class PluginStorage:
+    """The records of one mount, under the keys that its plugin uses."""
+
+    def __init__(self, view: StorageView) -> None:
+        self._view = view
+
+    def get(self, key: str) -> bytes | None:
+        """Return a key's value, or None."""
+        if not key or key.endswith("/"):
+            return None
+        if self._fits(key):
+            return self._view.get(key)
+        record = self._view.get(_locate(key))
+        return None if record is None else record.partition(b"\0")[2]
+
+    def put(self, tx: Transaction, key: str, value: bytes) -> None:
+        """Write a value. Raises InputRefused, or BadRequest for a long key during an upgrade."""
+        if self._fits(key):
+            tx.put(key, value)
+        elif self._view.is_format_readable(_LONG_KEYS_FORMAT):
+            tx.put(_locate(key), key.encode() + b"\0" + value)
+        else:
+            raise BadRequest(self._view.explain_format_wait("a long storage key", _LONG_KEYS_FORMAT))
+
+    def delete(self, tx: Transaction, key: str) -> None:
+        """Delete a key, if it exists."""
+        tx.delete(key if self._fits(key) else _locate(key))
+
+    def list_page(self, directory: str, after: str = "", limit: int = -1) -> list[str]:
+        """Return the sorted names in a directory that follow `after`, like `StorageView.list_page`."""
+        if directory and not directory.endswith("/"):
+            directory += "/"
+        names = {name for name in self._list_long_names(directory) if name > after}
+        if self._fits(directory):
+            # A long name is not a position that the store can seek, so start before it and filter.
+            start, count = (after, limit) if self._fits(directory + after) else ("", -1)
+            page = self._view.list_page(directory, start, count + 1 if count >= 0 else -1)
+            names.update(name for name in page if name > after and directory + name != _LONG_PREFIX)
+        return sorted(names)[: limit if limit >= 0 else None]
+
+    def _list_long_names(self, directory: str) -> set[str]:
+        head = _get_head(directory)
+        names = set()
+        for stored_name in self._view.list_page(_LONG_PREFIX + head):
+            if not stored_name.endswith("/"):
+                key = (self._view.get(_LONG_PREFIX + head + stored_name) or b"").partition(b"\0")[0].decode()
+                if key.startswith(directory):
+                    name, slash, _ = key[len(directory) :].partition("/")
+                    names.add(name + slash)
+            elif head == directory:
+                names.add(stored_name)
+        return names
+
+    def _fits(self, key: str) -> bool:
+        return len((self._view.prefix + key).encode()) <= KEY_BYTES_MAX and not key.startswith(_LONG_PREFIX)
+
+
+def _get_head(key: str) -> str:
+    start = key.encode()[:_HEAD_BYTES_MAX]
+    return start[: start.rfind(b"/") + 1].decode()
+
+
+def _locate(key: str) -> str:
+    """Return where a long key is stored. Raises KeyInvalid or KeyTooLong, by the store's other rules for keys."""
+    encoded = key.encode()
+    if len(encoded) > PLUGIN_KEY_BYTES_MAX:
+        raise KeyTooLong(f"the path is longer than {PLUGIN_KEY_BYTES_MAX} bytes")
+    if key.endswith("/") or "\0" in key or ".." in key.split("/"):
+        raise KeyInvalid("a key must not end with a slash, or contain a NUL character or a parent reference")
+    return _LONG_PREFIX + _get_head(key) + sha256(encoded).hexdigest()
