@@ -3,6 +3,7 @@
 from datetime import UTC, datetime, timedelta
 
 from cryptography import x509
+from cryptography.hazmat import asn1
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
@@ -84,6 +85,19 @@ class SampleCA(Issued):
             _sign(self.now, subject(name, *units, organizations=organizations), key, self, days, extensions), key, self
         )
 
+    def issue_version_1(self, name="ann", digest=hashes.SHA256):
+        """Issue a certificate without version and extensions, as `openssl x509 -req` does. Needs an EC key."""
+        issued = self.issue(name)
+        tbs = b"".join(_split_sequence(issued.certificate.tbs_certificate_bytes)[1:-1])
+        algorithm = _split_sequence(issued.der)[1]
+        if digest is hashes.SHA224:
+            tbs = tbs.replace(algorithm, algorithm := algorithm[:-1] + b"\x01")
+        tbs = _encode_element(0x30, tbs)
+        signature = _encode_element(0x03, b"\0" + self.key.sign(tbs, ec.ECDSA(digest())))
+        return Issued(
+            x509.load_der_x509_certificate(_encode_element(0x30, tbs + algorithm + signature)), issued.key, self
+        )
+
     def revoke(self, *issued, days=1, signer=None, extensions=(), of_each=(), name=None):
         """Build a CRL in DER, with CRL and entry extensions. `name` overrides the issuer name."""
         builder = x509.CertificateRevocationListBuilder().issuer_name(name or self.certificate.subject)
@@ -123,6 +137,22 @@ def build_ocsp_extension(url):
     """Build the extension that names an OCSP responder."""
     place = x509.AccessDescription(AuthorityInformationAccessOID.OCSP, x509.UniformResourceIdentifier(url))
     return x509.AuthorityInformationAccess([place]), False
+
+
+def _encode_element(tag, content):
+    length = len(content).to_bytes((len(content).bit_length() + 7) // 8)
+    return bytes([tag] if len(content) < 0x80 else [tag, 0x80 | len(length)]) + length + content
+
+
+def _split_sequence(der):
+    rest = bytes(asn1.decode_der(asn1.TLV, der).data)
+    elements = []
+    while rest:
+        count = rest[1] & 0x7F if rest[1] & 0x80 else 0
+        end = 2 + count + (int.from_bytes(rest[2 : 2 + count]) if count else rest[1])
+        elements.append(rest[:end])
+        rest = rest[end:]
+    return elements
 
 
 def _sign(now, name, key, signer, days, extensions):

@@ -4,15 +4,36 @@ from datetime import datetime
 from typing import Final
 
 from cryptography import x509
-from cryptography.x509.oid import ExtendedKeyUsageOID
-from cryptography.x509.verification import Criticality, ExtensionPolicy, PolicyBuilder, Store, VerificationError
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
+from cryptography.x509.verification import Criticality, ExtensionPolicy, Policy, PolicyBuilder, Store, VerificationError
 
 DEPTH_MAX: Final = 8
 """Maximum number of intermediate CAs. Real chains rarely have more than three."""
 
 _CLIENT_USAGES: Final = frozenset({ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE})
 
+_RSA_BITS_MIN: Final = 2048
+_CURVES: Final = (ec.SECP256R1, ec.SECP384R1, ec.SECP521R1)
+_DIGESTS: Final = (hashes.SHA256, hashes.SHA384, hashes.SHA512)
+_POLICY_EXTENSIONS: Final = frozenset(
+    {ExtensionOID.INHIBIT_ANY_POLICY, ExtensionOID.POLICY_CONSTRAINTS, ExtensionOID.POLICY_MAPPINGS}
+)
+
 Chain = tuple[x509.Certificate, ...]
+
+
+def _check_ca_usages(_policy: Policy, _certificate: x509.Certificate, usages: x509.ExtendedKeyUsage | None) -> None:
+    if usages is not None and _CLIENT_USAGES.isdisjoint(usages):
+        raise ValueError("a CA specifies an incompatible key usage")
+
+
+def _require_ca(_policy: Policy, _certificate: x509.Certificate, constraints: x509.BasicConstraints) -> None:
+    if not constraints.ca:
+        raise ValueError("basicConstraints.cA must be asserted in a CA certificate")
+
 
 # Private CAs often omit extensions that Web PKI CAs must include.
 _LEAF_POLICY: Final = (
@@ -21,15 +42,30 @@ _LEAF_POLICY: Final = (
     .may_be_present(x509.AuthorityKeyIdentifier, Criticality.AGNOSTIC, None)
     .may_be_present(x509.ExtendedKeyUsage, Criticality.AGNOSTIC, None)  # checked by `allows_client_auth`
     .may_be_present(x509.CertificatePolicies, Criticality.AGNOSTIC, None)  # no policy is required, so any is valid
+    # `openssl req -x509` marks every certificate as a CA by default, and Vault lets such a client log in.
+    .may_be_present(x509.BasicConstraints, Criticality.AGNOSTIC, None)
+    .may_be_present(x509.KeyUsage, Criticality.AGNOSTIC, None)
 )
 _CA_POLICY: Final = (
     ExtensionPolicy.webpki_defaults_ca()
     .may_be_present(x509.KeyUsage, Criticality.AGNOSTIC, None)
     .may_be_present(x509.CertificatePolicies, Criticality.AGNOSTIC, None)
+    .may_be_present(x509.ExtendedKeyUsage, Criticality.AGNOSTIC, _check_ca_usages)
     # RFC 5280, 6.1.4 (k), requires this extension with `cA` true, which the library checks. Only CAs that issue new
     # certificates must mark it critical.
     .require_present(x509.BasicConstraints, Criticality.AGNOSTIC, None)
 )
+_ISSUER_POLICY: Final = (
+    ExtensionPolicy.webpki_defaults_ee()
+    .may_be_present(x509.SubjectAlternativeName, Criticality.AGNOSTIC, None)
+    .may_be_present(x509.AuthorityKeyIdentifier, Criticality.AGNOSTIC, None)
+    .may_be_present(x509.CertificatePolicies, Criticality.AGNOSTIC, None)
+    .may_be_present(x509.KeyUsage, Criticality.AGNOSTIC, None)
+    .may_be_present(x509.NameConstraints, Criticality.AGNOSTIC, None)  # the certificate has no SAN to constrain
+    .may_be_present(x509.ExtendedKeyUsage, Criticality.AGNOSTIC, _check_ca_usages)
+    .require_present(x509.BasicConstraints, Criticality.AGNOSTIC, _require_ca)
+)
+"""The policy of a version 1 certificate's issuer, which the library verifies as if it were the leaf."""
 
 
 class CertificateUntrusted(Exception):
@@ -65,12 +101,91 @@ class TrustAnchors:
             raise CertificateUntrusted
         if not allows_client_auth(leaf):
             raise CertificateUntrusted("certificate specifies an incompatible key usage")
-        builder = PolicyBuilder().extension_policies(ca_policy=_CA_POLICY, ee_policy=_LEAF_POLICY)
+        candidates = tuple(intermediates_by_subject.values())
+        if leaf.version is x509.Version.v1:
+            return self._verify_version_1(leaf, candidates, now)
+        return self._build_chain(leaf, candidates, now, _LEAF_POLICY)
+
+    def _build_chain(
+        self, leaf: x509.Certificate, intermediates: Chain, now: datetime, policy: ExtensionPolicy
+    ) -> Chain:
+        builder = PolicyBuilder().extension_policies(ca_policy=_CA_POLICY, ee_policy=policy)
         verifier = builder.store(self._store).time(now).max_chain_depth(DEPTH_MAX).build_client_verifier()
         try:
-            return tuple(verifier.verify(leaf, list(intermediates_by_subject.values())).chain)
+            return tuple(verifier.verify(leaf, list(intermediates)).chain)
         except VerificationError as error:
             raise CertificateUntrusted(_extract_reason(error)) from None
+
+    def _verify_version_1(self, leaf: x509.Certificate, intermediates: Chain, now: datetime) -> Chain:
+        """Verify a certificate without extensions, which `openssl x509 -req` issues and the library rejects.
+
+        The library verifies the signature and the issuer's chain. That chain lacks the leaf, so path lengths are
+        checked again. The issuer's chain is verified first, so that only a trusted key is used.
+        """
+        failure = CertificateUntrusted()
+        for issuer in (*self.certificates, *intermediates):
+            if issuer.subject != leaf.issuer:
+                continue
+            try:
+                chain = self._build_chain(issuer, intermediates, now, _ISSUER_POLICY)
+                _verify_signature(leaf, issuer)
+                _check_path_lengths(chain)
+            except CertificateUntrusted as error:
+                failure = error
+            else:
+                return (leaf, *chain)
+        raise failure
+
+
+def _verify_signature(leaf: x509.Certificate, issuer: x509.Certificate) -> None:
+    """Raise CertificateUntrusted unless the issuer signed the leaf with the algorithms that the library allows."""
+    try:
+        if leaf.extensions:
+            raise CertificateUntrusted("a version 1 certificate cannot have extensions")
+        if not _has_supported_key(issuer) or not isinstance(leaf.signature_hash_algorithm, _DIGESTS):
+            raise CertificateUntrusted("the signature has a forbidden algorithm")
+        leaf.verify_directly_issued_by(issuer)
+    except (InvalidSignature, UnsupportedAlgorithm, TypeError, ValueError):
+        raise CertificateUntrusted("signature does not match") from None
+
+
+def _check_path_lengths(issuers: Chain) -> None:
+    for intermediate_count, issuer in enumerate(issuers):
+        path_length = issuer.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length
+        if path_length is not None and intermediate_count > path_length:
+            raise CertificateUntrusted("path length constraint violated")
+
+
+def _has_supported_key(ca: x509.Certificate) -> bool:
+    try:
+        key = ca.public_key()
+    except (UnsupportedAlgorithm, ValueError):
+        return False
+    if isinstance(key, rsa.RSAPublicKey):
+        return key.key_size >= _RSA_BITS_MIN
+    return isinstance(key, ec.EllipticCurvePublicKey) and isinstance(key.curve, _CURVES)
+
+
+def explain_unusable_ca(ca: x509.Certificate) -> str:
+    """Return why certificates of a CA that Go's verifier accepts are rejected here, or "" if they are not."""
+    if ca.version is x509.Version.v1:
+        return "is of version 1"
+    if not _has_supported_key(ca):
+        return f"has another key than RSA with at least {_RSA_BITS_MIN} bits, P-256, P-384 or P-521"
+    for extension in ca.extensions:
+        if extension.critical and extension.oid in _POLICY_EXTENSIONS:
+            return "has a critical constraint on certificate policies"
+        if isinstance(constraints := extension.value, x509.NameConstraints):
+            names = (*(constraints.permitted_subtrees or ()), *(constraints.excluded_subtrees or ()))
+            if not all(map(_is_supported_name_constraint, names)):
+                return "constrains URIs, or has a DNS name constraint that is empty or starts with a dot"
+    return ""
+
+
+def _is_supported_name_constraint(name: x509.GeneralName) -> bool:
+    if isinstance(name, x509.DNSName):
+        return name.value[:1] not in {"", "."}
+    return not isinstance(name, x509.UniformResourceIdentifier)
 
 
 def allows_client_auth(certificate: x509.Certificate) -> bool:

@@ -4,10 +4,11 @@ from datetime import timedelta
 
 import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
-from support.samples.certificates import SERVER, SampleCA, build_unknown_extension
+from support.samples.certificates import CLIENT, SERVER, SampleCA, build_unknown_extension
 
-from strongroom_node.auth.cert.trust import CertificateUntrusted, TrustAnchors
+from strongroom_node.auth.cert.trust import CertificateUntrusted, TrustAnchors, explain_unusable_ca
 
 ANY_USAGE = x509.ObjectIdentifier("2.5.29.37.0")
 
@@ -107,3 +108,63 @@ def test_cross_signed_intermediate_with_the_trusted_issuer_is_chosen(ca):
     old, new = SampleCA("Team", SampleCA("Old"), key=key), SampleCA("Team", ca, key=key)
     for sent in ([old.der, new.der], [new.der, old.der]):
         assert len(verify_chain(new.issue(), ca, sent=sent)) == 3
+
+
+def test_version_1_leaf_is_accepted_from_a_root_or_an_intermediate(ca):
+    bound = x509.NameConstraints([x509.DNSName("team.example")], None), True
+    middle = SampleCA("Middle", ca, path_length=0, extensions=[bound])
+    for issuer, anchor, length in ((ca, ca, 2), (middle, ca, 3), (middle, middle, 2)):
+        leaf = issuer.issue_version_1()
+        assert leaf.certificate.version is x509.Version.v1
+        assert len(verify_chain(leaf, anchor)) == length
+
+
+def test_version_1_leaf_is_held_to_the_rules_of_other_leaves(ca):
+    client = ca.issue("client")
+    short = SampleCA("Short", ca, path_length=0)
+    servers = SampleCA("Servers", ca, extensions=[(x509.ExtendedKeyUsage([SERVER]), False)])
+    weak = SampleCA("Weak", ca, key=ec.generate_private_key(ec.SECP224R1()))
+    forged = SampleCA("client", key=client.key).issue_version_1()
+    for reason, leaf, sent in (
+        ("signature", SampleCA().issue_version_1(), []),
+        ("^$", SampleCA("Other").issue_version_1(), []),
+        ("signature", SampleCA("Middle", SampleCA()).issue_version_1(), None),
+        ("algorithm", ca.issue_version_1(digest=hashes.SHA224), []),
+        ("algorithm", weak.issue_version_1(), None),
+        ("valid", SampleCA("Expired", ca, days=-1).issue_version_1(), None),
+        ("usage", servers.issue_version_1(), None),
+        ("path length", SampleCA("Below", short).issue_version_1(), None),
+        ("extension", forged, [client.der]),
+    ):
+        with pytest.raises(CertificateUntrusted, match=reason):
+            verify_chain(leaf, ca, sent=sent)
+    not_a_ca = ca.issue(
+        "client", key=client.key, extensions=[(x509.BasicConstraints(ca=False, path_length=None), True)]
+    )
+    with pytest.raises(CertificateUntrusted, match="cA must be asserted"):
+        verify_chain(forged, ca, sent=[not_a_ca.der])
+
+
+def test_leaf_may_be_marked_as_a_ca_and_a_ca_may_have_a_critical_usage_that_allows_clients(ca):
+    assert verify_chain(SampleCA("as openssl req -x509 -CA makes them", ca), ca)
+    clients, servers = (SampleCA(extensions=[(x509.ExtendedKeyUsage([usage]), True)]) for usage in (CLIENT, SERVER))
+    assert verify_chain(clients.issue(), clients)
+    with pytest.raises(CertificateUntrusted, match="usage"):
+        verify_chain(servers.issue(), servers)
+
+
+@pytest.mark.parametrize(
+    "extension",
+    [
+        x509.NameConstraints([x509.DNSName(".example")], None),
+        x509.NameConstraints([x509.UniformResourceIdentifier("a.example")], None),
+        x509.InhibitAnyPolicy(0),
+    ],
+)
+def test_ca_is_explained_as_unusable_if_its_clients_are_rejected(ca, extension):
+    root = SampleCA(extensions=[(extension, True)])
+    names = [x509.DNSName("a.example"), x509.UniformResourceIdentifier("spiffe://a.example/b")]
+    with pytest.raises(CertificateUntrusted):
+        verify_chain(root.issue(names=names), root)
+    assert explain_unusable_ca(root.certificate)
+    assert not explain_unusable_ca(ca.certificate)
