@@ -231,6 +231,8 @@ class Records(Generic[T]):
         path. A singleton is not listed, and cannot be deleted unless `delete` is given. `response_fields` is as in
         `Path`, and `hints` tell the web UI how to display the record's path.
 
+        With `build_record`, a `write` replaces only the handler, and must also return no data.
+
         `sys/settings` reports the output of `describe` as operator configuration, unless `setting` is False.
 
         With `watchable`, clients can watch both paths through `sys/watch`. The records must then be in the engine's own
@@ -240,7 +242,7 @@ class Records(Generic[T]):
         changes no external system. It is True by default unless the engine has its own `write` or `delete`.
         """
         is_collection = self.prefix.endswith("/")
-        update = write if build_record is None else partial(self._write, build_record)
+        update = write if write or build_record is None else partial(self._write, build_record)
         if self._count_max and update is not None:
             update = partial(self._write_within_limit, update)
         has_default_delete = delete in {None, self.delete}

@@ -40,7 +40,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     secret_id_ttl: float = 0.0
     token: TokenParams = TokenParams()
     uses_hmac: bool = False
-    """Whether secret IDs use Vault's HMAC. Set for roles migrated from Vault, which stores only the hashes."""
+    """Whether secret IDs use Vault's HMAC. Otherwise they use BLAKE2b, as in the roles of earlier releases."""
 
     def __repr__(self) -> str:
         """Omit the hash key and the role ID."""
@@ -81,7 +81,12 @@ class AppRoleEngine(Engine):
         return ROLES.get(self.view, name)
 
     def find_role_by_id(self, role_id: str) -> tuple[str, Role] | None:
-        """Return the name and the role for a role ID, or None."""
+        """Return the name and the role for a role ID, or None. As in Vault, surrounding whitespace is ignored."""
+        return self._find_role_by_exact_id(role_id) or (
+            None if role_id == role_id.strip() else self._find_role_by_exact_id(role_id.strip())
+        )
+
+    def _find_role_by_exact_id(self, role_id: str) -> tuple[str, Role] | None:
         name = None if len(role_id) > ROLE_ID_CHARACTERS_MAX else self.view.get(build_role_id_index_key(role_id))
         role = None if name is None else self.get_role(name.decode())
         return None if name is None or role is None else (name.decode(), role)

@@ -41,6 +41,9 @@ async def login(engine: AppRoleEngine, request: Request) -> Response | None:
         raise BadRequest("missing secret_id")
     key = build_secret_id_storage_key(role, secret_id)
     secret_id_entry = find_secret_id(engine, key)
+    if secret_id_entry is None and secret_id != secret_id.strip():  # such as the newline of a file, which Vault ignores
+        key = build_secret_id_storage_key(role, secret_id.strip())
+        secret_id_entry = find_secret_id(engine, key)
     if secret_id_entry is None:
         raise CredentialsInvalid(INVALID_CREDENTIALS_MESSAGE)
     response = _build_login_response(name, role, secret_id_entry, request)
@@ -94,7 +97,7 @@ async def renew(engine: AppRoleEngine, request: Request) -> Response | None:
 
 def resolve_login_alias(request: Request) -> str:
     """Return the role ID, or "" if it is too long to be valid. User lockout counts failed logins per role ID."""
-    role_id = str(request.fields.get("role_id", ""))
+    role_id = str(request.fields.get("role_id", "")).strip()  # or each padding would get its own count
     return role_id if len(role_id) <= ROLE_ID_CHARACTERS_MAX else ""
 
 

@@ -41,11 +41,11 @@ class SecretID(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def build_secret_id_storage_key(role: Role, secret_id: str) -> str:
-    """Return a secret ID's storage key: its role's prefix and its keyed BLAKE2b-256 (RFC 7693, section 2.9).
+    """Return a secret ID's storage key: its role's prefix and its HMAC-SHA256, as in Vault.
 
     Reading the store therefore reveals no secret IDs, and the timing of a lookup does not show how close a guess was.
-    A role migrated from Vault uses HMAC-SHA256 instead, even for new secret IDs, so that each secret ID has only one
-    possible storage key.
+    A role of an earlier release uses keyed BLAKE2b-256 (RFC 7693, section 2.9) instead, even for new secret IDs, so
+    that each secret ID has only one possible storage key.
     """
     text = secret_id.encode("utf-8", "surrogatepass")
     if role.uses_hmac:

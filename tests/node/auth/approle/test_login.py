@@ -1,10 +1,12 @@
 """AppRole login and renewal, including guessing and misuse of secret IDs."""
 
 import asyncio
+import hmac
 
 import pytest
 
 from strongroom_node.auth.approle import ENGINE, login
+from strongroom_node.auth.approle.login import resolve_login_alias
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
@@ -155,3 +157,30 @@ async def test_bound_cidrs_added_to_a_role_apply_to_existing_secret_ids(roles):
     await roles.role(secret_id_bound_cidrs="10.2.0.0/16")
     with pytest.raises(BadRequest, match="CIDR restrictions on the role"):
         await roles.login("web", secret_id, "10.1.0.1")
+
+
+async def test_whitespace_around_credentials_is_ignored_but_an_exact_match_is_preferred(roles):
+    await roles.role()
+    secret_id = await roles.secret_id(num_uses=1)
+    assert await roles.login("web\n", f" {secret_id}\r\n")
+    with pytest.raises(BadRequest, match="invalid role or secret ID"):
+        await roles.login("web", f"{secret_id}\n")
+    await roles.role("padded", role_id="web ")
+    await roles.request("update", "role/padded/custom-secret-id", {"secret_id": "own "})
+    assert (await roles.login("web ", "own ")).metadata == {"role_name": "padded"}
+    assert resolve_login_alias(Request(Operation.UPDATE, "login", fields={"role_id": " web\n"})) == "web"
+
+
+async def test_new_role_hashes_secret_ids_as_vault_does_once_every_node_can_read_that(roles, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(roles.store.barrier, "is_format_readable", lambda number: number < 4)
+        await roles.role("old")
+        old_secret_id = await roles.secret_id("old")
+    await roles.role("old", token_ttl=60)
+    assert not roles.engine.get_role("old").uses_hmac
+    assert await roles.login("old", old_secret_id)
+    await roles.role()
+    role = roles.engine.get_role("web")
+    digest = hmac.digest(role.hash_key, (await roles.secret_id()).encode(), "sha256").hex()
+    assert roles.engine.view.list_page(f"secret-id/{role.secret_id_prefix}/") == [digest]
+    assert role.hash_key.isalnum()
