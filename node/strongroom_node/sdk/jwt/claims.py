@@ -60,7 +60,9 @@ def check_registered_claims(
 
 def read_audiences(claims: Claims) -> list[str]:
     """Return the `aud` claim as a list. Raise BadRequest if it is malformed."""
-    audiences = claims.get("aud", [])
+    audiences = claims.get("aud")
+    if audiences is None or audiences == "":  # as in Vault, these mean that the token has no audience
+        return []
     audience_list = [audiences] if isinstance(audiences, str) else audiences
     if not isinstance(audience_list, list) or not all(isinstance(name, str) for name in audience_list):
         raise build_validation_error("invalid audience (aud) claim")
@@ -84,7 +86,8 @@ def _check_times(claims: Claims, leeways: Leeways, now: float) -> None:
 
 def read_time_claim(claims: Claims, name: str) -> float:
     """Return a time claim in Unix seconds, or 0 if it is missing. Raise BadRequest if it is not a valid time."""
-    value = claims.get(name, 0)
+    if (value := claims.get(name)) is None:
+        return 0.0
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < 1 << 53:
         raise build_validation_error(f"invalid {name} claim")
     return float(value)

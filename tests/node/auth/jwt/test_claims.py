@@ -204,3 +204,11 @@ def test_auth_time_that_is_missing_or_older_than_max_age_plus_leeway_is_rejected
     for token_claims in ({"auth_time": NOW - 111}, {}):
         with pytest.raises(BadRequest, match="must reauthenticate"):
             claims.check_auth_age(token_claims, role, NOW)
+
+
+@pytest.mark.parametrize("audience", ["", None])
+def test_empty_audience_and_null_time_count_as_absent(audience):
+    token = {"aud": audience, "nbf": None, "exp": NOW + 1}
+    claims.validate_claims(token, ExpectedClaims(), build_role(), NOW)
+    with pytest.raises(BadRequest, match="audience"):
+        claims.validate_claims(token, ExpectedClaims(audiences=["vault"]), build_role(), NOW)
