@@ -23,6 +23,9 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     local: bool = False
     merged_from: tuple[str, ...] = ()
     exact_case_name: str = msgspec.field(default="", name="spelling")
+    is_carried: bool = False
+    """Whether a takeover carried the name. It then matches in any case, as it did in Vault, which does not record the
+    case that the auth method reports."""
 
 
 class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

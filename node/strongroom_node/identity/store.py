@@ -152,7 +152,7 @@ class IdentityStore:
 
         Writes only if the alias is new, or its metadata or external groups have changed. A name that the user typed
         (`is_user_input`) is matched case-insensitively. For any other name, raises PermissionDenied if the auth method
-        previously reported it in a different letter case.
+        previously reported it in a different letter case, unless a takeover carried the alias.
         """
         new_metadata = dict(metadata or {}) or None
         exact_case_name = "" if is_user_input else alias_name
@@ -202,11 +202,7 @@ class IdentityStore:
         for former_name in former_names:
             entity = entities.get_by_alias(tx, mount.accessor, former_name)
             alias = None if entity is None else entity.get_alias(mount.accessor)
-            if (
-                entity is not None
-                and alias is not None
-                and _lowercase_values(alias.metadata) == _lowercase_values(metadata)
-            ):
+            if entity is not None and alias is not None and _is_same_caller(alias, metadata):
                 now = self.now()
                 renamed = msgspec.structs.replace(alias, name=name, exact_case_name="", updated=now)
                 entities.put_alias(tx, entity, renamed, now)
@@ -230,7 +226,7 @@ class IdentityStore:
         if alias is None:
             alias = entities.build_alias(entity.id, mount.accessor, mount.type, name, now)
             alias = msgspec.structs.replace(alias, local=mount.local)
-        elif exact_case_name and (alias.exact_case_name or alias.name) != exact_case_name:
+        elif exact_case_name and not alias.is_carried and (alias.exact_case_name or alias.name) != exact_case_name:
             # Names are case-insensitive, as in Vault. If an auth method distinguishes callers by case, one of them
             # would get the other's permissions. Until the first login, the operator's spelling is the expected one.
             _log.warning(
@@ -433,7 +429,19 @@ def _apply_login_to_alias(
     alias: Alias, exact_case_name: str, metadata: dict[str, str] | None, custom_metadata: Mapping[str, str] | None
 ) -> Alias:
     merged = {**(alias.custom_metadata or {}), **custom_metadata} if custom_metadata else alias.custom_metadata
+    exact_case_name = "" if alias.is_carried else exact_case_name  # or each change of case would cost a write
     return msgspec.structs.replace(alias, metadata=metadata, custom_metadata=merged, exact_case_name=exact_case_name)
+
+
+def _is_same_caller(alias: Alias, metadata: Mapping[str, str] | None) -> bool:
+    """Return whether a login has the metadata of an alias's last login.
+
+    Vault stores other keys than we do, and none before the first login, so a carried alias only must not contradict.
+    """
+    stored, current = _lowercase_values(alias.metadata), _lowercase_values(metadata)
+    if alias.is_carried:
+        return all(stored.get(name, value) == value for name, value in current.items())
+    return stored == current
 
 
 def _lowercase_values(metadata: Mapping[str, str] | None) -> dict[str, str]:

@@ -86,7 +86,7 @@ def validate_token(token: str, role: Role, config: Config, now: float) -> Servic
         raise PermissionDenied("invalid expiration time (exp) claim: token is expired")
     if max(claims.nbf or 0.0, claims.iat or 0.0) > now + LEEWAY_SECONDS:
         raise PermissionDenied("invalid not before (nbf) or issued at (iat) claim: token is not valid yet")
-    if config.validate_issuer and claims.iss != (config.issuer or ISSUER_DEFAULT):
+    if config.validate_issuer and not config.accepts_any_issuer and claims.iss != (config.issuer or ISSUER_DEFAULT):
         raise PermissionDenied("invalid issuer (iss) claim")
     if role.audience and role.audience not in audiences:
         raise PermissionDenied("invalid audience (aud) claim: audience claim does not match any expected audience")

@@ -24,6 +24,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     allow_local_ca_jwt: bool = msgspec.field(name="is_local_allowed", default=True)
     """Whether the token and CA of this node's pod may be used: the inverse of `disable_local_ca_jwt`."""
     use_annotations: bool = msgspec.field(name="uses_annotations", default=False)
+    accepts_any_issuer: bool = False
+    """Whether a takeover carried a configuration without `issuer`, for which Vault validates no issuer."""
 
     def __repr__(self) -> str:
         """Omit the token reviewer JWT."""

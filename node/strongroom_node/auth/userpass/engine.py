@@ -19,6 +19,8 @@ class User(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     password_hash: bytes
     token: TokenParams = TokenParams()
+    is_password_carried: bool = False
+    """Whether a takeover carried the hash. Old versions of Vault hashed the first 72 bytes of a longer password."""
 
     def __repr__(self) -> str:
         """Omit the password hash."""

@@ -1,5 +1,7 @@
 """Userpass login and token renewal."""
 
+from functools import partial
+
 import msgspec
 
 from strongroom_node.auth.userpass.engine import USERS, User, UserpassEngine
@@ -44,7 +46,8 @@ async def _authenticate_user(engine: UserpassEngine, name: str, password: str) -
     user, checked_hash = engine.get_user(name), b""
     while user is None or user.password_hash != checked_hash:
         checked_hash = b"" if user is None else user.password_hash
-        if not await engine.system.run_blocking(is_password_correct, password, checked_hash or None):
+        check = partial(is_password_correct, may_truncate=user is not None and user.is_password_carried)
+        if not await engine.system.run_blocking(check, password, checked_hash or None):
             raise CredentialsInvalid("invalid username or password")
         user = engine.get_user(name)  # the user may have been deleted or changed during hashing
     return user

@@ -43,8 +43,8 @@ def _parse_cost(password_hash: bytes) -> int:
 
 
 def hash_password(password: str) -> bytes:
-    """Return the bcrypt hash of a password that has passed `validate_password`."""
-    return bcrypt.hashpw(password.encode("utf-8", "surrogatepass"), bcrypt.gensalt(COST))
+    """Return the bcrypt hash of a password's first 72 bytes. A new password must pass `validate_password`."""
+    return bcrypt.hashpw(password.encode("utf-8", "surrogatepass")[:PASSWORD_BYTES_MAX], bcrypt.gensalt(COST))
 
 
 def has_default_cost(password_hash: bytes) -> bool:
@@ -52,8 +52,10 @@ def has_default_cost(password_hash: bytes) -> bool:
     return _parse_cost(password_hash) == COST
 
 
-def is_password_correct(password: str, password_hash: bytes | None) -> bool:
+def is_password_correct(password: str, password_hash: bytes | None, *, may_truncate: bool = False) -> bool:
     """Return whether the password matches the hash. Take equally long without a hash or for an overlong password.
+
+    With `may_truncate`, only the first 72 bytes of an overlong password are compared.
 
     Each cost step doubles the time. The check of a cheaper hash is therefore followed by one dummy check at each cost
     from that hash's cost to just below the default. Together they take as long as one check at the default cost.
@@ -62,4 +64,4 @@ def is_password_correct(password: str, password_hash: bytes | None) -> bool:
     matches = bcrypt.checkpw(encoded[:PASSWORD_BYTES_MAX], password_hash or DUMMY_HASH)
     for cost in range(_parse_cost(password_hash or DUMMY_HASH), COST):
         bcrypt.checkpw(encoded[:PASSWORD_BYTES_MAX], b"$2b$%02d$" % cost + b"." * 53)
-    return matches and password_hash is not None and len(encoded) <= PASSWORD_BYTES_MAX
+    return matches and password_hash is not None and (may_truncate or len(encoded) <= PASSWORD_BYTES_MAX)

@@ -30,7 +30,7 @@ async def write(engine: UserpassEngine, request: Request) -> Response | None:
         if user is None and new_hash is None:
             raise BadRequest(_PASSWORD_MISSING_MESSAGE)
         user = user or User(password_hash=b"")
-        return _apply_token_params(msgspec.structs.replace(user, password_hash=new_hash or user.password_hash), request)
+        return _apply_token_params(user if new_hash is None else _with_new_hash(user, new_hash), request)
 
     await USERS.update_from_request(engine, request, update_user)
     return None
@@ -41,9 +41,7 @@ async def write_password(engine: UserpassEngine, request: Request) -> Response |
     new_hash = await _resolve_password_hash(engine, request)
     if new_hash is None:
         raise BadRequest(_PASSWORD_MISSING_MESSAGE)
-    await USERS.update_from_request(
-        engine, request, lambda user, _: msgspec.structs.replace(_require_user(user), password_hash=new_hash)
-    )
+    await USERS.update_from_request(engine, request, lambda user, _: _with_new_hash(_require_user(user), new_hash))
     return None
 
 
@@ -80,6 +78,10 @@ def _require_user(user: User | None) -> User:
     if user is None:
         raise BadRequest("username does not exist")
     return user
+
+
+def _with_new_hash(user: User, password_hash: bytes) -> User:
+    return msgspec.structs.replace(user, password_hash=password_hash, is_password_carried=False)
 
 
 def _apply_token_params(user: User, request: Request) -> User:

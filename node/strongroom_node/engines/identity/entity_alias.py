@@ -59,9 +59,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             alias = msgspec.structs.replace(alias, local=mount.local, custom_metadata={})
         changes: dict[str, Any] = {"owner": target.id, "updated": now}
         if name and name != alias.name:
-            changes.update(
-                name=name, exact_case_name=""
-            )  # reset the letter case that a login recorded for the old name
+            changes.update(name=name, exact_case_name="", is_carried=False)  # the rules of the old name's case end
         if mount is not None:
             changes.update(mount_accessor=accessor, mount_type=mount.type)
         if request.has("custom_metadata"):

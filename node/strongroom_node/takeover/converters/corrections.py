@@ -51,6 +51,10 @@ class Corrections:
         with omit_on_error(self.describe(field, problem)):
             yield
 
+    def report_change(self, reason: str) -> None:
+        """Report an adjustment of the item."""
+        self._item.report_change(reason)
+
     def report_if_invalid(self, field: str, consequence: str, validate: Callable[[], object]) -> None:
         """Report a field that `validate` rejects, and that is carried anyway because it fails only when it is used."""
         try:

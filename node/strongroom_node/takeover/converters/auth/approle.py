@@ -9,13 +9,14 @@ import hmac
 from typing import Any, Final
 
 from strongroom_node.auth.approle.engine import ROLE_ID_CHARACTERS_MAX, ROLES, Role
-from strongroom_node.auth.approle.roles import generate_secret_id_prefix, validate_role
+from strongroom_node.auth.approle.roles import generate_secret_id_prefix
 from strongroom_node.auth.approle.secret_id_store import SecretID, put_secret_id
 from strongroom_node.auth.approle.secret_ids import METADATA_CHARACTERS_MAX
 from strongroom_node.sdk.names.validation import validate_name
-from strongroom_node.sdk.parsing.cidr import parse_cidr_blocks
+from strongroom_node.sdk.parsing.cidr import is_within, parse_cidr_blocks
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
@@ -23,6 +24,7 @@ from strongroom_node.takeover.items import Item
 _SHARED_PREFIX: Final = "secret_id/"
 _LOCAL_PREFIX: Final = "secret_id_local/"
 _ACCESSOR_PREFIXES: Final = {_SHARED_PREFIX: "accessor/", _LOCAL_PREFIX: "accessor_local/"}
+_METADATA_CHANGE: Final = "a login no longer copies a secret ID's metadata to the entity alias, for policy templates"
 
 
 def convert(mount: SourceMount) -> None:
@@ -41,9 +43,12 @@ def convert(mount: SourceMount) -> None:
             )
             digest = hmac.digest(fields.text("hmac_key").encode(), name.encode(), "sha256").hex()
             prefixes = [f"{prefix}{digest}/" for prefix in _ACCESSOR_PREFIXES]
-            role = _read_role(fields)
-            with omit_on_error("its name is invalid, or another role has the same role_id"):
-                ROLES.put(item.tx, validate_name(record.name), None, role)
+            corrections = Corrections(mount, item)
+            role = _read_role(fields, corrections)
+            with omit_on_error("its name is invalid"):
+                validate_name(record.name)
+            with corrections.omit_on_error("role_id", "belongs to another role too"):
+                ROLES.put(item.tx, record.name, None, role)
         if item.is_converted:
             _convert_secret_ids(mount, record.name, role, digest, salt)
         elif prefixes:
@@ -68,7 +73,7 @@ def _read_mixed_case_names(mount: SourceMount) -> dict[str, str]:
     return names
 
 
-def _read_role(fields: JSONFields) -> Role:
+def _read_role(fields: JSONFields, corrections: Corrections) -> Role:
     prefix = fields.text("secret_id_prefix") or _SHARED_PREFIX
     hash_key = fields.text("hmac_key").encode()
     if prefix not in _ACCESSOR_PREFIXES or not hash_key:
@@ -76,6 +81,8 @@ def _read_role(fields: JSONFields) -> Role:
     legacy_cidrs = tuple(filter(None, fields.text("bound_cidr_list").split(",")))
     cidrs = fields.texts("secret_id_bound_cidrs")
     cidrs = fields.texts("bound_cidr_list_list") or legacy_cidrs or cidrs  # as in Vault, the legacy fields win
+    with corrections.omit_on_error("secret_id_bound_cidrs"):
+        cidrs = parse_cidr_blocks(cidrs)
     role = Role(
         role_id=fields.text("role_id"),
         secret_id_prefix=generate_secret_id_prefix(),
@@ -83,13 +90,20 @@ def _read_role(fields: JSONFields) -> Role:
         uses_hmac=True,
         bind_secret_id=fields.boolean("bind_secret_id"),
         local_secret_ids=prefix == _LOCAL_PREFIX,
-        secret_id_bound_cidrs=parse_cidr_blocks(cidrs),
+        secret_id_bound_cidrs=cidrs,
         secret_id_num_uses=fields.integer("secret_id_num_uses"),
         secret_id_ttl=fields.seconds("secret_id_ttl"),
-        token=read_token_params(fields, "period", "policies"),
+        token=read_token_params(corrections, fields, "period", "policies"),
     )
-    with omit_on_error(f"it has no bound constraint, or its role_id exceeds {ROLE_ID_CHARACTERS_MAX} characters"):
-        return validate_role(role)
+    if not 0 < len(role.role_id) <= ROLE_ID_CHARACTERS_MAX:
+        raise corrections.build_omission("role_id", f"must have 1 to {ROLE_ID_CHARACTERS_MAX} characters")
+    if role.secret_id_num_uses < 0:
+        raise corrections.build_omission("secret_id_num_uses", "is negative")
+    if not (role.bind_secret_id or cidrs or role.token.bound_cidrs):
+        raise corrections.build_omission("bind_secret_id", "is false, and it has no other constraint", "true")
+    if role.token.bound_cidrs:
+        corrections.report_change("its token_bound_cidrs now restrict the login too, not only the token")
+    return role
 
 
 def _convert_secret_ids(mount: SourceMount, name: str, role: Role, name_digest: str, salt: bytes) -> None:
@@ -105,6 +119,10 @@ def _convert_secret_ids(mount: SourceMount, name: str, role: Role, name_digest: 
                 raise Obsolete
             item.path = f"role/{name}/secret-id-accessor/{accessor}"
             secret = _read_secret_id(fields, validate_name(accessor))
+            if not all(is_within(cidr, role.token.bound_cidrs) for cidr in secret.token_bound_cidrs):
+                item.report_change("its token_bound_cidrs apply only where they are within those of its role")
+            if secret.metadata:
+                mount.report_change(f"role/{name}", _METADATA_CHANGE)
             put_secret_id(item.tx, f"{role.secret_id_prefix}/{bytes.fromhex(record.name).hex()}", secret)
             item.report_write_time(secret.updated)
 

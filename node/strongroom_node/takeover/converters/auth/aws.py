@@ -3,8 +3,10 @@
 from functools import partial
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from strongroom_node.auth.aws import config, documents, roles
-from strongroom_node.auth.aws.arn import parse_arn
+from strongroom_node.auth.aws.arn import is_wildcard, parse_arn, validate_bound_arn
 from strongroom_node.auth.aws.documents import CERTIFICATES, AWSCertificate
 from strongroom_node.auth.aws.engine import (
     CLIENT_CONFIG,
@@ -32,10 +34,16 @@ from strongroom_node.sdk.parsing.encoding import decode_base64
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.alias_metadata import read_metadata_names
 from strongroom_node.takeover.converters.auth.enterprise import drop_root_rotation_schedule, reject_workload_identity
-from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
+from strongroom_node.takeover.converters.auth.records import (
+    apply_record,
+    convert_config,
+    convert_records,
+    report_stricter_logins,
+)
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.structs import read_list_or_single
-from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 from strongroom_storage.crypto.entropy import random_uuid
@@ -47,6 +55,11 @@ _CLIENT_FIELDS: Final = (
 _ROLE_VERSION_MAX: Final = 3
 _EXPLICIT_WILDCARDS_VERSION: Final = 2
 """In roles of earlier versions, the ARNs of instance profiles and their roles were always prefixes."""
+_EC2_SETTINGS: Final = (
+    *("inferred_entity_type", "inferred_aws_region", "allow_instance_migration", "disallow_reauthentication"),
+    "role_tag",
+)
+_VALID_ARN: Final = "arn:aws:iam::000000000000:role/placeholder"
 _ROLE_ARN: Final = "bound_iam_role_arn"
 _PROFILE_ARN: Final = "bound_iam_instance_profile_arn"
 
@@ -72,44 +85,42 @@ def convert(mount: SourceMount) -> None:
         with mount.item(DENY_LIST, "denied_role_tags", is_essential=True) as item:
             put_entry(item.tx, DENY_LIST, decode_base64(record.name).decode(), _read_list_entry(item.read_json(record)))
     mount.discard("config/version")
+    report_stricter_logins(mount, "an iam login must sign a POST request, not a GET request")
 
 
-def _read_client(item: Item, fields: JSONFields) -> ClientConfig:
+def _read_client(item: Item, fields: JSONFields, corrections: Corrections) -> ClientConfig:
     reject_workload_identity(fields)
     drop_root_rotation_schedule(item, fields)
-    request = build_request_from_record(fields, config.PATHS, "config/client", *_CLIENT_FIELDS)
-    with omit_on_error("one of its endpoints is not a URL"):
-        return config.update_client_config(None, request)
+    build = partial(config.update_client_config, None)
+    return apply_record(corrections, fields, config.PATHS, "config/client", build, *_CLIENT_FIELDS)
 
 
-def _read_identity(_item: Item, fields: JSONFields) -> IdentityConfig:
+def _read_identity(_item: Item, fields: JSONFields, corrections: Corrections) -> IdentityConfig:
     metadata: dict[str, Any] = {f"{kind}_metadata": read_metadata_names(fields, kind) for kind in (IAM, EC2)}
-    request = build_request_from_record(fields, config.PATHS, "config/identity", "iam_alias", "ec2_alias", **metadata)
-    with omit_on_error("it selects an alias or a metadata field that is not supported"):
-        return config.update_identity_config(None, request)
+    build = partial(config.update_identity_config, None)
+    return apply_record(
+        corrections, fields, config.PATHS, "config/identity", build, "iam_alias", "ec2_alias", **metadata
+    )
 
 
-def _read_tidy(_item: Item, fields: JSONFields) -> TidyConfig:
+def _read_tidy(_item: Item, fields: JSONFields, _corrections: Corrections) -> TidyConfig:
     return TidyConfig(
         safety_buffer=fields.integer("safety_buffer"), disable_periodic_tidy=fields.boolean("disable_periodic_tidy")
     )
 
 
-def _read_account(_item: Item, fields: JSONFields) -> STSRoleConfig:
-    request = build_request_from_record(fields, config.PATHS, "config/sts/{account_id}", "sts_role", "external_id")
-    with omit_on_error("its sts_role is not an ARN"):
-        return config.build_sts_role(None, request)
+def _read_account(_item: Item, fields: JSONFields, corrections: Corrections) -> STSRoleConfig:
+    build = partial(config.build_sts_role, None)
+    return apply_record(corrections, fields, config.PATHS, "config/sts/{account_id}", build, "sts_role", "external_id")
 
 
-def _read_certificate(_item: Item, fields: JSONFields) -> AWSCertificate:
-    request = build_request_from_record(
-        fields, documents.PATHS, "config/certificate/{cert_name}", "aws_public_cert", "type"
-    )
-    with omit_on_error("it cannot be parsed"):
-        return documents.build_certificate(None, request)
+def _read_certificate(_item: Item, fields: JSONFields, corrections: Corrections) -> AWSCertificate:
+    build = partial(documents.build_certificate, None)
+    pattern = "config/certificate/{cert_name}"
+    return apply_record(corrections, fields, documents.PATHS, pattern, build, "aws_public_cert", "type")
 
 
-def _read_role(item: Item, fields: JSONFields) -> Role:
+def _read_role(item: Item, fields: JSONFields, corrections: Corrections) -> Role:
     role = Role(
         auth_type=fields.text("auth_type") or EC2,
         role_id=fields.text("role_id") or random_uuid(),
@@ -123,18 +134,33 @@ def _read_role(item: Item, fields: JSONFields) -> Role:
         disallow_reauthentication=fields.boolean("disallow_reauthentication"),
         role_tag=fields.text("role_tag"),
         tag_key=fields.text("hmac_key").encode(),
-        token=read_token_params(fields, *COMMON_LEGACY_FIELDS),
+        token=read_token_params(corrections, fields, *COMMON_LEGACY_FIELDS),
     )
-    if role.auth_type not in {IAM, EC2} or fields.integer("version") > _ROLE_VERSION_MAX:
-        raise Omitted("its auth_type or its storage version is not supported")
-    with omit_on_error(
-        "its bound constraints are invalid: a principal ARN has * before the account ID or names an STS session or "
-        f"an account's root user, or there are more than {roles.PRINCIPALS_MAX} principals"
-    ):
-        roles.validate_role(role)
+    if role.auth_type not in {IAM, EC2}:
+        raise Omitted("its auth_type is not supported")
+    if fields.integer("version") > _ROLE_VERSION_MAX:
+        raise Omitted("its storage version is not supported")
+    _check_constraints(role, corrections)
     if role.auth_type == EC2:
         item.report_change("only one AWS certificate is built in: add those of your regions under config/certificate")
     return role
+
+
+def _check_constraints(role: Role, corrections: Corrections) -> None:
+    """Raise Omitted if a role admits any account, or has a constraint that a login would not check.
+
+    The other rules for `bound_iam_principal_arn` concern only writes: a login compares the ARNs as Vault does.
+    """
+    for arn in filter(is_wildcard, role.principals):
+        with corrections.omit_on_error("bound_iam_principal_arn", "has a wildcard that admits any AWS account"):
+            validate_bound_arn(arn)
+    checked_role = replace(role, principals=(_VALID_ARN,) if role.principals else ())
+    values = {name: getattr(role, name) for name in _EC2_SETTINGS}
+    defaults = {name: type(value)() for name, value in values.items()}
+    if not (role.principals or role.constraints):
+        name = "bound_iam_principal_arn" if role.auth_type == IAM else "bound_account_id"
+        raise corrections.build_omission(name, "is empty, and it has no other constraint")
+    corrections.validate(values, lambda subset: roles.validate_role(replace(checked_role, **defaults | dict(subset))))
 
 
 def _read_constraint(fields: JSONFields, name: str) -> tuple[str, ...]:

@@ -10,11 +10,16 @@ from strongroom_node.sdk.cloud.azure.client import find_environment
 from strongroom_node.sdk.cloud.azure.mount import ROOT_PASSWORD_TTL_SECONDS
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.enterprise import reject_workload_identity
-from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
+from strongroom_node.takeover.converters.auth.records import (
+    apply_record,
+    convert_config,
+    convert_records,
+    report_stricter_logins,
+)
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.converters.azure_rotation import apply_root_rotation
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
-from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
@@ -28,10 +33,11 @@ def convert(mount: SourceMount) -> None:
     """Convert the configuration and the roles."""
     convert_config(mount, "config", CONFIG, partial(_read_config, mount))
     convert_records(mount, "role/", "role/", "roles", ROLES, _read_role)
+    report_stricter_logins(mount, "metadata has only those login fields that the token or Azure confirms")
     mount.discard("wal/")  # WAL entries only mark root rotations, whose secrets are in the configuration
 
 
-def _read_config(mount: SourceMount, item: Item, fields: JSONFields) -> Config:
+def _read_config(mount: SourceMount, item: Item, fields: JSONFields, corrections: Corrections) -> Config:
     reject_workload_identity(fields)
     now = mount.conversion.now
     defaults = Config()
@@ -47,17 +53,19 @@ def _read_config(mount: SourceMount, item: Item, fields: JSONFields) -> Config:
         max_retry_delay=fields.seconds("max_retry_delay") or defaults.max_retry_delay,
         schedule=read_root_schedule(fields, now),
     )
-    with omit_on_error("its environment is not supported"):
+    with corrections.omit_on_error("environment", "is not supported"):
         find_environment(config.environment)
     schedule_root_rotation(mount, item, config.schedule)
     return apply_root_rotation(item, fields, config, now)
 
 
-def _read_role(_item: Item, fields: JSONFields) -> Role:
-    token = read_token_params(fields, *COMMON_LEGACY_FIELDS, "num_uses")
-    return roles.update_role(
-        Role(token=token), build_request_from_record(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS)
-    )
+def _read_role(item: Item, fields: JSONFields, corrections: Corrections) -> Role:
+    token = read_token_params(corrections, fields, *COMMON_LEGACY_FIELDS, "num_uses")
+    build = partial(roles.update_role, Role(token=token))
+    role = apply_record(corrections, fields, roles.PATHS, "role/{name}", build, *_ROLE_FIELDS)
+    if role.binds_resource:
+        item.report_change("a login must name its resource exactly, and that or its identity must meet every binding")
+    return role
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:

@@ -1,5 +1,6 @@
 """The cert auth method."""
 
+from functools import partial
 from typing import Any, Final
 
 from cryptography import x509
@@ -7,13 +8,24 @@ from cryptography import x509
 from strongroom_node.auth.cert import config, roles
 from strongroom_node.auth.cert.login import KEY_IDS_FIELD, PUBLIC_KEY_HASH_FIELD, hash_public_key
 from strongroom_node.auth.cert.records import CONFIG, CRLS, ROLES, Config, Role, StoredCRL, encode_serial
+from strongroom_node.auth.cert.trust import explain_unusable_ca
+from strongroom_node.sdk.crypto.certificates import is_ca_certificate, read_certificates
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
-from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
+from strongroom_node.takeover.converters.auth.records import (
+    apply_record,
+    convert_config,
+    convert_records,
+    report_stricter_logins,
+)
 from strongroom_node.takeover.converters.auth.token_fields import GO_STRUCT_FIELD_NAMES, read_token_params
-from strongroom_node.takeover.errors import omit_on_error
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
+_STRICTER_RULES: Final = (
+    "an intermediate CA that only clients send must have an RSA (2048 bits), P-256, P-384 or P-521 key and no URI "
+    "constraint, and a new token is renewed only with the key that logged in"
+)
 _ROLE_FIELDS: Final = {
     "allowed_common_names": "AllowedCommonNames",
     "allowed_dns_sans": "AllowedDNSSANs",
@@ -41,27 +53,36 @@ def convert(mount: SourceMount) -> None:
     convert_config(mount, "config", CONFIG, _read_config)
     convert_records(mount, "cert/", "certs/", "roles", ROLES, _read_role)
     convert_records(mount, "crls/", "crls/", "crls", CRLS, _read_crl, is_essential=True)
+    report_stricter_logins(mount, _STRICTER_RULES)
 
 
-def _read_config(item: Item, fields: JSONFields) -> Config:
+def _read_config(item: Item, fields: JSONFields, corrections: Corrections) -> Config:
     fields.ignore("role_cache_size")
     if fields.boolean("enable_metadata_on_failures"):
         item.report_change("enable_metadata_on_failures has no effect: a failed login returns no metadata")
     names = ("disable_binding", "enable_identity_alias_metadata", "ocsp_cache_size")
-    return config.update_config(None, build_request_from_record(fields, config.PATHS, "config", *names))
+    return apply_record(corrections, fields, config.PATHS, "config", partial(config.update_config, None), *names)
 
 
-def _read_role(_item: Item, fields: JSONFields) -> Role:
-    token = read_token_params(fields, stored_as=GO_STRUCT_FIELD_NAMES)
+def _read_role(item: Item, fields: JSONFields, corrections: Corrections) -> Role:
+    token = read_token_params(corrections, fields, stored_as=GO_STRUCT_FIELD_NAMES)
     retries = fields.integer("OcspMaxRetries") if fields.has("OcspMaxRetries") else None
-    request = build_request_from_record(
-        fields, roles.PATHS, "certs/{name}", stored_as=_ROLE_FIELDS, ocsp_max_retries=retries
+    build = partial(roles.update_role, Role(certificate="", token=token))
+    role = apply_record(
+        corrections, fields, roles.PATHS, "certs/{name}", build, stored_as=_ROLE_FIELDS, ocsp_max_retries=retries
     )
-    with omit_on_error(f"its certificates cannot be parsed, or their number exceeds {roles.CERTIFICATES_MAX}"):
-        return roles.update_role(Role(certificate="", token=token), request)
+    certificates = read_certificates(role.certificate)
+    if is_ca_certificate(certificates[0]):  # otherwise Vault trusts only the first certificate, and not as a CA
+        for number, certificate in enumerate(certificates, 1):
+            if reason := explain_unusable_ca(certificate):
+                item.report_change(f"the clients of its CA certificate {number} cannot log in, because that {reason}")
+        responders = read_certificates(role.ocsp_ca_certificates) if role.ocsp_ca_certificates else ()
+        if any(is_ca_certificate(responder) and responder not in certificates for responder in responders):
+            item.report_change("a CA that is only in its ocsp_ca_certificates is no longer trusted to issue clients")
+    return role
 
 
-def _read_crl(_item: Item, fields: JSONFields) -> StoredCRL:
+def _read_crl(_item: Item, fields: JSONFields, _corrections: Corrections) -> StoredCRL:
     """Return a CRL without an issuer, which Vault does not store. As in Vault, it applies to every CA."""
     distribution_point = fields.object("cdp")
     return StoredCRL(

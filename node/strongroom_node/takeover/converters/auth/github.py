@@ -7,7 +7,7 @@ from strongroom_node.auth.github.engine import CONFIG, TEAMS, USERS, Config, val
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.records import convert_config, convert_records
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
-from strongroom_node.takeover.errors import omit_on_error
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
@@ -28,18 +28,20 @@ def convert(mount: SourceMount) -> None:
         )
 
 
-def _read_config(_item: Item, fields: JSONFields) -> Config:
-    token = read_token_params(fields, "max_ttl", "ttl")
-    with omit_on_error("its organization or base_url is invalid"):
-        return Config(
-            organization=validate_key(fields.text("organization")),
-            organization_id=fields.integer("organization_id"),
-            base_url=normalize_base_url(fields.text("base_url")),
-            token=token,
-        )
+def _read_config(_item: Item, fields: JSONFields, corrections: Corrections) -> Config:
+    token = read_token_params(corrections, fields, "max_ttl", "ttl")
+    with corrections.omit_on_error("organization"):
+        organization = validate_key(fields.text("organization"))
+    with corrections.omit_on_error("base_url"):
+        base_url = normalize_base_url(fields.text("base_url"))
+    if fields.text("base_url"):
+        corrections.report_change("redirects from its base_url are no longer followed")
+    return Config(
+        organization=organization, organization_id=fields.integer("organization_id"), base_url=base_url, token=token
+    )
 
 
-def _read_policies(_item: Item, fields: JSONFields) -> str:
+def _read_policies(_item: Item, fields: JSONFields, _corrections: Corrections) -> str:
     fields.ignore("key")  # the team or user name, as the operator entered it
     return fields.text("value")
 

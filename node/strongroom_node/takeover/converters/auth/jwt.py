@@ -1,15 +1,23 @@
 """The jwt auth method, which is also mounted as oidc."""
 
+from functools import partial
 from typing import Any, Final
 
 from strongroom_node.auth.jwt import config, roles
 from strongroom_node.auth.jwt.engine import parse_provider_config
+from strongroom_node.auth.jwt.google import GoogleSettings
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config, Role
 from strongroom_node.sdk.records import apply_request_fields
+from strongroom_node.sdk.request import Request
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
-from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
+from strongroom_node.takeover.converters.auth.records import (
+    apply_record,
+    convert_config,
+    convert_records,
+)
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
-from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.converters.corrections import Corrections
+from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 from strongroom_storage.crypto.entropy import random_bytes
@@ -20,7 +28,7 @@ _CONFIG_FIELDS: Final = (
     *("oidc_discovery_url", "oidc_response_mode", "oidc_response_types", "provider_config"),
 )
 _ROLE_FIELDS: Final = (
-    *("allowed_redirect_uris", "bound_audiences", "bound_claims", "bound_claims_type", "bound_subject"),
+    *("bound_audiences", "allowed_redirect_uris", "bound_claims", "bound_claims_type", "bound_subject"),
     *("claim_mappings", "clock_skew_leeway", "expiration_leeway", "groups_claim", "max_age", "not_before_leeway"),
     *("oidc_scopes", "user_claim", "user_claim_json_pointer", "verbose_oidc_logging"),
     *("callback_mode", "oidc_disable_confirmation", "poll_interval"),
@@ -29,34 +37,45 @@ _ROLE_FIELDS: Final = (
 
 def convert(mount: SourceMount) -> None:
     """Convert the configuration and the roles."""
-    convert_config(mount, "config", CONFIG, _read_config)
-    convert_records(mount, "role/", "role/", "roles", ROLES, _read_role)
+    convert_config(mount, "config", CONFIG, _read_config, "replace")
+    convert_records(mount, "role/", "role/", "roles", ROLES, _read_role, mode="replace")
     for record in mount.scan("cel/role/"):
         mount.omit(f"cel/role/{record.name}", "CEL roles are not supported", record)
 
 
-def _read_config(item: Item, fields: JSONFields) -> Config:
+def _read_config(item: Item, fields: JSONFields, corrections: Corrections) -> Config:
     extensions = fields.texts("unsupported_critical_cert_extensions")
     if extensions:
         item.report_change(
             "unsupported_critical_cert_extensions has no effect: certificates with such extensions are rejected"
         )
-    settings = apply_request_fields(
-        Config(state_key=random_bytes(32), unsupported_critical_cert_extensions=extensions),
-        build_request_from_record(fields, config.PATHS, "config", *_CONFIG_FIELDS),
-    )
-    with omit_on_error("its key source, a key (RSA needs 2048 bits), an algorithm or its provider is not supported"):
+    defaults = Config(state_key=random_bytes(32), unsupported_critical_cert_extensions=extensions)
+
+    def build_config(request: Request) -> Config:
+        settings = apply_request_fields(defaults, request)
         config.validate_config(settings)
-        parse_provider_config(settings)
+        return settings
+
+    settings = apply_record(corrections, fields, config.PATHS, "config", build_config, *_CONFIG_FIELDS)
+    with corrections.omit_on_error("provider_config"):
+        provider = parse_provider_config(settings)
+    is_google_used = isinstance(provider, GoogleSettings) and (provider.fetch_groups or provider.fetch_user_info)
+    if is_google_used and not settings.provider_config.get("gsuite_service_account", "").lstrip().startswith("{"):
+        item.report_change("logins fail unless every node has the Google key file; GCE credentials are not supported")
+    if not settings.jwt_validation_pubkeys:
+        item.report_change("the provider's RSA keys need 2048 bits, and its redirects are not followed")
+    if settings.oidc_discovery_url:
+        item.report_change("logins fail if the discovery document points to another host that is internal or not https")
+    if settings.oidc_response_mode == "form_post":
+        item.report_change("the web UI cannot log in with its oidc_response_mode")
     return settings
 
 
-def _read_role(_item: Item, fields: JSONFields) -> Role:
-    token = read_token_params(fields, *COMMON_LEGACY_FIELDS, "bound_cidrs", "num_uses")
+def _read_role(_item: Item, fields: JSONFields, corrections: Corrections) -> Role:
+    token = read_token_params(corrections, fields, *COMMON_LEGACY_FIELDS, "bound_cidrs", "num_uses")
     role_type = fields.text("role_type") or "jwt"
-    request = build_request_from_record(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS, role_type=role_type)
-    with omit_on_error("it has no bound constraint, or its bound_claims, claim_mappings or poll_interval are invalid"):
-        return roles.update_role(Role(role_type=role_type, user_claim="", token=token), request)
+    build = partial(roles.update_role, Role(role_type=role_type, user_claim="", token=token))
+    return apply_record(corrections, fields, roles.PATHS, "role/{name}", build, *_ROLE_FIELDS, role_type=role_type)
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:

@@ -1,13 +1,21 @@
 """The kubernetes auth method."""
 
+from functools import partial
 from typing import Any, Final
+
+from msgspec.structs import replace
 
 from strongroom_node.auth.kubernetes import config, roles
 from strongroom_node.auth.kubernetes.engine import CONFIG, ROLES, Config, Role
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
-from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
+from strongroom_node.takeover.converters.auth.records import (
+    apply_record,
+    convert_config,
+    convert_records,
+    report_stricter_logins,
+)
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
-from strongroom_node.takeover.errors import omit_on_error
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
@@ -23,22 +31,30 @@ _ROLE_FIELDS: Final = (
 
 def convert(mount: SourceMount) -> None:
     """Convert the configuration and the roles."""
-    convert_config(mount, "config", CONFIG, _read_config)
+    convert_config(mount, "config", CONFIG, partial(_read_config, mount), "replace")
     convert_records(mount, "role/", "role/", "roles", ROLES, _read_role)
+    report_stricter_logins(mount, "a token is not renewed once its service account or its pod is known to be deleted")
 
 
-def _read_config(_item: Item, fields: JSONFields) -> Config:
+def _read_config(mount: SourceMount, item: Item, fields: JSONFields, corrections: Corrections) -> Config:
     stored_as = {"kubernetes_host": "host", "kubernetes_ca_cert": "ca_cert"}
-    request = build_request_from_record(fields, config.PATHS, "config", *_CONFIG_FIELDS, stored_as=stored_as)
-    with omit_on_error("its kubernetes_host or pem_keys are invalid"):
-        return config.build_config(None, request)
+    build = partial(config.build_config, None)
+    settings = apply_record(corrections, fields, config.PATHS, "config", build, *_CONFIG_FIELDS, stored_as=stored_as)
+    has_own_credentials = settings.token_reviewer_jwt and settings.ca_cert
+    if settings.allow_local_ca_jwt and not has_own_credentials and not mount.namespace.namespace.is_root:
+        item.report_change("in a namespace, the server's pod supplies no token_reviewer_jwt or kubernetes_ca_cert")
+    if settings.validate_issuer and not settings.issuer:
+        item.report_change("it has no issuer, so any is accepted until its next write: set disable_iss_validation then")
+        return replace(settings, accepts_any_issuer=True)
+    return settings
 
 
-def _read_role(_item: Item, fields: JSONFields) -> Role:
-    token_params = read_token_params(fields, *COMMON_LEGACY_FIELDS, "num_uses", stored_as={"bound_cidrs": "BoundCIDRs"})
-    request = build_request_from_record(fields, roles.PATHS, "role/{name}", *_ROLE_FIELDS)
-    with omit_on_error("its bound names or its namespace selector are invalid"):
-        return roles.update_role(Role(token=token_params), request)
+def _read_role(_item: Item, fields: JSONFields, corrections: Corrections) -> Role:
+    token_params = read_token_params(
+        corrections, fields, *COMMON_LEGACY_FIELDS, "num_uses", stored_as={"bound_cidrs": "BoundCIDRs"}
+    )
+    build = partial(roles.update_role, Role(token=token_params))
+    return apply_record(corrections, fields, roles.PATHS, "role/{name}", build, *_ROLE_FIELDS)
 
 
 def convert_login(_mount: SourceMount, _item: Item, login: SourceLogin) -> dict[str, Any]:

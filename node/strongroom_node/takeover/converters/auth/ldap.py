@@ -1,21 +1,30 @@
 """Convert the data of an `ldap` auth mount from Vault's storage format."""
 
+from functools import partial
 from typing import Any, Final
 
 from strongroom_node.auth.ldap import config
 from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, Config, PolicyMapping
-from strongroom_node.sdk.ldap.settings import check_group_filter
+from strongroom_node.sdk.ldap.settings import USER_FILTER, Settings, check_group_filter
 from strongroom_node.sdk.names.validation import encode_key_segment
 from strongroom_node.sdk.token_fields import sanitize_policies
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.enterprise import drop_root_rotation_schedule
-from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
+from strongroom_node.takeover.converters.auth.records import (
+    apply_record,
+    convert_config,
+    convert_records,
+    report_stricter_logins,
+)
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.structs import is_true_or_absent
-from strongroom_node.takeover.errors import omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
+_STRICTER_RULES: Final = (
+    "a username must have no surplus spaces or Unicode variants, and an alias has only the metadata key name"
+)
 _FIELDS: Final = (
     *("anonymous_group_search", "binddn", "bindpass", "certificate", "deny_null_bind", "dereference_aliases"),
     *("discoverdn", "groupdn", "insecure_tls", "max_page_size", "password_policy", "rotation_url", "schema"),
@@ -51,19 +60,20 @@ def convert(mount: SourceMount) -> None:
             build_key=encode_key_segment,
             is_essential=True,  # a mapped policy can deny, so omit the mount if a mapping cannot be converted
         )
+    report_stricter_logins(mount, _STRICTER_RULES)
 
 
-def _read_config(item: Item, fields: JSONFields) -> Config:
+def _read_config(item: Item, fields: JSONFields, corrections: Corrections) -> Config:
     drop_root_rotation_schedule(item, fields)
-    token = read_token_params(fields)
+    token = read_token_params(corrections, fields)
     values: dict[str, Any] = {name: is_true_or_absent(fields, stored) for name, stored in _TRUE_IF_ABSENT.items()}
     values |= {name: fields.integer(name) or None for name in ("connection_timeout", "request_timeout")}  # in seconds
     values |= {name: fields.text(name) for name in ("groupattr", "groupfilter")}  # keep empty values as they are
-    request = build_request_from_record(
-        fields, config.PATHS, "config", *_FIELDS, stored_as=_STORED_NAMES_BY_FIELD, **values
+    build = partial(config.update_config, Config(token=token))
+    converted = apply_record(
+        corrections, fields, config.PATHS, "config", build, *_FIELDS, stored_as=_STORED_NAMES_BY_FIELD, **values
     )
-    with omit_on_error("its url, TLS settings, userfilter or schema are invalid"):
-        converted = config.update_config(Config(token=token), request)
+    _report_alias_changes(item, converted.settings)
     if fields.text("groupfilter") and check_group_filter(converted.settings):
         item.report_change("its groupfilter is invalid, so logins fail until it is corrected")
     if not converted.settings.deny_null_bind:
@@ -71,7 +81,18 @@ def _read_config(item: Item, fields: JSONFields) -> Config:
     return converted
 
 
-def _read_mapping(_item: Item, fields: JSONFields) -> PolicyMapping:
+def _report_alias_changes(item: Item, settings: Settings) -> None:
+    if settings.username_as_alias:
+        return
+    if settings.upndomain:
+        item.report_change("each user's next login renames the alias to USERNAME@DOMAIN, and keeps the entity")
+        return
+    item.report_change("a user with several values of its userattr cannot log in, unless you set username_as_alias")
+    if settings.userfilter != USER_FILTER:
+        item.report_change("a login renames the alias to the user's DN if its userattr value may not be unique")
+
+
+def _read_mapping(_item: Item, fields: JSONFields, _corrections: Corrections) -> PolicyMapping:
     return PolicyMapping(policies=sanitize_policies(fields.texts("Policies")), groups=fields.texts("Groups"))
 
 

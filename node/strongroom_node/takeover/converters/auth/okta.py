@@ -1,5 +1,6 @@
 """The okta auth method."""
 
+from functools import partial
 from typing import Any, Final
 
 from strongroom_node.auth.okta import config
@@ -7,11 +8,21 @@ from strongroom_node.auth.okta.engine import CONFIG, GROUPS, USERS, Config, User
 from strongroom_node.sdk.names.validation import encode_key_segment
 from strongroom_node.sdk.token_fields import sanitize_policies
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
-from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
+from strongroom_node.takeover.converters.auth.records import (
+    apply_record,
+    convert_config,
+    convert_records,
+    report_stricter_logins,
+)
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
-from strongroom_node.takeover.errors import omit_on_error
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
+
+_STRICTER_RULES: Final = (
+    "a push must be approved within 45 seconds, a username must have no surplus spaces or Unicode variants, and the "
+    "mappings of a user's short and full name both apply, which ends the renewals of tokens that lack their policies"
+)
 
 
 def convert(mount: SourceMount) -> None:
@@ -23,22 +34,25 @@ def convert(mount: SourceMount) -> None:
     convert_records(
         mount, "group/", "groups/", "mappings", GROUPS, _read_group, build_key=build_group_key, is_essential=True
     )
+    report_stricter_logins(mount, _STRICTER_RULES)
 
 
-def _read_config(_item: Item, fields: JSONFields) -> Config:
-    token_params = read_token_params(fields, "max_ttl", "ttl")
+def _read_config(_item: Item, fields: JSONFields, corrections: Corrections) -> Config:
+    token_params = read_token_params(corrections, fields, "max_ttl", "ttl")
     production = fields.boolean("is_production") if fields.has("is_production") else None
-    names = ("base_url", "bypass_okta_mfa", "organization", "token")
-    request = build_request_from_record(fields, config.PATHS, "config", *names, production=production)
-    with omit_on_error("its org_name and base_url do not form a hostname"):
-        return config.update_config(Config(token=token_params), request)
+    names = ("base_url", "bypass_okta_mfa")
+    build = partial(config.update_config, Config(token=token_params))
+    stored_as = {"org_name": "organization", "api_token": "token"}
+    return apply_record(
+        corrections, fields, config.PATHS, "config", build, *names, stored_as=stored_as, production=production
+    )
 
 
-def _read_user(_item: Item, fields: JSONFields) -> User:
+def _read_user(_item: Item, fields: JSONFields, _corrections: Corrections) -> User:
     return User(groups=fields.texts("Groups"), policies=fields.texts("Policies"))
 
 
-def _read_group(_item: Item, fields: JSONFields) -> tuple[str, ...]:
+def _read_group(_item: Item, fields: JSONFields, _corrections: Corrections) -> tuple[str, ...]:
     return sanitize_policies(fields.texts("Policies"))
 
 

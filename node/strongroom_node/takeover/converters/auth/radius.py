@@ -1,14 +1,20 @@
 """The radius auth method."""
 
+from functools import partial
 from typing import Any, Final
 
 from strongroom_node.auth.radius import config
 from strongroom_node.auth.radius.engine import CONFIG, USERS, Config, build_user_key
 from strongroom_node.sdk.token_fields import sanitize_policies
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
-from strongroom_node.takeover.converters.auth.records import build_request_from_record, convert_config, convert_records
+from strongroom_node.takeover.converters.auth.records import (
+    apply_record,
+    convert_config,
+    convert_records,
+    report_stricter_logins,
+)
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
-from strongroom_node.takeover.errors import omit_on_error
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
@@ -20,24 +26,25 @@ def convert(mount: SourceMount) -> None:
     convert_config(mount, "config", CONFIG, _read_config)
     for record in mount.scan("user/"):
         if record.name != record.name.lower():  # converting it would grant policies that the user did not have
-            mount.omit(
-                f"users/{record.name}", "it never took effect, because logins look up lowercase usernames", record
+            mount.discard(record)
+            mount.report_change(
+                f"users/{record.name}", "it is dropped: logins look up lowercase names, so it had no effect"
             )
     convert_records(
         mount, "user/", "users/", "mappings", USERS, _read_user, build_key=build_user_key, is_essential=True
     )
+    report_stricter_logins(mount, "a username must have no surplus spaces or Unicode variants")
 
 
-def _read_config(item: Item, fields: JSONFields) -> Config:
+def _read_config(item: Item, fields: JSONFields, corrections: Corrections) -> Config:
     item.report_change("the RADIUS server must sign its responses with a Message-Authenticator")
-    token = read_token_params(fields)
+    token = read_token_params(corrections, fields)
     timeouts: dict[str, Any] = {name: fields.integer(name) or None for name in ("dial_timeout", "read_timeout")}
-    request = build_request_from_record(fields, config.PATHS, "config", *_CONFIG_FIELDS, **timeouts)
-    with omit_on_error("its port, nas_port or nas_identifier is out of range"):
-        return config.update_config(Config(token=token), request)
+    build = partial(config.update_config, Config(token=token))
+    return apply_record(corrections, fields, config.PATHS, "config", build, *_CONFIG_FIELDS, **timeouts)
 
 
-def _read_user(_item: Item, fields: JSONFields) -> tuple[str, ...]:
+def _read_user(_item: Item, fields: JSONFields, _corrections: Corrections) -> tuple[str, ...]:
     return sanitize_policies(fields.texts("Policies"))
 
 

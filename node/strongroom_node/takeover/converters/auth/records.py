@@ -9,28 +9,30 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.takeover.context import SourceMount
-from strongroom_node.takeover.converters.requests import build_request
+from strongroom_node.takeover.converters.corrections import Corrections, UpdateMode
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
 T = TypeVar("T")
 
-Reader = Callable[[Item, JSONFields], T]
+Reader = Callable[[Item, JSONFields, Corrections], T]
 """Builds and validates a Strongroom record from a record of the source cluster.
 
 The `Item` is the atomic conversion of that one record. Raises Omitted if the record cannot be converted.
 """
 
 
-def convert_config(mount: SourceMount, key: str, records: Records[T], read: Reader[T]) -> None:
+def convert_config(
+    mount: SourceMount, key: str, records: Records[T], read: Reader[T], mode: UpdateMode = "merge"
+) -> None:
     """Convert the mount's configuration, if it has one.
 
     If the configuration cannot be converted, the whole mount is omitted, because the configuration restricts logins.
     """
     if (record := mount.get(key)) is not None:
         with mount.item(key, is_essential=True) as item:
-            records.put(item.tx, "", None, read(item, item.read_json(record)))
+            records.put(item.tx, "", None, read(item, item.read_json(record), Corrections(mount, item, mode)))
 
 
 def convert_records(
@@ -43,6 +45,7 @@ def convert_records(
     *,
     build_key: Callable[[str], str] = validate_name,
     is_essential: bool = False,
+    mode: UpdateMode = "merge",
 ) -> None:
     """Convert the records below a storage prefix.
 
@@ -54,22 +57,32 @@ def convert_records(
     for record in mount.scan(prefix):
         with mount.item(path + record.name, kind, is_essential=is_essential) as item:
             fields = item.read_json(record)
-            with omit_on_error("its name is invalid"):
+            corrections = Corrections(mount, item, mode)
+            advice = f"write it under another name, and run: {corrections.format_command('delete')}"
+            with omit_on_error(f"its name is invalid; {advice}"):
                 key = build_key(record.name)
             if records.get(item.tx, key) is not None:
-                raise Omitted("its name differs from another one only in case")
-            records.put(item.tx, key, None, read(item, fields))
+                raise Omitted(f"its name differs from another one only in case; {advice}")
+            records.put(item.tx, key, None, read(item, fields, corrections))
 
 
-def build_request_from_record(
+def report_stricter_logins(mount: SourceMount, rules: str) -> None:
+    """Report login rules that the source lacks, where no record shows whom they affect. Skip an unused mount."""
+    if mount.view.list_page(limit=1):
+        mount.report_change("login", f"unlike on the source, {rules}")
+
+
+def apply_record(
+    corrections: Corrections,
     fields: JSONFields,
     paths: Iterable[Path],
     pattern: str,
+    build: Callable[[Request], T],
     *names: str,
     stored_as: Mapping[str, str] | None = None,
     **values: Any,
-) -> Request:
-    """Build the request that would write a record, so that the API's validation applies to it. Raises Omitted.
+) -> T:
+    """Call `build` with the request that would write a record. Raises Omitted, which names a rejected field.
 
     `names` lists the fields that are stored under their API names, and `stored_as` maps other API names to stored
     names. `values` holds fields that the caller has already read. An empty string or list is left out, and so gets the
@@ -86,4 +99,4 @@ def build_request_from_record(
                 values[name] = fields.integer(stored_name)
             case _:
                 values[name] = fields.raw(stored_name)
-    return build_request((path,), pattern, values)
+    return corrections.apply_request((path,), pattern, values, build)

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from strongroom_node.engines.identity.engine import parse_policy_changes, validate_metadata, validate_name
+from strongroom_node.engines.identity.engine import parse_policy_changes
 from strongroom_node.identity import keys
-from strongroom_node.identity.records import Alias, Entity, Group
+from strongroom_node.identity.records import Alias
 from strongroom_node.sdk.token_fields import sanitize_policies
 from strongroom_node.takeover.context import SourceMount, SourceNamespace
 from strongroom_node.takeover.errors import (
@@ -14,7 +14,6 @@ from strongroom_node.takeover.errors import (
     TakeoverFailed,
     describe_item_error,
     is_item_error,
-    omit_on_error,
 )
 from strongroom_node.takeover.fields import ProtobufFields
 from strongroom_node.takeover.formats.compression import decompress
@@ -102,11 +101,11 @@ def read_alias(fields: ProtobufFields, owner_id: str, namespace: SourceNamespace
         updated=fields.microseconds(9),
         local=fields.boolean(13),
         merged_from=fields.texts(10),
+        is_carried=True,
     )
 
 
-def check_name_and_metadata(record: Entity | Group) -> None:
-    """Raise Omitted if the API would reject a record's name or metadata."""
-    with omit_on_error("its name or its metadata is invalid"):
-        validate_name(record.name)
-        validate_metadata(record.metadata or {})
+def report_duplicate(namespace: SourceNamespace) -> None:
+    """Report the side effect of a duplicate name, with which Vault compares all names by case."""
+    reason = "aliases now match in any case; because of duplicate names, the source may have matched them exactly"
+    namespace.report_change("identity/entity-alias", reason)

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Entity
 from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.identity import buckets
 from strongroom_node.takeover.converters.identity.mfa import convert_totp_seeds
 from strongroom_node.takeover.errors import Omitted
@@ -55,12 +56,13 @@ def _convert_entity(namespace: SourceNamespace, fields: ProtobufFields, local_al
         item.track(fields)
         item.track(local_aliases)
         tx = item.tx.for_view(namespace.components.identity.view)
-        buckets.check_name_and_metadata(entity)
         buckets.report_root_policy(item, fields.texts(_POLICIES_FIELD))
         if entities.get_by_name(tx, entity.name):
-            raise Omitted("another entity has the same name (compared case-insensitively)")
+            buckets.report_duplicate(namespace)
+            raise Corrections(namespace, item).build_omission("name", "equals another entity's, ignoring case")
         if any(entities.get_by_alias(tx, alias.mount_accessor, alias.name) for alias in entity.aliases):
-            raise Omitted(_ALIAS_CONFLICT_REASON)
+            buckets.report_duplicate(namespace)
+            raise Omitted(f"{_ALIAS_CONFLICT_REASON}; delete one of the aliases, or merge the entities")
         _put_entity(tx, entity)
         item.count("entity_aliases", len(entity.aliases))
         item.report_write_time(entity.updated / 1e6)

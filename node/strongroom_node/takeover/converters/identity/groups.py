@@ -14,6 +14,7 @@ from strongroom_node.identity.records import Group
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.builtin import DENY_ALL_TEXT
 from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.identity import buckets
 from strongroom_node.takeover.converters.identity.entities import disable_entity
 from strongroom_node.takeover.errors import Omitted
@@ -79,12 +80,12 @@ def _convert_group(namespace: SourceNamespace, fields: ProtobufFields) -> None:
     conflicting_group = group.alias and store.get_group_by_alias(group.alias.mount_accessor, group.alias.name)
     with namespace.item(f"identity/group/id/{group.id}", "groups") as item:
         item.track(fields)
-        buckets.check_name_and_metadata(group)
         buckets.report_root_policy(item, fields.texts(_POLICIES_FIELD))
         if group.type not in {"internal", "external"}:
             raise Omitted("its type is not supported")
         if store.get_group_by_name(group.name):
-            raise Omitted("another group has the same name (compared case-insensitively)")
+            buckets.report_duplicate(namespace)
+            raise Corrections(namespace, item).build_omission("name", "equals another group's, ignoring case")
         if conflicting_group:
             raise Omitted(_ALIAS_CONFLICT_REASON)
         groups.put(item.tx.for_view(store.view), None, group)

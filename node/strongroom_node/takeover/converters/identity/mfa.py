@@ -17,16 +17,20 @@ from strongroom_node.identity.keys import encode_name
 from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.records import Enforcement, MFAMethod
 from strongroom_node.sdk.crypto.totp import TOTP
+from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.identity import buckets
-from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
+from strongroom_node.takeover.errors import Obsolete, Omitted
 from strongroom_node.takeover.fields import ProtobufFields
+from strongroom_node.takeover.items import Item
 from strongroom_node.takeover.records import Outcome, Record
 
 _METHODS_PREFIX: Final = "sys/login-mfa/method/"
 _SEEDS_PREFIX: Final = "sys/mfa/totpkeys/"
+_HOST_FIELDS: Final = {"duo": "api_hostname", "okta": "base_url", "pingid": "settings_file_base64"}
 _ALGORITHMS: Final = {0: "SHA1", 1: "SHA256", 2: "SHA512"}
 
 
@@ -38,7 +42,7 @@ def convert_mfa(namespace: SourceNamespace) -> None:
             owner = buckets.find_record_namespace(namespace, fields.text(10))
             if owner is None:
                 raise Obsolete
-            method = _read_method(fields)
+            method = _read_method(namespace, item, fields)
             item.tx.for_view(owner.components.identity.mfa.view).put(
                 records.METHOD_PREFIX + method.id, records.encode(method)
             )
@@ -51,17 +55,24 @@ def _build_method_path(method_id: str) -> str:
     return f"identity/mfa/method/{method_id}"
 
 
-def _read_method(fields: ProtobufFields) -> MFAMethod:
+def _read_method(namespace: SourceNamespace, item: Item, fields: ProtobufFields) -> MFAMethod:
     """Read a method, and validate its settings as the API does."""
     method_type = fields.text(1)
     if method_type not in _READERS:
         raise Omitted("its type is not supported")
     field_number, read_settings = _READERS[method_type]
     request_fields = read_settings(fields.message(field_number)) | {"username_format": fields.text(5)}
-    request = Request(Operation.UPDATE, "", fields=request_fields)
-    with omit_on_error("its settings are invalid"):
-        settings = PARSERS[method_type](request)
-    return MFAMethod(id=buckets.require_id(fields.text(3)), name=fields.text(2), settings=settings)
+    method_id = buckets.require_id(fields.text(3))
+    try:
+        settings = PARSERS[method_type](Request(Operation.UPDATE, "", fields=request_fields))
+    except RequestError as error:
+        # The parsers' messages contain the field's name, except those for a host.
+        names = (name for name in request_fields if name in str(error))
+        raise Corrections(namespace, item, "replace").build_omission(
+            next(names, _HOST_FIELDS.get(method_type, "settings")),
+            path=f"identity/mfa/method/{method_type}/{method_id}",
+        ) from error
+    return MFAMethod(id=method_id, name=fields.text(2), settings=settings)
 
 
 def _read_totp_parameters(fields: ProtobufFields) -> dict[str, Any]:

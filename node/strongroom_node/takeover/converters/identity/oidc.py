@@ -26,6 +26,7 @@ from strongroom_node.engines.identity.oidc.records import (
 from strongroom_node.engines.identity.oidc.template import validate_template
 from strongroom_node.sdk.records import Records
 from strongroom_node.takeover.context import MountConverter, SourceMount
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.go_json import decode_json
@@ -80,8 +81,11 @@ def _read_key(mount: SourceMount, item: Item, fields: JSONFields) -> NamedKey:
         "rotation_period": int(fields.seconds("rotation_period")),
         "verification_ttl": int(fields.seconds("verification_ttl")),
     }
-    if settings["algorithm"] not in jws.ALGORITHMS or settings["rotation_period"] < ROTATION_SECONDS_MIN:
-        raise Omitted("its algorithm or its rotation period is not supported")
+    if settings["algorithm"] not in jws.ALGORITHMS:
+        raise Corrections(mount, item).build_omission("algorithm", "is not supported", "RS256")
+    if settings["rotation_period"] < ROTATION_SECONDS_MIN:
+        settings["rotation_period"] = int(ROTATION_SECONDS_MIN)
+        item.report_change(f"its rotation_period is raised to {settings['rotation_period']} seconds")
     is_default = item.path == f"oidc/key/{store.DEFAULT}" and tuple(settings.values()) == (
         "RS256",
         (WILDCARD,),
@@ -133,9 +137,9 @@ def _read_token_ttl(mount: SourceMount, item: Item, fields: JSONFields, name: st
     return key.verification_ttl
 
 
-def _read_template(fields: JSONFields) -> str:
+def _read_template(mount: SourceMount, item: Item, fields: JSONFields) -> str:
     text = fields.text("template")
-    with omit_on_error("its template is invalid"):
+    with Corrections(mount, item).omit_on_error("template"):
         validate_template(text)
     return text
 
@@ -144,13 +148,13 @@ def _read_role(mount: SourceMount, item: Item, fields: JSONFields) -> Role:
     return Role(
         key=fields.text("key"),
         client_id=fields.text("client_id"),
-        template=_read_template(fields),
+        template=_read_template(mount, item, fields),
         ttl=_read_token_ttl(mount, item, fields, "token_ttl"),
     )
 
 
-def _read_scope(_mount: SourceMount, _item: Item, fields: JSONFields) -> Scope:
-    return Scope(template=_read_template(fields), description=fields.text("description"))
+def _read_scope(mount: SourceMount, item: Item, fields: JSONFields) -> Scope:
+    return Scope(template=_read_template(mount, item, fields), description=fields.text("description"))
 
 
 def _read_assignment(_mount: SourceMount, _item: Item, fields: JSONFields) -> Assignment:

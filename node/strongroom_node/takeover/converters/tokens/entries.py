@@ -9,6 +9,7 @@ from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sdk.parsing.cidr import parse_cidrs
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.takeover.context import SourceLogin, SourceMount, SourceNamespace
+from strongroom_node.takeover.converters.auth.token_fields import is_ip_cidr
 from strongroom_node.takeover.converters.core.mounts import TOKEN_TYPES
 from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -133,8 +134,9 @@ def complete_entry(
     """Add the fields that depend on the target cluster, and the data that the auth method needs to renew the token."""
     namespace = mount.namespace.namespace
     components = mount.namespace.components
+    stored_cidrs = fields.texts("bound_cidrs")
     with omit_on_error("it is bound to something other than IP addresses"):
-        bound_cidrs = parse_cidrs(fields.texts("bound_cidrs"))
+        bound_cidrs = parse_cidrs(tuple(filter(is_ip_cidr, stored_cidrs)) or stored_cidrs)
     entity_id = entry.entity_id
     if entity_id and not entity_id.endswith(namespace.suffix) and components.identity.get_entity(entity_id) is None:
         entity_id += namespace.suffix  # OpenBao does this too, for tokens from its first release with namespaces

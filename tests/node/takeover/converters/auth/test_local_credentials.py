@@ -49,7 +49,7 @@ async def test_secret_ids_of_a_legacy_approle_role_work_until_they_expire_or_are
     mount.put("role/web", role | cidrs | {"policies": ["old"], "token_type": "service"})
     mount.put("role_id/digest", {"name": "Web"})
     put_secret_id(mount, "Web", "once", secret_id_num_uses=5, SecretIDNumUses=1)
-    put_secret_id(mount, "Web", "expiring", expiration_time=format_time(60))
+    put_secret_id(mount, "Web", "expiring", expiration_time=format_time(60), metadata={"team": "a"})
     put_secret_id(mount, "Web", "expired", expiration_time=format_time(-1))
     put_secret_id(mount, "Web", "half-destroyed", has_accessor=False)
     put_secret_id(mount, "Web", "restricted", bound_asn=1)
@@ -61,6 +61,7 @@ async def test_secret_ids_of_a_legacy_approle_role_work_until_they_expire_or_are
     async with taken_over(storage, tmp_path) as node:
         omitted = {"auth/apps/role/future", "auth/apps/role/web/secret-id-accessor/restricted"}
         assert list_reasons(node.report).keys() == omitted
+        assert "entity alias" in list_reasons(node.report, "changed")["auth/apps/role/web"]
         assert (await node.request("list", "auth/apps/role/web/secret-id")).data["keys"] == ["expiring", "once"]
         login = ("update", "auth/apps/login", "")
         assert "CIDR" in str(await node.expect_error(*login, role_id="web", secret_id="once", address="127.0.0.2"))

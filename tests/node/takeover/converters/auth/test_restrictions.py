@@ -57,7 +57,9 @@ def test_unsupported_role_is_omitted_and_an_unsupported_mount_restriction_omits_
     for internal in ({"role": "a", "role_type": "cel"}, {"role": "b"}):
         put_token(storage, "auth/ci/login", auth={"internal_data": internal}, meta={"role": "a"})
     report = plan(storage, tmp_path)
-    assert list_reasons(report).keys() == expected | {"auth/vpn/users/Ann", "auth/okta/", "sys/leases/lookup/auth/ci/"}
+    assert list_reasons(report).keys() == expected | {"auth/okta/", "sys/leases/lookup/auth/ci/"}
+    assert "no effect" in list_reasons(report, "changed")["auth/vpn/users/Ann"]
+    assert not report["items"].get("mappings")
     assert not report["items"].get("tokens")
 
 

@@ -116,9 +116,11 @@ async def test_legacy_fields_of_tokens_and_roles_are_converted(tmp_path):
         assert node.core.components.tokens.lookup_accessor(entry.accessor) == entry
         assert (lookup(node, login).explicit_max_ttl, lookup(node, login).max_ttl) == (7, 9)
         assert (lookup(node, by_role).explicit_max_ttl, lookup(node, by_role).period) == (0, 0)
+        assert "batch tokens cannot have" in str(await node.expect_error("update", "auth/token/create/contradictory"))
         data = (await node.request("read", "auth/token/roles/old")).data
     assert (data["token_period"], data["token_explicit_max_ttl"], data["token_bound_cidrs"]) == (1, 2, ["10.0.0.0/8"])
-    assert list(list_reasons(node.report)) == ["auth/token/roles/contradictory"]
+    assert list_reasons(node.report) == {}
+    assert "token_num_uses=0" in list_reasons(node.report, "changed")["auth/token/roles/contradictory"]
 
 
 async def test_server_side_consistent_token_is_returned_unchanged_and_valid_only_if_taken_over(tmp_path):
