@@ -147,6 +147,8 @@ def _no_real_clouds() -> Iterator[None]:
         address = f"127.0.0.1:{reserved.getsockname()[1]}"
         patch.setenv("AZURE_POD_IDENTITY_AUTHORITY_HOST", f"http://{address}")
         patch.setenv("AZURE_AUTHORITY_HOST", address)
+        patch.setenv("AZURE_MSI_ENDPOINT", f"http://{address}")  # obstore reads these two
+        patch.setenv("AWS_METADATA_ENDPOINT", f"http://{address}")
         for name, value in build_google_environment(address).items():
             patch.setenv(name, value)
         yield

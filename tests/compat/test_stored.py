@@ -18,7 +18,7 @@ from strongroom_node.audit.table import AuditDevice
 from strongroom_node.core.ceremonies.bodies import UnsealBody
 from strongroom_node.ha.cluster_ca import StoredCA
 from strongroom_node.ha.node_records import NodeRecord
-from strongroom_node.ha.snapshots.automated import ScheduleStatus, SnapshotSchedule
+from strongroom_node.ha.snapshots.schedule import ScheduleStatus, SnapshotSchedule
 from strongroom_storage.errors import FrameInvalid
 
 STORED = json.loads(Path(__file__).parents[1].joinpath("vectors/stored.json").read_text())

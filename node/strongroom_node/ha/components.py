@@ -23,6 +23,7 @@ from strongroom_node.ha.node_status import NodeStatus, StatusTracker
 from strongroom_node.ha.root_key_distribution import RootKeyDistributor
 from strongroom_node.ha.snapshots.automated import AutoSnapshots, SnapshotObserver
 from strongroom_node.ha.snapshots.directory import AllowedDirectories
+from strongroom_node.ha.snapshots.opener import DestinationOpener, HoldState
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.ha.snapshots.stream import SnapshotSourceMetadata, SnapshotStreamer
 from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
@@ -52,6 +53,7 @@ class CoreHooks:
     get_snapshot_source: Callable[[], SnapshotSourceMetadata]
     """Returns the metadata that identifies the source of a snapshot."""
     get_snapshot_observer: Callable[[], SnapshotObserver]
+    get_hold_state: Callable[[], HoldState | None]
     now: Callable[[], float]
 
 
@@ -103,8 +105,11 @@ class ClusterComponents(ABC):
         self.verifier = SnapshotVerifier(store.directory, "upload", hooks.seal_info)
         auto_verifier = SnapshotVerifier(store.directory, "auto", hooks.seal_info)
         directories = AllowedDirectories(store.directory, node_info.snapshot_dirs)
+        destinations = DestinationOpener(
+            store.barrier, directories, lambda: hooks.get_snapshot_source().cluster_id, hooks.get_hold_state, now
+        )
         self.auto_snapshots = AutoSnapshots(
-            store.barrier, self.snapshots, auto_verifier, directories, hooks.get_snapshot_observer, now
+            store.barrier, self.snapshots, auto_verifier, destinations, hooks.get_snapshot_observer, now
         )
         self._certificate = NodeCertificate(self.ca_store, node_info.node_id, store.connect, now)
         self._own_record = build_own_record(node_info.api_address, node_info.cluster_address, node_info.version)
@@ -127,7 +132,6 @@ class ClusterComponents(ABC):
     def close(self) -> None:
         """Stop the snapshot and restore threads when the node shuts down."""
         self.snapshots.close()
-        self.auto_snapshots.close()
         self.restorer.close()
 
     def find_redirect_address(self) -> str:

@@ -96,20 +96,19 @@ def _collect_member_readings(cluster: RaftCluster, store: RaftStore) -> Iterable
 
 
 def collect_snapshot_metrics(schedules: AutoSnapshots) -> Iterable[MetricReading]:
-    """Yield each schedule's last save time, which is replicated and survives restarts, and its local disk usage."""
-    for name in schedules.list_names():
-        schedule = schedules.get_schedule(name)
-        if schedule is None:
-            continue
+    """Yield each schedule's last save time, which is replicated and survives restarts, and its usage."""
+    for name, schedule in schedules.iter_schedules():
         labels = (("snapshot_config_name", name),)
         status = schedules.get_status(name)
+        yield MetricReading("autosnapshots.consecutive.errors", status.consecutive_errors, labels)
         if status.finished_at:
             yield MetricReading("autosnapshots.last.success.time", int(status.finished_at), labels)
             yield MetricReading("autosnapshots.last.verified.time", int(status.verification_passed_at), labels)
         if name not in schedules.usage:
             continue
         count, size = schedules.usage[name]
-        yield MetricReading("autosnapshots.percent.maxspace.used", 100 * size / schedule.local_max_space, labels)
+        if schedule.local_max_space:
+            yield MetricReading("autosnapshots.percent.maxspace.used", 100 * size / schedule.local_max_space, labels)
         yield MetricReading("autosnapshots.snapshots.in.storage", count, labels)
         yield MetricReading("autosnapshots.total.snapshot.size", size, labels)
 

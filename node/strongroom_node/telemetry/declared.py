@@ -38,6 +38,12 @@ DECLARED: Final = (
     MetricDeclaration("autopilot.healthy", "gauge", "1 if every member is healthy, on the active node"),
     MetricDeclaration("autopilot.node.healthy", "gauge", "1 if a member is healthy, on the active node", ("node_id",)),
     MetricDeclaration(
+        "autosnapshots.consecutive.errors",
+        "gauge",
+        "Automatic snapshots that failed since the last one was saved",
+        (_SNAPSHOT_CONFIG_LABEL,),
+    ),
+    MetricDeclaration(
         "autosnapshots.last.success.time",
         "gauge",
         "Unix time of the last automatic snapshot",

@@ -31,6 +31,7 @@ async def cluster(tmp_path):
         seal_info=NOWHERE,
         get_snapshot_source=NOWHERE,
         get_snapshot_observer=NOWHERE,
+        get_hold_state=NOWHERE,
         now=lambda: 1.0,
     )
     cluster = RaftCluster(store, node_info, hooks, events=NOWHERE, autopilot_interval_seconds=1.0)

@@ -1,8 +1,8 @@
 """An object store in S3, Azure Blob Storage or Google Cloud Storage. Importing it needs the extra `backup`."""
 
 import re
-from collections.abc import AsyncGenerator, AsyncIterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
@@ -43,6 +43,9 @@ RETRY_CONFIG: Final["RetryConfig"] = {
 
 _STATUS: Final = re.compile(r"status code: (\d{3})")
 _ERROR_CODE: Final = re.compile(r'(?:<Code>|"(?:error|reason)": ?")([A-Za-z][A-Za-z._]{0,63})[<"]')
+_IDENTITY_LOOKUP: Final = re.compile(
+    r"token request|AssumeRoleWithWebIdentity|://[^/ ]+/(?:latest/(?:api/token|meta-data/)|v[12]/credentials)"
+)
 _THROTTLING_CODES: Final = frozenset({"SlowDown", "ServerBusy"})
 _MISSING_BUCKET_CODES: Final = frozenset({"NoSuchBucket", "ContainerNotFound"})
 _TRANSPORT_FAILURES: Final = (
@@ -58,9 +61,16 @@ _TRANSPORT_FAILURES: Final = (
 
 
 class CloudObjectStore:
-    """The objects below the prefix of an obstore client."""
+    """The objects below the prefix of an obstore client. `refresh_credentials` is awaited before each request."""
 
-    def __init__(self, client: S3Store | AzureStore | GCSStore, url: str) -> None:
+    def __init__(
+        self,
+        client: S3Store | AzureStore | GCSStore,
+        url: str,
+        *,
+        refresh_credentials: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        self._refresh_credentials = refresh_credentials
         self._client = client
         self.url = url
 
@@ -74,7 +84,7 @@ class CloudObjectStore:
             if len(head) > PART_BYTES and not isinstance(content, bytes):
                 await self._upload_parts(name, head, chunks)
                 return
-        with self._translate_errors("write", name):
+        async with self._call("write", name):
             await self._client.put_async(name, head, mode="create")
 
     async def _upload_parts(self, name: str, head: bytearray, tail: AsyncIterable[bytes]) -> None:
@@ -85,16 +95,19 @@ class CloudObjectStore:
             head.clear()
             try:
                 async for chunk in tail:
+                    if self._refresh_credentials is not None:
+                        await self._refresh_credentials()
                     yield chunk
             except Exception as error:
                 source_errors.append(error)
                 raise
 
-        with suppress(ObjectMissing), self._translate_errors("read", name):
-            await self._client.head_async(name)
+        with suppress(ObjectMissing):
+            async with self._call("read", name):
+                await self._client.head_async(name)
             raise ObjectExists(f"{self.url}/{name}")
         try:
-            with self._translate_errors("write", name):
+            async with self._call("write", name):
                 await self._client.put_async(
                     name, iter_content(), chunk_size=PART_BYTES, max_concurrency=_CONCURRENT_PARTS_MAX
                 )
@@ -106,7 +119,7 @@ class CloudObjectStore:
     async def read(self, name: str) -> AsyncGenerator[bytes]:
         """Download an object; see `ObjectStore`."""
         require_valid_name(name)
-        with self._translate_errors("read", name):
+        async with self._call("read", name):
             response = await self._client.get_async(name)
             async for chunk in response.stream(_READ_CHUNK_BYTES):
                 yield bytes(chunk)
@@ -116,7 +129,7 @@ class CloudObjectStore:
     ) -> AsyncGenerator[StoredObject]:
         """List objects page by page; see `ObjectStore`."""
         require_valid_prefix(prefix)
-        with self._translate_errors("list", prefix):
+        async with self._call("list", prefix):
             async for stored in self._list_unfiltered(prefix, start_after, is_recursive=is_recursive):
                 if stored.name > start_after and is_valid_name(stored.name):
                     yield stored
@@ -135,14 +148,17 @@ class CloudObjectStore:
     async def delete(self, name: str) -> None:
         """Delete an object if it exists."""
         require_valid_name(name)
-        with suppress(ObjectMissing), self._translate_errors("delete", name):
-            await self._client.delete_async(name)
+        with suppress(ObjectMissing):
+            async with self._call("delete", name):
+                await self._client.delete_async(name)
 
     def close(self) -> None:
         """Do nothing: the client's connections are closed with its last reference."""
 
-    @contextmanager
-    def _translate_errors(self, action: str, name: str) -> Iterator[None]:
+    @asynccontextmanager
+    async def _call(self, action: str, name: str) -> AsyncIterator[None]:
+        if self._refresh_credentials is not None:
+            await self._refresh_credentials()
         try:
             yield
         except (exceptions.BaseError, OSError, ValueError) as error:
@@ -155,6 +171,9 @@ def classify_error(error: Exception, action: str, url: str) -> RequestError:
     text = str(error)
     code = match[1] if (match := _ERROR_CODE.search(text)) else ""
     status = int(match[1]) if (match := _STATUS.search(text)) else 0
+    if _IDENTITY_LOOKUP.search(text):
+        error_type: type[RequestError] = SystemRejected if 400 <= status < 500 and status != 429 else SystemUnreachable
+        return error_type(f"cannot {action} {url}: no keys are set, and this machine's own identity is not available")
     if (isinstance(error, exceptions.AlreadyExistsError) and status != 409) or code == "BlobAlreadyExists":
         return ObjectExists(url)
     if isinstance(error, FileNotFoundError) and action in {"read", "delete"} and code not in _MISSING_BUCKET_CODES:

@@ -1,27 +1,28 @@
 """Automated snapshots: the active node saves them on a schedule, verifies them, and deletes the oldest ones."""
 
 import asyncio
-import contextlib
 import re
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any, Final, Protocol
 
 import structlog
-from msgspec import Struct, field, msgpack
+from msgspec import msgpack
 from msgspec.structs import replace
 
-from strongroom_cluster.snapshots.staging import FREE_BYTES_MIN
-from strongroom_node.ha.io_thread import IOThread
-from strongroom_node.ha.snapshots.directory import (
-    INCOMPLETE_SUFFIX,
-    SUFFIX,
-    AllowedDirectories,
-    DirectoryNotAllowed,
-    SnapshotDirectory,
-    SnapshotFile,
+from strongroom_node.ha.snapshots.destination import Destination
+from strongroom_node.ha.snapshots.directory import DirectoryNotAllowed
+from strongroom_node.ha.snapshots.flat_files import FlatFiles
+from strongroom_node.ha.snapshots.layout import Series
+from strongroom_node.ha.snapshots.opener import DestinationOpener
+from strongroom_node.ha.snapshots.schedule import (
+    ScheduleStatus,
+    SnapshotSchedule,
+    apply_changes,
+    compute_next_start,
+    list_inapplicable_fields,
 )
 from strongroom_node.ha.snapshots.stream import SnapshotStreamer
 from strongroom_node.ha.snapshots.verdict import GOOD, FailureReason, Verdict, VerificationFailed
@@ -32,67 +33,15 @@ from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.snapshot")
 
-INTERVAL_SECONDS_MIN: Final = 60
-RETAINED_MAX: Final = 1000
 SCHEDULES_MAX: Final = 64
-RETRY_DELAY_SECONDS: Final = 300.0
-"""Retry delay after a failure, unless the schedule's interval is shorter."""
-
 POLL_INTERVAL_SECONDS_MAX: Final = 60.0
-_PREFIX_CHARACTERS_MAX: Final = 100
+_HOLD_POLL_INTERVAL_SECONDS: Final = 1.0
+_SERIES_FORMAT: Final = 5
 _ERROR_CHARACTERS_MAX: Final = 500
 _NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}")
-_FILE_PREFIX: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]*")
-_TIMESTAMP: Final = r"-\d{8}T\d{6}Z-\d+"
-
-
-class SnapshotSchedule(Struct, frozen=True, kw_only=True):
-    """A snapshot schedule, with Vault's field names. `interval` is in seconds and `local_max_space` in bytes."""
-
-    interval: int = 0
-    retain: int = 1
-    path_prefix: str = ""
-    file_prefix: str = "vault-snapshot"
-    storage_type: str = ""
-    local_max_space: int = 0
-
-    def find_validation_error(self) -> str:
-        """Return the validation error, or an empty string if the schedule is valid."""
-        if self.storage_type != "local":
-            return f'storage_type "{self.storage_type[:40]}" is not supported; the only supported type is "local"'
-        if self.interval < INTERVAL_SECONDS_MIN:
-            return f"interval is required and must be at least {INTERVAL_SECONDS_MIN} seconds"
-        if not 1 <= self.retain <= RETAINED_MAX:
-            return f"retain must be between 1 and {RETAINED_MAX}"
-        if self.local_max_space <= 0:
-            return "local_max_space is required: the maximum total size of the snapshots in bytes"
-        if not _FILE_PREFIX.fullmatch(self.file_prefix) or len(self.file_prefix) > _PREFIX_CHARACTERS_MAX:
-            return "file_prefix must consist of letters, digits, dots, dashes and underscores, and not start with a dot"
-        return ""
-
-
-class ScheduleStatus(Struct, frozen=True, kw_only=True):
-    """The status of a schedule's latest attempts. Times are Unix seconds; 0 means never.
-
-    The `verified` fields describe the snapshot at `url`, and are empty until its verification has finished.
-    `verification_passed_at` is when a snapshot last passed verification.
-    """
-
-    consecutive_errors: int = field(name="errors", default=0)
-    attempted_at: float = field(name="tried", default=0.0)
-    started_at: float = field(name="started", default=0.0)
-    finished_at: float = field(name="ended", default=0.0)
-    error: str = ""
-    url: str = ""
-    verified_at: float = field(name="verified", default=0.0)
-    verified_result: str = ""
-    verified_error: str = ""
-    verification_passed_at: float = field(name="passed", default=0.0)
-
-    @property
-    def is_unverified(self) -> bool:
-        """Return whether the latest snapshot still awaits its verification."""
-        return bool(self.url) and not self.verified_result
+_TIMING_FIELDS: Final = frozenset({"interval", "retain", "archive_log", "archive_interval"})
+"""The fields that can be changed while the bucket is down."""
+_FAILURES: Final = (OSError, DirectoryNotAllowed, RequestError, StorageError)
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,14 +50,6 @@ class SnapshotAttempt:
 
     started_at: float
     url: str
-
-
-def compute_next_start(schedule: SnapshotSchedule, status: ScheduleStatus, now: float) -> float:
-    """Return when the next snapshot is due. It is due at once if the schedule is new or a run was missed."""
-    if not status.attempted_at:
-        return now
-    delay = min(schedule.interval, RETRY_DELAY_SECONDS) if status.consecutive_errors else schedule.interval
-    return status.attempted_at + delay
 
 
 class SnapshotObserver(Protocol):
@@ -139,7 +80,7 @@ class AutoSnapshots:
         barrier: Barrier,
         snapshots: SnapshotStreamer,
         verifier: SnapshotVerifier,
-        directories: AllowedDirectories,
+        destinations: DestinationOpener,
         observer: Callable[[], SnapshotObserver],
         now: Callable[[], float],
     ) -> None:
@@ -147,15 +88,16 @@ class AutoSnapshots:
         self._statuses = barrier.view("core/raft/snapshot-status/")
         self._snapshots = snapshots
         self._verifier = verifier
-        self._directories = directories
+        self.destinations = destinations
         self._observer = observer
         self._now = now
-        self._io_thread = IOThread("auto-snapshot")
         self._attempts: dict[str, SnapshotAttempt] = {}
         self._unwritten_statuses: dict[str, ScheduleStatus] = {}  # not committed, e.g. because the disk is full
+        self._requested_names: set[str] = set()
+        self._listeners: list[Callable[[str], None]] = []
         self._changed = asyncio.Event()
         self.usage: dict[str, tuple[int, int]] = {}
-        """Each schedule's file count and total bytes on this node, as of its last snapshot."""
+        """Each schedule's snapshot count and total bytes, as of this node's last snapshot."""
 
     # Configuration and status
 
@@ -183,29 +125,46 @@ class AutoSnapshots:
         """Return the schedule's snapshot in progress, if any. Only the active node has this information."""
         return self._attempts.get(name)
 
-    async def configure(self, name: str, changes: dict[str, Any]) -> None:
-        """Create a schedule or update the given fields. Raises BadRequest."""
+    def iter_schedules(self) -> Iterator[tuple[str, SnapshotSchedule]]:
+        """Yield each schedule with its name."""
+        for name in self.list_names():
+            schedule = self.get_schedule(name)
+            if schedule is not None:
+                yield name, schedule
+
+    async def configure(self, name: str, changes: dict[str, Any]) -> list[str]:
+        """Create a schedule or update the given fields, test its bucket, and return warnings. Raises BadRequest."""
         if not _NAME.fullmatch(name):
             raise BadRequest(
                 "name must consist of 1 to 128 letters, digits, dots, dashes and underscores, and not start with a dot"
             )
+        tested = apply_changes(self.get_schedule(name) or SnapshotSchedule(), changes)
+        if tested.has_series and not self._schedules.is_format_readable(_SERIES_FORMAT):
+            feature = "archive_log" if tested.bucket is None else f"storage_type {tested.storage_type}"
+            raise BadRequest(self._schedules.explain_format_wait(feature, _SERIES_FORMAT))
+        warnings = []
+        if tested.bucket is None or not _TIMING_FIELDS.issuperset(changes):
+            warnings = await self.destinations.check(tested)
         with self._schedules.transaction() as tx:
-            stored_schedule = tx.get_cached(name, _decode_schedule)
-            if stored_schedule is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
+            stored = tx.get_cached(name, _decode_schedule)
+            if stored is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
                 raise BadRequest(f"the limit of {SCHEDULES_MAX} snapshot schedules has been reached")
-            schedule = replace(stored_schedule or SnapshotSchedule(), **changes)
-            if validation_error := schedule.find_validation_error():
-                raise BadRequest(validation_error)
-            try:
-                self._directories.resolve(schedule.path_prefix)
-            except DirectoryNotAllowed as error:
-                raise BadRequest(str(error)) from error
+            schedule = apply_changes(stored or SnapshotSchedule(), changes)
+            if (schedule.location, schedule.bucket) != (tested.location, tested.bucket):
+                raise BadRequest(f'the schedule "{name}" was modified concurrently; check it and retry')
             tx.put(name, msgpack.encode(schedule))
+            if stored is not None and _has_moved(stored, schedule):  # the new location needs its first snapshot
+                tx.for_view(self._statuses).delete(name)
+                self._unwritten_statuses.pop(name, None)
         await tx.commit()
         self._changed.set()
+        self._notify(name)
+        if ignored := list_inapplicable_fields(schedule.storage_type, changes):
+            warnings.append(f"ignored for storage_type {schedule.storage_type}: {', '.join(ignored)}")
+        return warnings
 
     async def delete(self, name: str) -> None:
-        """Delete a schedule, but not its snapshot files."""
+        """Delete a schedule, but not its snapshots."""
         if not _NAME.fullmatch(name):
             return
         with self._schedules.transaction() as tx:
@@ -214,196 +173,192 @@ class AutoSnapshots:
         self._unwritten_statuses.pop(name, None)
         await tx.commit()
         self.usage.pop(name, None)
+        self._notify(name)
+
+    # For the log archive
+
+    def get_series(self, name: str) -> Series | None:
+        """Return a schedule's current series, or None if the cluster has not started one."""
+        return self.destinations.get_series(name)
+
+    async def open_destination(self, name: str) -> Destination:
+        """Open the store of a schedule that has a series. Raises RequestError or StorageError."""
+        schedule = self.get_schedule(name)
+        if schedule is None or not schedule.has_series:
+            raise BadRequest(f'the schedule "{name}" was deleted or changed')
+        return await self.destinations.open_series(name, schedule)
+
+    def request_snapshot(self, name: str) -> None:
+        """Take a schedule's next snapshot now, or after the retry delay if its last one failed."""
+        self._requested_names.add(name)
+        self._changed.set()
+
+    def watch(self, listener: Callable[[str], None]) -> None:
+        """Call `listener` with a schedule's name when this node has changed it, or saved or deleted its snapshots."""
+        self._listeners.append(listener)
+
+    def _notify(self, name: str) -> None:
+        for listener in self._listeners:
+            listener(name)
 
     # Background task on the active node
 
     async def run(self) -> None:
-        """Save and verify snapshots one at a time until cancelled. Saving a due snapshot takes priority."""
+        """Save and verify snapshots one at a time until cancelled."""
         while True:
             self._changed.clear()
-            now = self._now()
-            next_starts = sorted(
-                (compute_next_start(schedule, self.get_status(name), now), name)
-                for name, schedule in self._iter_schedules()
-            )
-            if next_starts and next_starts[0][0] <= now:
-                await self.take_snapshot(next_starts[0][1])
-                continue
-            if unverified := [name for _, name in next_starts if self.get_status(name).is_unverified]:
-                await self.verify_snapshot(unverified[0])
-                continue
-            delay = (
-                min(next_starts[0][0] - now, POLL_INTERVAL_SECONDS_MAX) if next_starts else POLL_INTERVAL_SECONDS_MAX
-            )
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(delay):
-                    await self._changed.wait()
+            if delay := await self.run_next_step():
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(delay):
+                        await self._changed.wait()
 
-    def close(self) -> None:
-        """Stop the I/O thread."""
-        self._io_thread.close()
+    async def run_next_step(self) -> float:
+        """Save or verify one snapshot and return 0, or return the seconds until there may be work.
 
-    def _iter_schedules(self) -> Iterator[tuple[str, SnapshotSchedule]]:
-        for name in self.list_names():
-            schedule = self.get_schedule(name)
-            if schedule is not None:
-                yield name, schedule
+        Saving comes first, then verifying, then retrying. So a bucket that times out cannot starve the other schedules.
+        """
+        now = self._now()
+        delay = POLL_INTERVAL_SECONDS_MAX
+        next_starts: list[tuple[float, str]] = []
+        for name, schedule in self.iter_schedules():
+            if self.destinations.is_paused(schedule):
+                delay = _HOLD_POLL_INTERVAL_SECONDS
+                continue
+            status = self.get_status(name)
+            is_requested = name in self._requested_names and not status.consecutive_errors
+            next_starts.append((now if is_requested else compute_next_start(schedule, status, now), name))
+        due = [name for start, name in sorted(next_starts) if start <= now]
+        healthy = [name for name in due if not self.get_status(name).consecutive_errors]
+        unverified = [name for _, name in next_starts if self.get_status(name).is_unverified]
+        if unverified and not healthy:
+            await self.verify_snapshot(unverified[0])
+        elif due:
+            await self.take_snapshot((healthy or due)[0])
+        else:
+            return min([delay, *(start - now for start, _ in next_starts)])
+        return 0.0
 
     async def take_snapshot(self, name: str) -> None:
         """Save a schedule's snapshot now and record the outcome."""
         schedule, previous_status = self.get_schedule(name), self.get_status(name)
         if schedule is None:
             return
+        self._requested_names.discard(name)
         started_at = self._now()
-        timer_start = time.monotonic()
         try:
-            path, size = await self._save(name, schedule, started_at)
-        except (OSError, DirectoryNotAllowed, RequestError, StorageError) as error:
-            reason = "; ".join(error.messages) if isinstance(error, RequestError) else str(error)
-            _log.error(
-                "automatic snapshot failed", schedule=name, reason=reason, errors=previous_status.consecutive_errors + 1
-            )
+            with closing(await self.destinations.open(name, schedule)) as target:
+                status = ScheduleStatus(
+                    attempted_at=started_at,
+                    started_at=started_at,
+                    url=await self._save(name, target, started_at),
+                    finished_at=self._now(),
+                    verification_passed_at=previous_status.verification_passed_at,
+                    passed_url=previous_status.passed_url,
+                )
+                if not schedule.has_series:  # first, because the status needs space on the same disk
+                    await self._rotate(name, target, status)
+                if await self._store_status(name, schedule, status) and schedule.has_series:
+                    await self._rotate(name, target, status)
+        except _FAILURES as error:
+            errors = previous_status.consecutive_errors + 1
+            reason = _describe_failure(error)
+            _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=errors)
             self._observer().record_snapshot_failed(name)
-            failed = replace(
-                previous_status,
-                consecutive_errors=previous_status.consecutive_errors + 1,
-                attempted_at=started_at,
-                error=reason[:_ERROR_CHARACTERS_MAX],
-            )
-            await self._store_status(name, failed)
-            return
-        finally:
-            self._attempts.pop(name, None)
-        _log.info("automatic snapshot saved", schedule=name, path=str(path), bytes=size)
-        self._observer().record_snapshot_saved(name, time.monotonic() - timer_start, size)
-        await self._rotate(name, schedule)
-        await self._store_status(
-            name,
-            ScheduleStatus(
-                attempted_at=started_at,
-                started_at=started_at,
-                finished_at=self._now(),
-                url=f"file://{path}",
-                verification_passed_at=previous_status.verification_passed_at,
-            ),
-        )
+            failed = replace(previous_status, consecutive_errors=errors, attempted_at=started_at, error=reason)
+            await self._store_status(name, schedule, failed)
 
     async def verify_snapshot(self, name: str) -> None:
-        """Verify a schedule's latest snapshot as it is on disk, and record the result."""
+        """Verify a schedule's latest snapshot as it is stored, and record the result."""
         schedule, status = self.get_schedule(name), self.get_status(name)
         if schedule is None:
             return
         try:
-            with await self._io_thread.run(
-                SnapshotDirectory, self._directories.resolve(schedule.path_prefix)
-            ) as directory:
-                file = await self._io_thread.run(directory.open_snapshot, status.url.rpartition("/")[2])
-            with file:
-                verdict = await self._verifier.verify_file(file.fileno())
-        except (OSError, DirectoryNotAllowed) as error:
-            message = f"the file cannot be opened on the active node; another node may have saved it: {error}"
-            verdict = Verdict().with_failure(VerificationFailed(FailureReason.IO_ERROR, message))
+            with closing(await self.destinations.open(name, schedule)) as target:
+                verdict = await target.verify(status.url, self._verifier)
+                verified = await self._record_verdict(name, schedule, status, verdict)
+                if verified is not None and schedule.has_series:  # the previous verified one is no longer needed
+                    await self._rotate(name, target, verified)
+        except _FAILURES as error:
+            failure = VerificationFailed(FailureReason.IO_ERROR, _describe_failure(error))
+            await self._record_verdict(name, schedule, status, Verdict().with_failure(failure))
+
+    async def _record_verdict(
+        self, name: str, schedule: SnapshotSchedule, status: ScheduleStatus, verdict: Verdict
+    ) -> ScheduleStatus | None:
+        """Report a verdict, and return the new status if it was committed."""
         now = self._now()
+        verified = replace(
+            status,
+            verified_at=now,
+            verified_result=verdict.result,
+            verified_error=verdict.error[:_ERROR_CHARACTERS_MAX],
+        )
         if verdict.result == GOOD:
             _log.info("automatic snapshot verified", schedule=name, records=verdict.records)
+            verified = replace(verified, verification_passed_at=now, passed_url=status.url)
         else:
             _log.error(
                 "automatic snapshot failed verification", schedule=name, result=verdict.result, reason=verdict.error
             )
         self._observer().record_snapshot_verified(name, verdict.result)
         if self.get_status(name) != status:  # the schedule was deleted and created again
-            return
-        verified = replace(
-            status,
-            verified_at=now,
-            verified_result=verdict.result,
-            verified_error=verdict.error[:_ERROR_CHARACTERS_MAX],
-            verification_passed_at=now if verdict.result == GOOD else status.verification_passed_at,
-        )
-        await self._store_status(name, verified)
+            return None
+        return verified if await self._store_status(name, schedule, verified) else None
 
-    async def _store_status(self, name: str, status: ScheduleStatus) -> None:
+    async def _store_status(self, name: str, schedule: SnapshotSchedule, status: ScheduleStatus) -> bool:
+        """Store a status, and return whether it was committed, which a deposed leader cannot achieve."""
         with self._statuses.transaction() as tx:
-            if tx.for_view(self._schedules).get(name) is None:
-                return
+            current_schedule = tx.for_view(self._schedules).get_cached(name, _decode_schedule)
+            if current_schedule is None or _has_moved(schedule, current_schedule):
+                return False
             tx.put(name, msgpack.encode(status))
         self._unwritten_statuses[name] = status
         try:
             await tx.commit()
         except StorageError as error:  # keep the status in memory, so that the snapshot is not due again at once
             _log.warning("cannot store the result of an automatic snapshot", schedule=name, reason=str(error))
-        else:
-            del self._unwritten_statuses[name]
+            return False
+        self._unwritten_statuses.pop(name, None)
+        return True
 
-    async def _save(self, name: str, schedule: SnapshotSchedule, started_at: float) -> tuple[Path, int]:
-        """Write one snapshot file atomically and return its path and size."""
-        with await self._io_thread.run(SnapshotDirectory, self._directories.resolve(schedule.path_prefix)) as directory:
-            for leftover in await self._io_thread.run(
-                directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX + INCOMPLETE_SUFFIX)
-            ):
-                await self._io_thread.run(directory.delete, leftover.name)  # left by an interrupted save
-            existing_bytes = sum(
-                stored.size
-                for stored in await self._io_thread.run(
-                    directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX)
-                )
-            )
-            chunks = self._snapshots.open_stream()
-            try:
-                first_chunk = await anext(chunks)
-                timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(started_at))
-                final_name = f"{schedule.file_prefix}-{name}-{timestamp}-{chunks.index}{SUFFIX}"
-                self._attempts[name] = SnapshotAttempt(started_at, f"file://{directory.path / final_name}")
-                temporary_name = final_name + INCOMPLETE_SUFFIX
-                try:
-                    await self._io_thread.run(directory.create, temporary_name)
-                    await self._write(first_chunk, directory, schedule, existing_bytes)
-                    async for chunk in chunks:
-                        await self._write(chunk, directory, schedule, existing_bytes + chunks.size)
-                    await self._io_thread.run(directory.finish, temporary_name, final_name)
-                except FileExistsError:
-                    raise  # not our file, so do not delete it
-                except BaseException:
-                    directory.delete(temporary_name)
-                    raise
-            finally:
-                chunks.close()
-            return directory.path / final_name, chunks.size
+    async def _save(self, name: str, target: Destination | FlatFiles, started_at: float) -> str:
+        def record_attempt(url: str) -> None:
+            self._attempts[name] = SnapshotAttempt(started_at, url)
 
-    async def _write(
-        self, data: bytes, directory: SnapshotDirectory, schedule: SnapshotSchedule, total_bytes: int
-    ) -> None:
-        if total_bytes > schedule.local_max_space:
-            raise OSError(f"the snapshots would exceed local_max_space, {schedule.local_max_space} bytes")
-        if directory.free_bytes() < FREE_BYTES_MIN:
-            raise OSError(f"less than {FREE_BYTES_MIN >> 20} MiB would be left in {directory.path}")
-        await self._io_thread.run(directory.write, data)
-
-    async def _rotate(self, name: str, schedule: SnapshotSchedule) -> None:
-        """Delete the oldest snapshots in excess of `retain`."""
         timer_start = time.monotonic()
         try:
-            with await self._io_thread.run(
-                SnapshotDirectory, self._directories.resolve(schedule.path_prefix)
-            ) as directory:
-                stored: list[SnapshotFile] = await self._io_thread.run(
-                    directory.list_snapshots, _build_name_pattern(name, schedule, SUFFIX)
-                )
-                retained = stored[-schedule.retain :]
-                for snapshot in stored[: -schedule.retain]:
-                    await self._io_thread.run(directory.delete, snapshot.name)
-                    _log.info("old automatic snapshot deleted", schedule=name, path=str(directory.path / snapshot.name))
-        except (OSError, DirectoryNotAllowed) as error:
-            _log.error("old automatic snapshots not deleted", schedule=name, reason=str(error))
-            return
-        self.usage[name] = (len(retained), sum(retained_file.size for retained_file in retained))
-        if len(retained) < len(stored):
+            with closing(self._snapshots.open_stream()) as chunks:
+                url = await target.save(chunks, started_at, record_attempt)
+        finally:
+            self._attempts.pop(name, None)
+        _log.info("automatic snapshot saved", schedule=name, path=url.removeprefix("file://"), bytes=chunks.size)
+        self._observer().record_snapshot_saved(name, time.monotonic() - timer_start, chunks.size)
+        return url
+
+    async def _rotate(self, name: str, target: Destination | FlatFiles, status: ScheduleStatus) -> None:
+        deleted_paths = []
+
+        def record_deletion(path: str) -> None:
+            deleted_paths.append(path)
+            _log.info("old automatic snapshot deleted", schedule=name, path=path)
+
+        timer_start = time.monotonic()
+        try:
+            sizes = await target.rotate(status, record_deletion)
+            self.usage[name] = (len(sizes), sum(sizes))
+        except _FAILURES as error:
+            _log.error("old automatic snapshots not deleted", schedule=name, reason=_describe_failure(error))
+        if deleted_paths:
             self._observer().record_snapshots_rotated(name, time.monotonic() - timer_start)
+        self._notify(name)
 
 
-def _build_name_pattern(name: str, schedule: SnapshotSchedule, suffix: str) -> re.Pattern[str]:
-    """Return a pattern that matches this schedule's file names and no other schedule's."""
-    return re.compile(re.escape(f"{schedule.file_prefix}-{name}") + _TIMESTAMP + re.escape(suffix))
+def _has_moved(before: SnapshotSchedule, after: SnapshotSchedule) -> bool:
+    return (before.has_series or after.has_series) and before.location != after.location
+
+
+def _describe_failure(error: Exception) -> str:
+    return ("; ".join(error.messages) if isinstance(error, RequestError) else str(error))[:_ERROR_CHARACTERS_MAX]
 
 
 def _decode_schedule(packed: bytes) -> SnapshotSchedule:

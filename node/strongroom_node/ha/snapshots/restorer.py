@@ -27,6 +27,7 @@ from strongroom_cluster.snapshots.staging import (
 from strongroom_node.ha.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY_MARKER_PREFIX
 from strongroom_node.ha.io_thread import IOThread
 from strongroom_node.ha.join.admission import ClusterSealInfo
+from strongroom_node.ha.snapshots.layout import SERIES_KEY
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestTooLarge, Unavailable
 from strongroom_node.sdk.request import Upload
 from strongroom_storage.backend import Get
@@ -335,12 +336,14 @@ class SnapshotRestorer:
         names = [*_PRESERVED_RECORDS, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
         overrides = {_PREFIX + name: value for name in names if (value := view.get(name)) is not None}
         site_paths = [SITE_PREFIX.decode() + name for name in barrier.view(SITE_PREFIX.decode()).walk()]
-        for path in (SITE_STATE_KEY.decode(), *site_paths):
+        for path in (SITE_STATE_KEY.decode(), SERIES_KEY, *site_paths):
             if (value := barrier.root_view.get(path)) is not None:
                 overrides[path] = value
         # The archive's replication keys are discarded, because they would let this cluster impersonate the site that
         # created the snapshot.
         local_prefixes: tuple[bytes, ...] = ((_PREFIX + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)
+        # With the archive's series, this cluster would delete the backups of the cluster that created the snapshot.
+        local_prefixes += (SERIES_KEY.encode(),)
         # The missing markers tell webhooks and secret sync that history was discarded.
         local_prefixes += (CONTINUITY_MARKER_PREFIX.encode(),)
         overrides[CONTINUITY_ENABLED_KEY] = b"1"

@@ -26,5 +26,6 @@ def build_hooks(core: "Core", forwarder_hooks: ForwarderHooks) -> CoreHooks:
         seal_info=core.seal_manager.key_store,
         get_snapshot_source=partial(status.build_snapshot_source, components, core.seal_manager),
         get_snapshot_observer=lambda: components.metrics,
+        get_hold_state=components.takeover_hold.get_state,
         now=core.now,
     )

@@ -2,20 +2,21 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.ha.snapshots.automated import AutoSnapshots, compute_next_start
+from strongroom_node.ha.snapshots.automated import AutoSnapshots
+from strongroom_node.ha.snapshots.opener import PAUSED_MESSAGE
+from strongroom_node.ha.snapshots.schedule import compute_next_start
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import ByteSize, Duration, Int, Text
+from strongroom_node.sdk.fields import Duration, Text, Unsupported
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.treatment import OnSecondary
+from strongroom_node.system.cluster.schedule_fields import SCHEDULE_FIELDS
 from strongroom_node.system.cluster.snapshots import require_snapshot_support
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
-
-_CONFIG_FIELDS = ("retain", "path_prefix", "file_prefix", "storage_type", "local_max_space")
 
 
 def _get_auto_snapshots(engine: "SystemEngine") -> AutoSnapshots:
@@ -32,17 +33,20 @@ async def read_config(engine: "SystemEngine", request: Request) -> Response | No
     schedule = _get_auto_snapshots(engine).get_schedule(str(request.get("name")))
     if schedule is None:
         return None
-    return Response(data={"interval": schedule.interval, **{name: getattr(schedule, name) for name in _CONFIG_FIELDS}})
+    return Response(data=schedule.describe())
 
 
-async def write_config(engine: "SystemEngine", request: Request) -> None:
+async def write_config(engine: "SystemEngine", request: Request) -> Response | None:
     """Create or update a snapshot schedule."""
-    changes: dict[str, Any] = {name: request.get(name) for name in _CONFIG_FIELDS if request.has(name)}
-    if request.has("interval"):
-        changes["interval"] = int(request.get("interval"))
+    changes: dict[str, Any] = {
+        name: int(request.get(name)) if isinstance(field, Duration) else request.get(name)
+        for name, field in SCHEDULE_FIELDS.items()
+        if request.has(name) and not isinstance(field, Unsupported)
+    }
     if not changes:
         raise BadRequest("no configuration fields were provided")
-    await _get_auto_snapshots(engine).configure(str(request.get("name")), changes)
+    warnings = await _get_auto_snapshots(engine).configure(str(request.get("name")), changes)
+    return Response(warnings=warnings) if warnings else None
 
 
 async def delete_config(engine: "SystemEngine", request: Request) -> None:
@@ -64,7 +68,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
             "consecutive_errors": status.consecutive_errors,
             "last_snapshot_start": _format_time(status.started_at),
             "last_snapshot_end": _format_time(status.finished_at),
-            "last_snapshot_error": status.error,
+            "last_snapshot_error": PAUSED_MESSAGE if auto_snapshots.destinations.is_paused(schedule) else status.error,
             "last_snapshot_url": status.url,
             "next_snapshot_start": _format_time(compute_next_start(schedule, status, engine.components.now())),
             "snapshot_start": _format_time(attempt.started_at if attempt is not None else 0),
@@ -92,20 +96,7 @@ PATHS = (
     ),
     Path(
         "storage/raft/snapshot-auto/config/{name}",
-        fields={
-            **_NAME,
-            "interval": Duration("Interval between snapshots."),
-            "retain": Int("Number of snapshots to retain; older ones are deleted.", ignores_null=True),
-            "path_prefix": Text(
-                "Directory for the files: below snapshots/ in the storage directory, or an allowed directory.",
-                ignores_null=True,
-            ),
-            "file_prefix": Text("Prefix of the file names.", ignores_null=True),
-            "storage_type": Text("Type of the snapshot storage: local.", ignores_null=True),
-            "local_max_space": ByteSize(
-                "Maximum total size of the schedule's snapshots: bytes, or a size such as 10GB.", ignores_null=True
-            ),
-        },
+        fields={**_NAME, **SCHEDULE_FIELDS},
         read=read_config,
         update=write_config,
         delete=delete_config,

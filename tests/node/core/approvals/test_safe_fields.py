@@ -36,7 +36,7 @@ HIDDEN_FIELDS = {
     "pki": "extensions pem_bundle revoked_certs",
     "rabbitmq": "connection_uri",
     "ssh": "allowed_user_key_lengths",
-    "system": "aliases args cas custom_metadata custom_tags external_id files input "
+    "system": "aliases args aws_access_key_id cas custom_metadata custom_tags external_id files input "
     "locational_kms_keys metadata nonce proposed_policies requests",
     "transit": "associated_data batch_input ciphertext context hmac input signature",
 }

@@ -9,7 +9,13 @@ from support.harness.raft_node import Body, running_raft_node
 
 from strongroom_cluster.snapshots import staging
 from strongroom_node.ha.snapshots import automated as module
-from strongroom_node.ha.snapshots.automated import ScheduleStatus, SnapshotSchedule, compute_next_start
+from strongroom_node.ha.snapshots import flat_files
+from strongroom_node.ha.snapshots.schedule import (
+    RETRY_DELAY_SECONDS,
+    ScheduleStatus,
+    SnapshotSchedule,
+    compute_next_start,
+)
 from strongroom_node.ha.snapshots.verdict import Verdict
 from strongroom_node.sdk.errors import BadRequest, NotFound, PolicyDenied
 from strongroom_node.telemetry.consensus import register_raft_metrics
@@ -69,7 +75,7 @@ def test_next_snapshot_is_due_after_the_interval_or_the_retry_delay():
     assert compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, started_at=500.0), 1000.0) == 4100.0
     assert (
         compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, consecutive_errors=3), 1000.0)
-        == 500.0 + module.RETRY_DELAY_SECONDS
+        == 500.0 + RETRY_DELAY_SECONDS
     )
     assert (
         compute_next_start(
@@ -191,7 +197,7 @@ async def test_snapshot_above_local_max_space_is_not_written(node):
 
 async def test_no_snapshot_is_written_to_a_nearly_full_disk(node, monkeypatch):
     await configure(node)
-    monkeypatch.setattr(module, "FREE_BYTES_MIN", 1 << 60)
+    monkeypatch.setattr(flat_files, "FREE_BYTES_MIN", 1 << 60)
     await node.auto.take_snapshot("daily")
     assert list_files(node) == []
     assert "MiB" in (await read_status(node))["last_snapshot_error"]
@@ -230,12 +236,12 @@ async def test_cancelled_snapshot_leaves_no_file(node):
 
 async def test_consecutive_errors_are_counted_and_reset_by_a_success(node, monkeypatch):
     await configure(node)
-    resolve = node.auto._directories.resolve
+    resolve = node.auto.destinations._directories.resolve
 
     def raise_io_error(_prefix):
         raise OSError("disk gone")
 
-    monkeypatch.setattr(node.auto._directories, "resolve", raise_io_error)
+    monkeypatch.setattr(node.auto.destinations._directories, "resolve", raise_io_error)
     for _ in range(2):
         await node.auto.take_snapshot("daily")
     snapshot_status = await read_status(node)
@@ -244,7 +250,7 @@ async def test_consecutive_errors_are_counted_and_reset_by_a_success(node, monke
         snapshot_status["last_snapshot_error"],
         snapshot_status["last_snapshot_url"],
     ) == (2, "disk gone", "")
-    monkeypatch.setattr(node.auto._directories, "resolve", resolve)
+    monkeypatch.setattr(node.auto.destinations._directories, "resolve", resolve)
     await node.auto.take_snapshot("daily")
     snapshot_status = await read_status(node)
     assert (snapshot_status["consecutive_errors"], snapshot_status["last_snapshot_error"]) == (0, "")
@@ -280,7 +286,7 @@ async def test_schedule_is_written_read_listed_and_deleted(node):
     await configure(node)
     assert (await node.request("read", f"{AUTO}/config/daily")).data == {
         "interval": 3600, "retain": 3, "path_prefix": "daily", "file_prefix": "vault-snapshot",
-        "storage_type": "local", "local_max_space": 10_000_000,
+        "storage_type": "local", "local_max_space": 10_000_000, "archive_log": False, "archive_interval": 5,
     }  # fmt: skip
     await node.request("update", f"{AUTO}/config/daily", retain=5)
     assert (await node.request("read", f"{AUTO}/config/daily")).data["retain"] == 5

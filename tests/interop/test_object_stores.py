@@ -1,0 +1,28 @@
+"""The object stores against SeaweedFS, Azurite and a fake of Google Cloud Storage."""
+
+import pytest
+from support.fakes.gcs import running_gcs
+from support.servers.buckets.azurite import running_azurite
+from support.servers.buckets.seaweedfs import running_s3
+from support.suites.object_store_suite import ObjectStoreSuite
+
+from strongroom_node.ha.object_stores.address import open_object_store
+
+pytestmark = [pytest.mark.interop, pytest.mark.slow]
+
+SERVERS = {"s3": running_s3, "az": running_azurite, "gs": running_gcs}
+
+
+@pytest.fixture(scope="module", params=SERVERS)
+def service(request):
+    with SERVERS[request.param]() as server:
+        yield request.param, server
+
+
+class TestCloudObjectStore(ObjectStoreSuite):
+    @pytest.fixture
+    def store(self, service, monkeypatch):
+        scheme, server = service
+        for name, value in server.environment.items():
+            monkeypatch.setenv(name, value)
+        return open_object_store(f"{scheme}://{server.create_bucket()}/some/prefix/")
