@@ -3,6 +3,7 @@
 An *archive* is a saved snapshot file. A *draft* is the temporary store into which it is unpacked.
 """
 
+import hmac
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
@@ -54,7 +55,7 @@ class RestoreContext:
     writes get the higher indexes, and caches and clients identify record versions by index. Records under
     `local_prefixes` belong to this cluster and are not taken from the archive. `overrides` maps paths to plaintext
     values that replace the archive's, if the archive uses the current keys. `format` is the latest storage format
-    version that all members can read.
+    version that all members can read. `term_keys` are the keys of the current keyring, by term.
     """
 
     root_key: bytes = field(repr=False)
@@ -62,6 +63,7 @@ class RestoreContext:
     local_prefixes: tuple[bytes, ...] = ()
     overrides: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     format: int = LATEST_FORMAT
+    term_keys: Mapping[int, bytes] = field(default_factory=dict, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,8 +87,8 @@ def unpack_archive(
     """Stage the contents of an archive and finish the draft. Runs on a worker thread.
 
     `validate` inspects the unencrypted records and may raise ArchiveInvalid. `is_forced` accepts archives created under
-    other keys. Without it, such an archive must be authenticated by the key that `unwrap_root_key` finds in its
-    records. Raises ArchiveInvalid, ArchiveKeysMismatch, or StagingRejected if disk space is short or the node is
+    other keys. Without it, such an archive must be this cluster's own, from before a rekey; `unwrap_root_key` finds
+    its root key. Raises ArchiveInvalid, ArchiveKeysMismatch, or StagingRejected if disk space is short or the node is
     stopping.
     """
     require_space(draft.directory, file.stat().st_size)
@@ -103,7 +105,7 @@ def unpack_archive(
     keyring = _decrypt_keyring(draft.store.get, context.root_key)
     if not is_forced:
         root_key = context.root_key if keyring is not None else unwrap_root_key(draft.store.get)
-        if root_key is None:
+        if root_key is None or (keyring is None and not _shares_key_term(draft.store.get, root_key, context)):
             raise ArchiveKeysMismatch("the snapshot was created with different keys")
         if not layout.is_authenticated_by(root_key, contents.sums, contents.sealed_sums):
             raise ArchiveInvalid(
@@ -189,6 +191,17 @@ def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:
         return None
     except StoreCorrupt as error:
         raise ArchiveInvalid(f"the keyring in the snapshot cannot be used: {error}") from error
+
+
+def _shares_key_term(get: Get, root_key: bytes, context: RestoreContext) -> bool:
+    """Return whether the archive's keyring has one of the cluster's keys, which proves that the cluster wrote it.
+
+    That the seal unwraps the root key proves nothing: the public half of an RSA seal is enough to wrap any key.
+    """
+    keyring = _decrypt_keyring(get, root_key)
+    return keyring is not None and any(
+        hmac.compare_digest(term.key.reveal(), context.term_keys.get(term.term, b"")) for term in keyring.terms
+    )
 
 
 def _add_overrides(draft: StageDraft, keyring: Keyring, context: RestoreContext) -> None:

@@ -120,11 +120,14 @@ async def test_archive_with_another_root_key_needs_force(stage):
     barrier.backend.close()
 
 
-async def test_archive_with_another_root_key_is_authenticated_by_the_key_that_the_seal_unwraps(stage):
+async def test_archive_with_another_root_key_needs_a_key_term_of_the_cluster_and_a_valid_mac(stage):
     store = await create_store(root=OTHER_ROOT)
+    term_keys = {term.term: term.key.reveal() for term in store.barrier.keys.keyring.terms}
+    with pytest.raises(ArchiveKeysMismatch):  # anyone who can encrypt with the seal can build this archive
+        stage.unpack(build_archive(store, OTHER_ROOT), seal_key=OTHER_ROOT, term_keys=dict.fromkeys(term_keys, ROOT))
     with pytest.raises(ArchiveInvalid, match="failed authentication"):
-        stage.unpack(build_archive(store), seal_key=OTHER_ROOT)
-    assert not stage.unpack(build_archive(store, OTHER_ROOT), seal_key=OTHER_ROOT).has_same_keys
+        stage.unpack(build_archive(store), seal_key=OTHER_ROOT, term_keys=term_keys)
+    assert not stage.unpack(build_archive(store, OTHER_ROOT), seal_key=OTHER_ROOT, term_keys=term_keys).has_same_keys
 
 
 async def test_archive_from_before_a_rekey_needs_force(stage):

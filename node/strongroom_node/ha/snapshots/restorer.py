@@ -347,7 +347,10 @@ class SnapshotRestorer:
         # The missing markers tell webhooks and secret sync that history was discarded.
         local_prefixes += (CONTINUITY_MARKER_PREFIX.encode(),)
         overrides[CONTINUITY_ENABLED_KEY] = b"1"
-        return RestoreContext(barrier.keys.root_key(), index, local_prefixes, overrides, self._store.log.members.format)
+        term_keys = {term.term: term.key.reveal() for term in barrier.keys.require_keyring().terms}
+        return RestoreContext(
+            barrier.keys.root_key(), index, local_prefixes, overrides, self._store.log.members.format, term_keys
+        )
 
 
 def _write_all(descriptor: int, data: bytes) -> None:
