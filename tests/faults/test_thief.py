@@ -22,7 +22,7 @@ from strongroom_cluster.raft.restore.installation import RaftFileJournal
 from strongroom_cluster.record import KIND_COMMAND
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.tls.certificates import ClusterCA, issue_node_certificate
-from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
+from strongroom_node.core.ceremonies.stored_keys import ROOT_KEY_PATH
 from strongroom_node.ha.cluster import ECHO_HEADER
 from strongroom_node.ha.cluster_ca import StoredCA
 from strongroom_node.ha.node_records import NodeRecord

@@ -8,7 +8,7 @@ from strongroom_node.config import values
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import SCALARS, ServerConfig
 from strongroom_node.config.seal import SealConfig
-from strongroom_node.config.seal_environment import apply_seal_environment
+from strongroom_node.config.seal_environment import apply_seal_environment, select_seal_variables
 from strongroom_node.config.sources import read_variable
 from strongroom_node.config.storage import DATABASE_CREDENTIAL_VARIABLES, RaftConfig, StorageConfig, parse_retry_join
 from strongroom_node.hcl import HCLError, Kind, Literal, Position, Value
@@ -62,7 +62,9 @@ def apply_environment(
         changes["storage"] = _override_storage(config.storage, environ)
     seal_type = read_variable(environ, "SEAL_TYPE")
     seals = config.seals if seal_type is None else _select_seals(config.seals, seal_type[1].lower())
-    changes["seals"] = tuple(apply_seal_environment(seal, environ) for seal in seals)
+    changes["seals"] = tuple(
+        apply_seal_environment(seal, select_seal_variables(seal, seals, environ)) for seal in seals
+    )
     return replace(config, **changes)
 
 

@@ -1,5 +1,6 @@
 """Loading of a `ServerConfig`: merge the sources in order, apply the environment, then validate."""
 
+import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -28,6 +29,7 @@ from strongroom_node.plugin_host.binary import PluginBinary
 
 LISTENERS_MAX: Final = 64
 SEALS_MAX: Final = 8
+ENABLED_SEALS_MAX: Final = 5
 
 _STORAGE_STANZA_ALIASES: Final = {
     "storage": "storage",
@@ -109,7 +111,7 @@ def load_seal_stanzas(paths: Sequence[str | Path], environ: Mapping[str, str]) -
     for source in read_sources(paths, environ):
         _add_source(merged_settings, source)
     seals = apply_environment(ServerConfig(seals=tuple(merged_settings.seals)), environ, set()).seals
-    _check_seals(seals)
+    _check_seals(seals, enable_multiseal=True)  # the setting guards only what a server would write
     return seals
 
 
@@ -288,7 +290,7 @@ def _check_config(config: ServerConfig, storage_types: Collection[str] | None) -
     _check_storage(config.storage, storage_types)
     if not config.listeners:
         raise ConfigInvalid("at least one listener must be configured")
-    _check_seals(config.seals)
+    _check_seals(config.seals, enable_multiseal=config.enable_multiseal)
     check_audit_devices(config.audit_devices, allows_prefix=config.allow_audit_log_prefixing)
 
 
@@ -296,8 +298,28 @@ def _format_location(location: SourceLocation | None) -> str:
     return "" if location is None else f"{location}: "
 
 
-def _check_seals(seals: Sequence[SealConfig]) -> None:
-    """Allow at most one enabled seal, plus one disabled seal as the source of a seal migration."""
+def _check_several_seals(seals: Sequence[SealConfig]) -> None:
+    names: set[str] = set()
+    for seal in seals:
+        name = seal.effective_name
+        if seal.type == "shamir":
+            reason = 'seal "shamir" cannot be combined with other seals; recovery_unseal lets key holders unseal'
+        elif len(names) == ENABLED_SEALS_MAX:
+            reason = f"at most {ENABLED_SEALS_MAX} seals may be enabled"
+        elif not re.fullmatch(r"[A-Za-z0-9_-]{1,64}", name):
+            reason = "a seal's name must have at most 64 letters, digits, hyphens and underscores"
+        elif seal.variable_suffix in names:
+            reason = f'two seals are named "{name}": give each a unique name'
+        elif seal.priority < 0:
+            reason = "a seal's priority must be 1 or more"
+        else:
+            names.add(seal.variable_suffix)
+            continue
+        raise ConfigInvalid(_format_location(seal.location) + reason)
+
+
+def _check_seals(seals: Sequence[SealConfig], *, enable_multiseal: bool) -> None:
+    """Allow one enabled seal, or several with `enable_multiseal`, plus one disabled seal to migrate from."""
     for seal in seals:
         if not availability.is_seal_available(seal.type):
             types = ", ".join(sorted(availability.SEAL_TYPES))
@@ -311,9 +333,10 @@ def _check_seals(seals: Sequence[SealConfig]) -> None:
             )
     enabled_seals = [seal for seal in seals if not seal.disabled]
     if len(enabled_seals) > 1:
-        raise ConfigInvalid(
-            f"{_format_location(enabled_seals[1].location)}multiple enabled seals are not supported in this version"
-        )
+        if not enable_multiseal:
+            location_prefix = _format_location(enabled_seals[1].location)
+            raise ConfigInvalid(f"{location_prefix}multiple enabled seals need enable_multiseal = true")
+        _check_several_seals(enabled_seals)
     disabled_seals = [seal for seal in seals if seal.disabled]
     if len(disabled_seals) > 1:
         location_prefix = _format_location(disabled_seals[1].location)

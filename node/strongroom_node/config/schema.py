@@ -96,6 +96,8 @@ class ServerConfig:
     disable_mlock: bool = setting(values.read_boolean, default=False)
     """Do not lock the server's memory; keys may then be swapped to disk. If locking fails, the server only warns."""
     disable_printable_check: bool = setting(values.read_boolean, default=False)
+    enable_multiseal: bool = setting(values.read_boolean, default=False)
+    """Allow up to five enabled seals, of which any one unseals."""
     disable_sealwrap: bool = setting(values.read_boolean, default=False)
     disable_indexing: bool = setting(values.read_boolean, default=False)
     disable_performance_standby: bool = setting(values.read_boolean, default=False)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from strongroom_node.config import values
-from strongroom_node.config.decode import Parameter, build_parameter_readers, decode_block, list_ignored_settings
+from strongroom_node.config.decode import Parameter, build_parameter_readers, decode_block
 from strongroom_node.config.report import NoticeCollector, SourceLocation
 from strongroom_node.hcl import Block, HCLError, Literal, Value
 
@@ -38,8 +38,8 @@ _SETTING_NAMES: Final[Mapping[str, str]] = {
 _COMMON_PARAMETERS: Final = {
     "type": Parameter(values.read_string, "The seal's type, usually written as the block's label."),
     "disabled": Parameter(values.read_boolean, "Marks the old seal in a seal migration."),
-    "name": Parameter(values.read_string, None),
-    "priority": Parameter(values.read_integer, None),
+    "name": Parameter(values.read_string, "Identifies one of several seals. The default is the type."),
+    "priority": Parameter(values.read_integer, "The order in which several seals are tried, starting with 1."),
 }
 
 
@@ -54,6 +54,16 @@ class SealConfig:
     """Marks the old seal in a seal migration."""
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
     location: SourceLocation | None = field(default=None, compare=False)
+
+    @property
+    def effective_name(self) -> str:
+        """Return the seal's name, which defaults to its type."""
+        return self.name or self.type
+
+    @property
+    def variable_suffix(self) -> str:
+        """Return the name as it ends this seal's own environment variables, in upper case."""
+        return "_" + self.effective_name.upper().replace("-", "_")
 
 
 def decode_seal(block: Block, collector: NoticeCollector) -> SealConfig:
@@ -70,8 +80,9 @@ def decode_seal(block: Block, collector: NoticeCollector) -> SealConfig:
     }
     readers |= build_parameter_readers(_COMMON_PARAMETERS)
     settings = decode_block(readers, block.body, collector)
-    for name in list_ignored_settings(_COMMON_PARAMETERS, settings):
-        collector.warn(f'{name} of seal "{kind}" has no effect in this version', block.position)
+    if kind == "shamir":
+        for name in sorted({"name", "priority"} & settings.keys()):
+            collector.warn(f'{name} of seal "shamir" has no effect', block.position)
     settings.pop("type", None)
     return SealConfig(
         kind,

@@ -8,7 +8,7 @@ A disabled stanza takes only its missing settings from the environment. Otherwis
 same type, the old and the new seal would become identical.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -61,6 +61,26 @@ _PROVIDER_VARIABLES: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
 _STANZA_PRECEDENCE_SETTINGS: Final = frozenset({"address", "token"})
 _AWS_CREDENTIAL_SETTINGS: Final = frozenset({"access_key", "secret_key", "session_token"})
 """AWS credentials, which must all come from one source: a mix of two key pairs cannot sign a request."""
+
+
+def select_seal_variables(
+    seal: SealConfig, seals: Sequence[SealConfig], environ: Mapping[str, str]
+) -> Mapping[str, str]:
+    """Return the variables that apply to one of the configured `seals`, without the suffix `_NAME`.
+
+    Enabled seals of the same type read only variables with their suffix, because a shared one would give them the same
+    key. Any other seal with a name prefers such a variable, so that removing its sibling changes nothing.
+    """
+    suffixes = (f"_{seal.effective_name}", seal.variable_suffix)
+    own_variables = {
+        name.removesuffix(suffix): value
+        for suffix in suffixes
+        for name, value in environ.items()
+        if name.endswith(suffix)
+    }
+    if not seal.disabled and sum(other.type == seal.type and not other.disabled for other in seals) > 1:
+        return own_variables
+    return {**environ, **own_variables} if seal.name else environ
 
 
 def apply_seal_environment(seal: SealConfig, environ: Mapping[str, str]) -> SealConfig:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from strongroom_node.core.ceremonies import endpoints
+from strongroom_node.core.ceremonies.seal_status import build_backend_status
 from strongroom_node.http.decode import parse_query
 from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.fields import decode_unauthenticated_body
@@ -92,6 +93,13 @@ def handle_leader(core: "Core", head: RequestHead, _query: str) -> EncodedRespon
     return build_json_response(core.build_leader_status())
 
 
+def handle_seal_backend_status(core: "Core", head: RequestHead, _query: str) -> EncodedResponse:
+    """Handle `sys/seal-backend-status`: report the health of each seal."""
+    if head.method != "GET":
+        raise HTTPLayerError(405, verbs=["GET"])
+    return build_json_response(build_backend_status(core.seal_manager.list_seal_states(), core.now()))
+
+
 def redact_status(path: str, response: EncodedResponse, fields: tuple[str, ...]) -> EncodedResponse:
     """Empty the fields of a status response that the listener's `redact_*` settings hide."""
     if not fields or path not in _REDACTED_PATHS or not response.body:
@@ -158,6 +166,8 @@ async def handle_ceremony(
         audit_request = Request(
             Operation.UPDATE, path, id=random_uuid(), remote_address=remote[0], remote_port=remote[1]
         )
+        if core.seal_manager.is_unsealed_by_recovery_keys:
+            audit_request.data = {"recovery": True}
         await core.components.audit.audit_request(audit_request)
         await core.components.audit.audit_response(audit_request, None, None)
     return EncodedResponse(204) if result is None else build_json_response(result)
@@ -192,7 +202,12 @@ def handle_metrics(core: "Core", head: RequestHead, query: str) -> EncodedRespon
 
 LocalHandler = Callable[["Core", RequestHead, str], EncodedResponse]
 
-STATUS_HANDLERS: Final[dict[str, LocalHandler]] = {"sys/health": handle_health, "sys/leader": handle_leader}
+SEAL_BACKEND_STATUS_PATH: Final = "sys/seal-backend-status"
+STATUS_HANDLERS: Final[dict[str, LocalHandler]] = {
+    "sys/health": handle_health,
+    "sys/leader": handle_leader,
+    SEAL_BACKEND_STATUS_PATH: handle_seal_backend_status,
+}
 """Handlers of the status endpoints, which every node serves itself, synchronously."""
 
 JOIN_PATH: Final = "sys/storage/raft/join"

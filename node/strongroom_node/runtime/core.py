@@ -196,7 +196,7 @@ class Core:
         """Open the store. Raises SealConfigInvalid if it was initialized with a seal type that is not configured."""
         await self.store.start()
         self.audit_manager.open()
-        self.seal_manager.key_store.check_seal_type()
+        self.seal_manager.key_store.check_configuration()
 
     async def auto_unseal(self) -> None:
         """Auto-unseal if the seal supports it, retrying in the background while the seal is unreachable.

@@ -21,6 +21,7 @@ from strongroom_node.telemetry.series import INTERVAL_SECONDS, Labels
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
+    from strongroom_node.core.ceremonies import SealManager
     from strongroom_node.core.components import Components
     from strongroom_node.core.mounts.connections import ConfiguredExternalSystem
     from strongroom_node.runtime.core import Core
@@ -44,7 +45,7 @@ def collect_readings_without_scan(core: "Core") -> Iterable[MetricReading]:
     yield MetricReading("core.open_namespaces", core.namespaces.open_count)
     yield MetricReading("raft_storage.stats.applied_index", core.store.applied_index)
     if core.seal_manager.uses_auto_unseal:
-        yield MetricReading("seal.unreachable.time", core.seal_manager.seal_unreachable_seconds * 1000.0)
+        yield from _collect_seal_readings(core.seal_manager)
     if is_sealed:
         return
     try:
@@ -64,6 +65,22 @@ def collect_readings_without_scan(core: "Core") -> Iterable[MetricReading]:
             yield MetricReading("core.mount_table.num_entries", mount_counts[local, is_auth], labels)
     if core.is_active:
         yield from _collect_connection_readings(core.components)
+
+
+def _collect_seal_readings(seal_manager: "SealManager") -> Iterator[MetricReading]:
+    yield MetricReading("seal.unreachable.time", seal_manager.seal_unreachable_seconds * 1000.0)
+    yield MetricReading("seal.unsealed_by_recovery_keys", float(seal_manager.is_unsealed_by_recovery_keys))
+    try:
+        states = [state for state in seal_manager.list_seal_states() if not state.is_disabled]
+        has_recovery_unseal = seal_manager.key_store.stored.has_recovery_unseal
+    except StorageError:  # the store is not open, or is corrupt
+        return
+    yield MetricReading("seal.root_key_copies", sum(state.has_copy for state in states) + has_recovery_unseal)
+    for state in states:
+        labels = (("seal_wrapper_name", state.name),)
+        yield MetricReading("seal.wrapped", float(state.has_copy), labels)
+        if state.is_checked:
+            yield MetricReading("seal.healthy", float(state.is_healthy), labels)
 
 
 def _collect_connection_readings(components: "Components") -> Iterator[MetricReading]:

@@ -48,7 +48,7 @@ from strongroom_node.server.plan import (
     select_plugins_to_register,
 )
 from strongroom_node.server.preflight import check_audit_files, check_cluster_prerequisites
-from strongroom_node.server.seals import SealReloader, create_seals
+from strongroom_node.server.seals import SealReloader, create_seals, log_deferred_seals
 from strongroom_node.storages.registry import StorageContext, find_storage
 from strongroom_node.telemetry.audit import register_audit_metrics
 from strongroom_node.telemetry.log import ServerLog
@@ -105,7 +105,8 @@ class ServerNode:
         self.metrics = Metrics(
             build_metrics_settings(self.config), get_cluster_name=self._read_cluster_name, pids=self._list_pids
         )
-        seal, old_seal = create_seals(self.config.seals, self.metrics)
+        seal, old_seal = create_seals(self.config.seals, self.metrics, defer_errors=True)
+        log_deferred_seals(seal)
         self.directory = get_storage_directory(self.config)
         storage_type = "inmem" if self.config.storage is None else self.config.storage.type
         opened_storage = find_storage(storage_type).open(

@@ -6,8 +6,10 @@ import structlog
 
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.core.ceremonies import SealManager
+from strongroom_node.seals.deferred import DeferredSeal
 from strongroom_node.seals.metered import MeteredSeal
 from strongroom_node.seals.registry import create_seal
+from strongroom_node.seals.seal_set import NamedSeal, SealSet, list_members
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.seal.errors import SealConfigInvalid
 from strongroom_storage.seal.protocol import Seal
@@ -15,17 +17,48 @@ from strongroom_storage.seal.protocol import Seal
 _log = structlog.get_logger("server")
 
 
-def create_seals(stanzas: Sequence[SealConfig], metrics: Metrics) -> tuple[Seal, Seal | None]:
-    """Create the active seal, which is Shamir by default, and the disabled seal if there is one.
+def create_seals(
+    stanzas: Sequence[SealConfig], metrics: Metrics, *, defer_errors: bool = False
+) -> tuple[Seal, Seal | None]:
+    """Create the enabled seals as one seal, which is Shamir by default, and the disabled seal if there is one.
 
-    Raises SealConfigInvalid.
+    Raises SealConfigInvalid. With `defer_errors`, an enabled seal that cannot be initialized is unreachable instead.
     """
-    active = _find_active_seal_stanza(stanzas)
-    disabled = next((stanza for stanza in stanzas if stanza.disabled), None)
-    seal = create_seal(active.type, active.settings)
-    if seal.stores_keys:
-        seal = MeteredSeal(seal, metrics.record_seal_call)
-    return seal, None if disabled is None else create_seal(disabled.type, disabled.settings)
+    members = [
+        NamedSeal(stanza.effective_name, _create_enabled_seal(stanza, metrics, defer_errors=defer_errors))
+        for stanza in _select_enabled_stanzas(stanzas)
+    ]
+    disabled = [
+        NamedSeal(stanza.effective_name, create_seal(stanza.type, stanza.settings))
+        for stanza in stanzas
+        if stanza.disabled
+    ]
+    return _combine_seals(members), _combine_seals(disabled) if disabled else None
+
+
+def log_deferred_seals(seal: Seal) -> None:
+    """Log why each seal that counts as unreachable could not be initialized."""
+    for member in list_members(seal):
+        if isinstance(member.seal, DeferredSeal):
+            _log.error("seal could not be initialized", name=member.name, reason=str(member.seal.error))
+
+
+def _create_enabled_seal(stanza: SealConfig, metrics: Metrics, *, defer_errors: bool) -> Seal:
+    def create() -> Seal:
+        seal = create_seal(stanza.type, stanza.settings)
+        return MeteredSeal(seal, metrics.record_seal_call) if seal.stores_keys else seal
+
+    try:
+        return create()
+    except SealConfigInvalid as error:
+        if not defer_errors:
+            raise
+        return DeferredSeal(stanza.type, create, error)
+
+
+def _combine_seals(members: Sequence[NamedSeal]) -> Seal:
+    name, seal = members[0]
+    return seal if len(members) == 1 and (name == seal.kind or not seal.stores_keys) else SealSet(members)
 
 
 class SealReloader:
@@ -38,25 +71,25 @@ class SealReloader:
     def __init__(self, stanzas: Sequence[SealConfig], seal_manager: SealManager, metrics: Metrics) -> None:
         self._seal_manager = seal_manager
         self._metrics = metrics
-        self._seals_with_stanzas = [(seal_manager.key_store.seal, _find_active_seal_stanza(stanzas))]
-        """The seal in use and the staged seal, if there is one, each with its stanza."""
+        self._seals_with_stanzas = [(seal_manager.key_store.seal, _select_enabled_stanzas(stanzas))]
+        """The seal in use and the staged seal, if there is one, each with its stanzas."""
 
     def reload(self, stanzas: Sequence[SealConfig]) -> bool:
         """Stage the configured seal, replacing any staged seal. Log an invalid stanza, and return False for it."""
         seal_manager = self._seal_manager
-        stanza = _find_active_seal_stanza(stanzas)
+        enabled = _select_enabled_stanzas(stanzas)
         self._seals_with_stanzas = [
             entry for entry in self._seals_with_stanzas if entry[0] is seal_manager.key_store.seal
         ]
         seal_manager.stage_seal(None)
-        if any(stanza == known_stanza for _, known_stanza in self._seals_with_stanzas):
+        if any(enabled == known_stanzas for _, known_stanzas in self._seals_with_stanzas):
             return True
         try:
-            seal, _ = create_seals([stanza], self._metrics)
+            seal, _ = create_seals(enabled, self._metrics)
         except SealConfigInvalid as error:
             _log.error("new seal was not staged", reason=str(error))
             return False
-        self._seals_with_stanzas.append((seal, stanza))
+        self._seals_with_stanzas.append((seal, enabled))
         seal_manager.stage_seal(seal)
         _log.warning(
             "new seal staged; run operator change-seal unless it is adopted automatically",
@@ -66,5 +99,7 @@ class SealReloader:
         return True
 
 
-def _find_active_seal_stanza(stanzas: Sequence[SealConfig]) -> SealConfig:
-    return next((stanza for stanza in stanzas if not stanza.disabled), SealConfig())
+def _select_enabled_stanzas(stanzas: Sequence[SealConfig]) -> list[SealConfig]:
+    """Return the enabled stanzas by priority, those without one last, or else the Shamir seal's."""
+    enabled = [stanza for stanza in stanzas if not stanza.disabled]
+    return sorted(enabled, key=lambda stanza: (not stanza.priority, stanza.priority)) or [SealConfig()]

@@ -17,6 +17,7 @@ PROTECTED_PREFIXES = (
     "core/seal-config",
     "core/recovery-config",
     "core/recovery-key",
+    "core/recovery-public-key",
     "core/hsm/",
     "core/raft/",
     "core/config/site",

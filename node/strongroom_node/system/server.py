@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from strongroom_node.core.ceremonies.seal_status import build_backend_status
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response, build_plain_response
@@ -54,14 +54,10 @@ async def reset_log_level(engine: "SystemEngine", request: Request) -> None:
 
 
 async def read_seal_backend_status(engine: "SystemEngine", _request: Request) -> Response:
-    """Report the result of this node's latest health check of its seal."""
-    seal_manager = engine.core.seal_manager
-    unreachable_seconds = seal_manager.seal_unreachable_seconds
-    health: dict[str, object] = {"healthy": not unreachable_seconds}
-    if unreachable_seconds:
-        health["unhealthy_since"] = format_micros(seconds_to_micros(engine.components.now() - unreachable_seconds))
-    backend = {"name": seal_manager.key_store.seal.kind, "configured": True, "disabled": False, **health}
-    return build_plain_response({**health, "backends": [backend], "fully_wrapped": True})
+    """Report the result of this node's latest health check of each seal. `http/local.py` serves it while sealed."""
+    return build_plain_response(
+        build_backend_status(engine.core.seal_manager.list_seal_states(), engine.components.now())
+    )
 
 
 async def read_host_info(_engine: "SystemEngine", _request: Request) -> Response:
@@ -136,10 +132,11 @@ PATHS = (
     Path(
         "seal-backend-status",
         read=read_seal_backend_status,
+        unauthenticated=True,
         where=Where.LOCAL,
         on_secondary=OnSecondary.LOCAL,
         reaches=Reach.OWN_OBJECTS,
-        help="Health of this node's seal.",
+        help="Health of each seal, as this node last checked it.",
     ),
     Path(
         "host-info",

@@ -7,13 +7,13 @@ import base64
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from strongroom_node.core.ceremonies.root_key_store import (
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.core.ceremonies.stored_keys import (
     NO_KEY_SHARES,
     RECOVERY_CONFIG_PATH,
     RECOVERY_KEY_PATH,
     ROOT_KEY_PATH,
     SEAL_CONFIG_PATH,
-    RootKeyStore,
 )
 from strongroom_node.ha.snapshots.verdict import VerificationFailed
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed

@@ -254,7 +254,11 @@ DECLARED: Final = (
     MetricDeclaration("seal.encrypt", "counter", "Calls to the seal to wrap a key"),
     MetricDeclaration("seal.encrypt.error", "counter", "Failed calls to the seal to wrap a key"),
     MetricDeclaration("seal.encrypt.time", "summary", "Milliseconds for the seal to wrap a key"),
-    MetricDeclaration("seal.unreachable.time", "gauge", "Milliseconds for which the seal has been unhealthy"),
+    MetricDeclaration("seal.healthy", "gauge", "1 if a seal passed its latest check", ("seal_wrapper_name",)),
+    MetricDeclaration("seal.root_key_copies", "gauge", "Seals that wrap the root key, plus 1 with recovery unseal"),
+    MetricDeclaration("seal.unreachable.time", "gauge", "Milliseconds for which every seal has been unhealthy"),
+    MetricDeclaration("seal.unsealed_by_recovery_keys", "gauge", "1 from a recovery unseal until a seal change"),
+    MetricDeclaration("seal.wrapped", "gauge", "1 if a seal wraps the current root key", ("seal_wrapper_name",)),
     MetricDeclaration(
         "secrets_sync.delay", "summary", "Milliseconds from a change to its delivery", ("destination_type",)
     ),

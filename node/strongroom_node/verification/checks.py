@@ -14,7 +14,7 @@ import msgspec
 
 from strongroom_cluster.archive.layout import ArchiveContents, is_authenticated_by
 from strongroom_node.auth import registry as auth_registry
-from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH, SEAL_CONFIG_PATH
+from strongroom_node.core.ceremonies.stored_keys import ROOT_KEY_PATH, SEAL_CONFIG_PATH
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.engines import registry as engine_registry
 from strongroom_node.engines.kv.engine import METADATA, UNVERSIONED_PREFIX, VERSIONS, build_data_key

@@ -15,19 +15,23 @@ import msgspec
 from strongroom_node.config.load import load_seal_stanzas
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
 from strongroom_node.ha.snapshots.verifier import translate_seal_errors
+from strongroom_node.seals.deferred import require_initialized_seal
 from strongroom_node.seals.shamir import ShamirSeal
 from strongroom_node.server.seals import create_seals
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.verification.checks import StoredRootKey, VerificationOptions, verify_snapshot
 from strongroom_storage import process_memory
-from strongroom_storage.seal.errors import SealConfigInvalid, ShareInvalid
+from strongroom_storage.seal.errors import SealConfigInvalid, ShareInvalid, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 from strongroom_storage.seal.shares import KEY_BYTES, SHARE_BYTES_MAX, combine_shares, decode_share
 
 FREE_BYTES_MIN: Final = 64 << 20
 """Space that stays free for other users of the temporary directory."""
+
+_NO_RECOVERY_UNSEAL_ADVICE: Final = ", and recovery keys cannot decrypt it: use -config"
 
 ShareReader = Callable[[int, int], str]
 """Returns a key share, given its number and the threshold, or "" if there are no more."""
@@ -41,6 +45,7 @@ def verify_file(
     read_share: ShareReader,
     on_progress: Callable[[str, float], None],
     boot: bool,
+    use_recovery_keys: bool = False,
 ) -> dict[str, Any]:
     """Verify an open snapshot file, and return the result's fields. Raises ValueError for an invalid configuration.
 
@@ -58,7 +63,9 @@ def verify_file(
             options = VerificationOptions(
                 scratch=Path(directory.name) / "store",
                 free_bytes_min=FREE_BYTES_MIN,
-                unwrap=partial(_unwrap_root_key, seals, read_share),
+                unwrap=partial(_unwrap_with_recovery_keys, read_share)
+                if use_recovery_keys
+                else partial(_unwrap_root_key, seals, read_share),
                 boot=boot,
                 archive_bytes=os.fstat(archive.fileno()).st_size,
                 on_progress=on_progress,
@@ -68,9 +75,11 @@ def verify_file(
 
 def _create_configured_seals(paths: Sequence[str], environ: Mapping[str, str]) -> tuple[Seal, Seal | None]:
     try:
-        return create_seals(load_seal_stanzas(paths, environ), Metrics())
+        seal, old_seal = create_seals(load_seal_stanzas(paths, environ), Metrics(), defer_errors=True)
+        require_initialized_seal(seal)
     except (ConfigInvalid, SealConfigInvalid) as error:
         raise ValueError(str(error)) from error
+    return seal, old_seal
 
 
 def _unwrap_root_key(
@@ -80,10 +89,12 @@ def _unwrap_root_key(
     seal_type = stored_key.seal_type
     is_shamir = seal_type == ShamirSeal.kind
     if seals is None and not is_shamir:
-        message = f'the snapshot is sealed with "{seal_type}", and recovery keys cannot decrypt it: use -config'
+        has_recovery_unseal = StoredKeys(stored_key.barrier.get_plain).has_recovery_unseal
+        advice = ": use -config or -recovery-keys" if has_recovery_unseal else _NO_RECOVERY_UNSEAL_ADVICE
+        message = f'the snapshot is sealed with "{seal_type}"{advice}'
         raise VerificationFailed(FailureReason.KEY_REQUIRED, message)
     key_store = RootKeyStore(stored_key.barrier, *(seals or (ShamirSeal(), None)))
-    if key_store.active_seal.kind != seal_type:
+    if not key_store.stored.matches_type(key_store.active_seal):
         message = f'the snapshot is sealed with "{seal_type}", but the configured seal is "{key_store.seal.kind}"'
         raise VerificationFailed(FailureReason.WRONG_KEY, message)
     unseal_key = collect_shares(read_share, key_store.read_share_config().threshold) if is_shamir else None
@@ -94,6 +105,21 @@ def _unwrap_root_key(
 
     with translate_seal_errors(seal_type):
         return asyncio.run(unwrap())
+
+
+def _unwrap_with_recovery_keys(read_share: ShareReader, stored_key: StoredRootKey) -> bytes:
+    stored = StoredKeys(stored_key.barrier.get_plain)
+    if not stored.has_recovery_unseal:
+        advice = ": use -unseal-keys" if stored.is_shamir else _NO_RECOVERY_UNSEAL_ADVICE
+        raise VerificationFailed(
+            FailureReason.KEY_REQUIRED, f'the snapshot is sealed with "{stored.seal_type}"{advice}'
+        )
+    combined_key = collect_shares(read_share, stored.share_config.threshold)
+    try:
+        return asyncio.run(stored.unwrap_with_shares(combined_key))
+    except UnwrapFailed as error:
+        message = "the snapshot's root key cannot be decrypted with these recovery keys"
+        raise VerificationFailed(FailureReason.WRONG_KEY, message) from error
 
 
 def collect_shares(read_share: ShareReader, threshold: int) -> bytes:

@@ -112,7 +112,7 @@ class StoredKeyring:
     async def rekey(
         self,
         root_key: bytes,
-        plain_records: Mapping[str, bytes] | None = None,
+        plain_records: Mapping[str, bytes | None] | None = None,
         encrypted_records: Mapping[str, bytes | None] | None = None,
     ) -> None:
         """Encrypt the keyring with a new root key, add a key term, and store records in the same commit.

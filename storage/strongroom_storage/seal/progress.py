@@ -110,6 +110,8 @@ class RekeyParameters:
     pgp_fingerprints: tuple[str, ...] = ()
     has_backup: bool = False
     requires_verification: bool = False
+    recovery_unseal: bool = False
+    skip_seals: tuple[str, ...] = ()
 
 
 @dataclass(slots=True)

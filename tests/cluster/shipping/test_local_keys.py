@@ -14,7 +14,7 @@ ROOT = Path(__file__).parents[3]
 LOCAL = {
     *("audit/chains/", "backup/", "config/cluster", "config/site", "drill", "site/", "keyring", "keyring/root-key"),
     *("hsm/", "hsm/barrier-unseal-keys", "hsm/join-key", "seal", "seal-config"),
-    *("recovery", "recovery-config", "recovery-key", "recovery-key-verifier"),
+    *("recovery", "recovery-config", "recovery-key", "recovery-key-verifier", "recovery-public-key"),
     *("raft/", "raft/authorities", "raft/nodes/", "raft/snapshot-auto/", "raft/snapshot-status/"),
 }
 SHARED = {

@@ -13,6 +13,7 @@ from strongroom_node.config.sources import ConfigSource, parse_source
 from strongroom_node.storages import registry as storages
 
 BASE = 'storage "raft" { path = "/data" node_id = "one" }\nlistener "tcp" { tls_disable = true }\ncluster_addr = "https://a:8201"\n'
+MULTISEAL = BASE + "enable_multiseal = true\n"
 
 
 def merge_texts(*texts, environ=None, base=None, **options):
@@ -182,6 +183,19 @@ def test_environment_overrides_files():
     assert [join.leader_api_addr for join in config.storage.raft.retry_join] == ["https://x:8200"]
 
 
+def test_seals_of_one_type_read_only_the_variables_with_their_name():
+    stanzas = 'seal "transit" { name = "eu-west" priority = "2" }\nseal "transit" { name = "us" priority = 1 }'
+    environ = {
+        "VAULT_TRANSIT_SEAL_KEY_NAME": "shared",
+        "VAULT_TRANSIT_SEAL_KEY_NAME_EU_WEST": "eu",
+        "BAO_TOKEN_us": "t",
+    }
+    seals = parse_config(MULTISEAL + stanzas, environ=environ).seals
+    assert [(seal.priority, seal.settings) for seal in seals] == [(2, {"key_name": "eu"}), (1, {"token": "t"})]
+    (only_seal,) = parse_config(BASE + stanzas.splitlines()[0], environ=environ).seals
+    assert only_seal.settings == {"key_name": "eu"}
+
+
 def test_disabled_seal_is_allowed_with_an_active_one():
     both = 'seal "awskms" { kms_key_id = "old" disabled = "true" }\nseal "transit" { key_name = "new" }'
     environ = {"VAULT_TRANSIT_SEAL_MOUNT_PATH": "env", "VAULT_AWSKMS_SEAL_KEY_ID": "env"}
@@ -293,7 +307,13 @@ def test_unreadable_file_is_reported_with_its_path(tmp_path):
         (BASE + 'max_lease_ttl = "1h" default_lease_ttl = "2h"', "f0.hcl:4:22: default_lease_ttl is longer than max_lease_ttl"),
         (BASE + 'seal "ocikms" { key_id = "k" }',
          'f0.hcl:4:1: seal "ocikms" is not available in this version; available types: awskms, azurekeyvault, gcpckms, pkcs11, shamir, static, transit'),
-        (BASE + 'seal "static" {}\nseal "transit" {}', "f0.hcl:5:1: multiple enabled seals are not supported in this version"),
+        (BASE + 'seal "static" {}\nseal "transit" {}', "f0.hcl:5:1: multiple enabled seals need enable_multiseal = true"),
+        (MULTISEAL + 'seal "static" {}\nseal "static" {}', 'f0.hcl:6:1: two seals are named "static": give each a unique name'),
+        (MULTISEAL + 'seal "static" {}\nseal "transit" { name = "a b" }', "f0.hcl:6:1: a seal's name must have at most 64 letters, digits, hyphens and underscores"),
+        (MULTISEAL + 'seal "static" {}\nseal "transit" { priority = -1 }', "f0.hcl:6:1: a seal's priority must be 1 or more"),
+        (MULTISEAL + 'seal "static" {}\nseal "shamir" {}',
+         'f0.hcl:6:1: seal "shamir" cannot be combined with other seals; recovery_unseal lets key holders unseal'),
+        (MULTISEAL + "".join(f'seal "static" {{ name = "s{n}" }}\n' for n in range(6)), "f0.hcl:10:1: at most 5 seals may be enabled"),
         (BASE + 'seal "static" { disabled = "true" }\nseal "transit" { disabled = true }',
          "f0.hcl:5:1: only one seal may be disabled: the old seal of a seal migration"),
         (BASE + 'seal "shamir" { disabled = "true" }', 'f0.hcl:4:1: seal "shamir" cannot be disabled: remove the stanza instead'),

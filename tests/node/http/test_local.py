@@ -45,4 +45,8 @@ def test_health_of_a_standby_that_cannot_serve_is_503_despite_standbyok(fault):
 
 
 def test_metrics_and_in_flight_requests_bypass_the_pipeline_only_if_configured():
-    assert set(CoreResponder(FakeCore(), ListenerSettings()).local_handlers) == {"sys/health", "sys/leader"}
+    assert set(CoreResponder(FakeCore(), ListenerSettings()).local_handlers) == {
+        "sys/health",
+        "sys/leader",
+        "sys/seal-backend-status",
+    }

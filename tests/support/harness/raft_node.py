@@ -45,6 +45,7 @@ class RaftNode:
         if self.core.seal_manager.uses_auto_unseal:
             init_response = await self.core.seal_manager.initialize(InitBody(recovery_shares=1, recovery_threshold=1))
             self.token = init_response["root_token"]
+            self.share = init_response["recovery_keys_base64"][0]
             return
         init_response = await self.core.seal_manager.initialize(InitBody(secret_shares=1, secret_threshold=1))
         self.token, self.share = init_response["root_token"], init_response["keys_base64"][0]

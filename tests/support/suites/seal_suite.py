@@ -12,7 +12,8 @@ A kind of seal runs it by naming a subclass `Test...` and giving its fixtures:
 import pytest
 
 from strongroom_cluster.store import open_store
-from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH, RootKeyStore
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.core.ceremonies.stored_keys import ROOT_KEY_PATH
 from strongroom_storage.seal.errors import SealError, SealUnavailable, UnwrapFailed
 
 KEY = bytes(range(100, 132))

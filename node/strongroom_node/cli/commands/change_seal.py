@@ -13,24 +13,31 @@ from strongroom_node.cli.formats.table import align_columns
 from strongroom_node.cli.output import print_value, print_warnings
 
 _INIT_PATH: Final = "sys/seal-change/init"
+_LIST_ROWS: Final = (
+    ("removed_seals", "Removed Seals"),
+    ("skip_seals", "Skipped Seals"),
+    ("skip_nodes", "Skipped Nodes"),
+)
 _NOT_STARTED_MESSAGE: Final = 'No seal change is in progress. Start one with "{program} operator change-seal -init".'
 _COMPLETE_MESSAGE: Final = (
     "Success! The seal was changed. Save a snapshot now: earlier snapshots can be decrypted only with the old seal."
-    " Then remove the old seal's stanza from the configuration."
+    " Then remove the stanza of any seal that is no longer in use."
 )
 
 
 def _run_change_seal(context: Context) -> int:
     flags = context.flags
-    skip_nodes = flags.get_list("skip-nodes")
-    if skip_nodes and not flags.get_bool("init"):
-        raise UsageFailed("-skip-nodes is valid only with -init")
+    for name in ("skip-nodes", "skip-seals"):
+        if flags.get_list(name) and not flags.get_bool("init"):
+            raise UsageFailed(f"-{name} is valid only with -init")
     if flags.get_bool("cancel"):
         context.call("Error canceling the seal change", "DELETE", _INIT_PATH)
         context.streams.print_line("Success! Seal change canceled (if it was started)")
         return OK
     if flags.get_bool("init"):
-        body = {"skip_nodes": ",".join(skip_nodes)}
+        body = {"skip_nodes": ",".join(flags.get_list("skip-nodes"))}
+        if skip_seals := flags.get_list("skip-seals"):
+            body["skip_seals"] = ",".join(skip_seals)
         return _print_status(context, context.call("Error starting the seal change", "PUT", _INIT_PATH, body))
     response = context.call("Error reading the seal change status", "GET", _INIT_PATH)
     return _print_status(context, response if flags.get_bool("status") else _submit_key(context, response.data()))
@@ -45,6 +52,8 @@ def _submit_key(context: Context, status: Body) -> Response:
         context.streams.print_stderr(
             f"New seal: {format_go_value(status.get('new_seal') or status.get('new_seal_type'))}"
         )
+        if status.get("removed_seals"):
+            context.streams.print_stderr(f"Removed seals: {format_go_value(status['removed_seals'])}")
     elif not nonce:
         raise UsageFailed("Missing nonce value: specify it with the -nonce flag")
     body = {"key": read_share(context, nonce), "nonce": nonce}
@@ -64,8 +73,7 @@ def _print_status(context: Context, response: Response) -> int:
         ("Seal Type", format_go_value(status.get("seal_type", ""))),
         ("New Seal", format_go_value(status.get("new_seal") or status.get("new_seal_type") or "n/a")),
     ]
-    if status.get("skip_nodes"):
-        rows.append(("Skipped Nodes", ", ".join(map(format_go_value, status["skip_nodes"]))))
+    rows += [(title, ", ".join(map(format_go_value, status[key]))) for key, title in _LIST_ROWS if status.get(key)]
     context.streams.print_line(align_columns(rows))
     if status.get("complete"):
         context.streams.print_line("\n" + wrap_text(_COMPLETE_MESSAGE, 0))
@@ -74,8 +82,8 @@ def _print_status(context: Context, response: Response) -> int:
 
 CHANGE_SEAL: Final = Command(
     "[options] [KEY]",
-    """Moves an unsealed cluster to another seal without a restart, even if the old seal's KMS
-is unavailable. First add the new seal to the configuration file of every node and
+    """Adds, removes or replaces seals of an unsealed cluster without a restart, even if an old
+seal's KMS is unavailable. First change the seals in the configuration file of every node and
 reload the nodes. Each step needs a token with sudo on sys/seal-change/*.
 
     $ vault operator change-seal -init
@@ -91,6 +99,11 @@ seal). It is prompted for unless it is an argument; "-" reads it from standard i
         Flag("init", "Check the new seal on every node and start the change.", kind="bool"),
         Flag("nonce", "The nonce that -init printed. Required if the key is an argument."),
         Flag("skip-nodes", "With -init: comma-separated IDs of standby nodes that are down or sealed.", kind="strings"),
+        Flag(
+            "skip-seals",
+            "With -init: names of seals that stay, but are unreachable or not on the active node.",
+            kind="strings",
+        ),
         Flag("status", "Show the new seal and the progress.", kind="bool"),
     ),
     arguments_max=1,

@@ -49,6 +49,8 @@ def _run_init(context: Context) -> int:
     result = _build_result(response, body, is_auto_unseal=is_auto_unseal)
     code = print_unrecoverable_output(context, lambda output_context: _print_keys(output_context, result))
     print_warnings(context, _coerce_strings(response.get("warnings")))
+    if body.get("recovery_unseal") and not context.call("", "GET", "sys/seal-status").data().get("recovery_unseal"):
+        print_warnings(context, ["This server does not support -recovery-unseal, so these keys cannot unseal it."])
     if not result["root_token"]:
         raise CommandFailed(wrap_text(NO_ROOT_TOKEN_MESSAGE.format(program=context.program), 0))
     return code
@@ -99,6 +101,8 @@ def build_init_body(context: Context, *, is_auto_unseal: bool) -> Body:
         "recovery_pgp_keys": read_keys("recovery-pgp-keys", flags.get_list("recovery-pgp-keys")) or None,
         "root_token_pgp_key": read_key("root-token-pgp-key", root_token_pgp_file) if root_token_pgp_file else "",
     }
+    if flags.get_bool("recovery-unseal"):
+        body["recovery_unseal"] = True
     if flags.is_provided("stored-shares"):
         body["stored_shares"] = flags.get_int("stored-shares")
     return body
@@ -205,6 +209,12 @@ With an auto-unseal seal the shares are recovery keys.
             "recovery-pgp-keys",
             "Comma-separated list of PGP public key files, one per share, used to encrypt the recovery keys.",
             kind="strings",
+            section=_RECOVERY_SECTION,
+        ),
+        Flag(
+            "recovery-unseal",
+            "Let a threshold of recovery keys unseal, and decrypt snapshots, without any seal.",
+            kind="bool",
             section=_RECOVERY_SECTION,
         ),
         Flag(

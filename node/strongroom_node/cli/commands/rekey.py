@@ -74,6 +74,9 @@ def _select_base_path(context: Context) -> str:
 
 def _run_rekey(context: Context) -> int:
     flags = context.flags
+    for name in ("recovery-unseal", "skip-seals"):
+        if flags.is_provided(name) and not flags.get_bool("init"):
+            raise UsageFailed(f"-{name} is valid only with -init")
     base_path = _select_base_path(context)
     step = "verify" if flags.get_bool("verify") else "init"
     backup_endpoint = "recovery-key-backup" if _parse_target(context) == "recovery" else "backup"
@@ -105,7 +108,13 @@ def _start_rekey(context: Context, base_path: str) -> int:
         "backup": flags.get_bool("backup"),
         "require_verification": flags.get_bool("verify"),
     }
+    if flags.is_provided("recovery-unseal"):
+        body["recovery_unseal"] = flags.get_bool("recovery-unseal")
+    if skip_seals := flags.get_list("skip-seals"):
+        body["skip_seals"] = skip_seals
     status = context.call("Error initializing rekey", "PUT", f"{base_path}/init", body).data()
+    if body.get("recovery_unseal") and not status.get("recovery_unseal"):
+        print_warnings(context, ["The active node does not support -recovery-unseal, so the new keys will not unseal."])
     if context.format == "table":
         print_warnings(context, _coerce_strings(status.get("warnings")))
     if _parse_target(context) == "unseal" and status.get("n") == 1 != flags.get_int("key-shares"):
@@ -177,6 +186,9 @@ def _print_status(context: Context, status: Body) -> int:
             rows.append(("Verification Required", format_go_value(bool(status["verification_required"]))))
         if status.get("verification_nonce"):
             rows.append(("Verification Nonce", format_go_value(status["verification_nonce"])))
+    for key, title in (("recovery_unseal", "Recovery Unseal"), ("skip_seals", "Skipped Seals")):
+        if status.get(key):
+            rows.append((title, format_go_value(status[key])))
     fingerprints = status.get("pgp_fingerprints")
     if isinstance(fingerprints, list) and fingerprints:
         rows += [
@@ -252,6 +264,18 @@ REKEY: Final = Command(
         Flag(
             "pgp-keys",
             "Comma-separated list of PGP public key files used to encrypt the new shares.",
+            kind="strings",
+            section=_COMMON_SECTION,
+        ),
+        Flag(
+            "recovery-unseal",
+            "With -target=recovery: let the new keys unseal without any seal. -recovery-unseal=false turns that off.",
+            kind="bool",
+            section=_COMMON_SECTION,
+        ),
+        Flag(
+            "skip-seals",
+            "Comma-separated names of unreachable seals, which get the new root key when they return.",
             kind="strings",
             section=_COMMON_SECTION,
         ),

@@ -28,7 +28,9 @@ def _verify_snapshot(context: Context) -> int:
     if not context.arguments or not context.arguments[0]:
         raise UsageFailed("Snapshot file name is required")
     path, flags = context.arguments[0], context.flags
-    is_local = flags.is_set("config") or flags.get_bool("unseal-keys")
+    is_local = flags.is_set("config") or flags.get_bool("unseal-keys") or flags.get_bool("recovery-keys")
+    if flags.get_bool("recovery-keys") and (flags.is_set("config") or flags.get_bool("unseal-keys")):
+        raise UsageFailed("-recovery-keys replaces the seal, so it cannot be combined with -config or -unseal-keys")
     if flags.get_bool("boot") and not is_local:
         raise UsageFailed("-boot runs on this machine, so it needs -config or -unseal-keys")
     if flags.get_bool("output-curl-string") or flags.get_bool("output-policy"):
@@ -80,7 +82,8 @@ def _verify_locally(context: Context, file: BinaryIO, progress: ProgressLine) ->
             file,
             config_paths=context.flags.get_list("config"),
             environ=context.environment,
-            read_share=create_share_reader(context, progress),
+            read_share=create_share_reader(context, progress, is_recovery=context.flags.get_bool("recovery-keys")),
+            use_recovery_keys=context.flags.get_bool("recovery-keys"),
             on_progress=show_phase,
             boot=context.flags.get_bool("boot"),
         )
@@ -89,15 +92,18 @@ def _verify_locally(context: Context, file: BinaryIO, progress: ProgressLine) ->
     return verdict
 
 
-def create_share_reader(context: Context, progress: ProgressLine) -> Callable[[int, int], str]:
-    """Return a function that prompts for an unseal key, or reads it from standard input if that is a pipe."""
+def create_share_reader(
+    context: Context, progress: ProgressLine, *, is_recovery: bool = False
+) -> Callable[[int, int], str]:
+    """Return a function that prompts for a key share, or reads it from standard input if that is a pipe."""
+    key_kind = "Recovery" if is_recovery else "Unseal"
     piped_shares = _iter_piped_shares(context)
 
     def read_share(number: int, threshold: int) -> str:
         if not context.streams.stdin.isatty():
             return next(piped_shares, "")
         progress.clear()
-        return context.streams.prompt_hidden(f"Unseal Key {number} of {threshold} (will be hidden): ").strip()
+        return context.streams.prompt_hidden(f"{key_kind} Key {number} of {threshold} (will be hidden): ").strip()
 
     return read_share
 
@@ -136,15 +142,17 @@ Or verify it on this machine, which needs space for a copy of the data in TMPDIR
 
     $ vault operator raft snapshot verify -config=/etc/vault/vault.hcl backup.snap
     $ vault operator raft snapshot verify -unseal-keys -boot backup.snap
+    $ vault operator raft snapshot verify -recovery-keys backup.snap
 
 Exit codes: 0 good, 1 bad or a usage error, 2 not verified.""",
     _verify_snapshot,
     flags=(
         FORMAT,
-        Flag("boot", "Also start every mount read-only and read from it. Needs -config or -unseal-keys.", kind="bool"),
+        Flag("boot", "Also start every mount read-only and read from it. Not on the server.", kind="bool"),
         Flag(
             "config", "A server configuration file or directory that defines the seal. May be repeated.", kind="strings"
         ),
+        Flag("recovery-keys", "Like -unseal-keys, for recovery keys created with -recovery-unseal.", kind="bool"),
         Flag("unseal-keys", "Prompt for unseal keys, or read one per line from standard input.", kind="bool"),
     ),
     arguments_max=1,

@@ -37,6 +37,8 @@ SEAL_STATUS_FIELDS: Final = (
     "warnings",
     "recovery_seal",
     "recovery_seal_type",
+    "recovery_unseal",
+    "unsealed_by_recovery_keys",
     "storage_type",
 )
 LEADER_STATUS_FIELDS: Final = (
@@ -141,6 +143,8 @@ def _build_seal_condition_rows(status: Body) -> list[tuple[str, str]]:
         rows.append(("Seal Retry In", f"{format_go_value(unavailable.get('retry_seconds', ''))}s"))
     if status.get("warnings"):
         rows.append(("Warnings", format_go_value(status["warnings"])))
+    if status.get("recovery_unseal"):
+        rows.append(("Recovery Unseal", "used on this node" if status.get("unsealed_by_recovery_keys") else "true"))
     return rows
 
 

@@ -42,9 +42,8 @@ def _unseal_server(context: Context) -> int:
     if flags.get_bool("reset"):
         seal_status = context.call("Error resetting unseal process", "PUT", "sys/unseal", {"reset": True}).data()
     else:
-        seal_status = _submit_share(
-            context, {"key": _read_share(context), "reset": False, "migrate": flags.get_bool("migrate")}
-        )
+        body = {"key": _read_share(context), "reset": False, "migrate": flags.get_bool("migrate")}
+        seal_status = _submit_share(context, body | ({"recovery": True} if flags.get_bool("recovery") else {}))
     leader_status = read_leader_status(context, is_sealed=bool(seal_status.get("sealed")))
     print_status(context, merge_status(seal_status, leader_status))
     return OK
@@ -140,6 +139,7 @@ input.
     flags=(
         FORMAT,
         Flag("migrate", "The keys belong to the seal that the server is migrating from.", kind="bool"),
+        Flag("recovery", "Unseal without any seal, with recovery keys created with -recovery-unseal.", kind="bool"),
         Flag("reset", "Discard the keys submitted so far.", kind="bool"),
     ),
     arguments_max=1,

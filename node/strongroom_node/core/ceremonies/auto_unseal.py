@@ -18,7 +18,7 @@ from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.errors import StorageError
-from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
+from strongroom_storage.seal.errors import SealConfigInvalid, SealError, SealRefused, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 
 FIRST_ATTEMPT_TIMEOUT_SECONDS: Final = 5.0
@@ -74,15 +74,20 @@ class AutoUnsealer:
         """Try once, then retry in the background if the seal is unreachable. Call again after initialization.
 
         Raises SealConfigInvalid if the store has a different seal type, UnwrapFailed if this seal did not wrap the
-        stored key or that key does not unseal the store, and any error from preparing the node to serve.
+        stored key or that key does not unseal the store, and any error from preparing the node to serve. If the
+        recovery keys can unseal, a seal with the wrong key leaves the node sealed instead.
         """
         await self._retry_tasks.stop()
         self.is_finished = False
         try:
             async with asyncio.timeout(FIRST_ATTEMPT_TIMEOUT_SECONDS):
                 is_done = await self._attempt_unseal()
-        except (UnwrapFailed, RequestError) as error:
-            raise UnwrapFailed(f'seal "{self._key_store.seal.kind}" cannot unseal this storage: {error}') from error
+        except (UnwrapFailed, SealConfigInvalid) as error:
+            if not self._key_store.stored.has_recovery_unseal or not self._key_store.seal.stores_keys:
+                raise self._explain_permanent_failure(error) from error
+            self._record_failure(error, _RETRY_BACKOFF.initial_seconds)
+        except RequestError as error:
+            raise self._explain_permanent_failure(error) from error
         except TimeoutError:
             self._record_failure(SealUnavailable("no response yet"), _RETRY_BACKOFF.initial_seconds)
         except (SealUnavailable, SealRefused) as error:
@@ -117,6 +122,11 @@ class AutoUnsealer:
         # The KMS call runs without the lock, so that operators are not blocked by an unresponsive KMS.
         await self._unseal_barrier(await key_store.unwrap_root_key())
         return True
+
+    def _explain_permanent_failure(self, error: Exception) -> SealError:
+        if isinstance(error, SealConfigInvalid):
+            return SealConfigInvalid(str(error))
+        return UnwrapFailed(f'seal "{self._key_store.seal.kind}" cannot unseal this storage: {error}')
 
     def _log_migration_state(self, active_seal: Seal) -> None:
         key_store = self._key_store
@@ -155,6 +165,8 @@ class AutoUnsealer:
         self.failure = AutoUnsealFailure(str(error), start_time, now + delay)
         seal = self._key_store.seal
         fields = {"kind": seal.kind, "seal": repr(seal), "reason": str(error), "retry_seconds": delay}
+        if self._key_store.stored.has_recovery_unseal:
+            fields["advice"] = "key holders can unseal this node with operator unseal -recovery"
         if isinstance(error, SealUnavailable):
             log.warning("seal unavailable", **fields)
         else:

@@ -19,6 +19,7 @@ class InitBody(msgspec.Struct):
     recovery_threshold: int = 0
     recovery_pgp_keys: list[str] = []
     root_token_pgp_key: str = ""
+    recovery_unseal: bool = False
 
 
 class UnsealBody(msgspec.Struct):
@@ -27,6 +28,7 @@ class UnsealBody(msgspec.Struct):
     key: str = ""
     reset: bool = False
     migrate: bool = False
+    recovery: bool = False
 
     def __repr__(self) -> str:
         """Omit the key share."""
@@ -41,6 +43,9 @@ class RekeyBody(msgspec.Struct):
     pgp_keys: list[str] = []
     backup: bool = False
     require_verification: bool = False
+    recovery_unseal: bool | None = None
+    """None keeps the current setting, so that a client that does not know the field cannot turn it off."""
+    skip_seals: list[str] = []
 
 
 class ShareBody(msgspec.Struct):

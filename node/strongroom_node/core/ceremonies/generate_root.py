@@ -8,7 +8,8 @@ from strongroom_node.core.ceremonies.bodies import GenerateRootBody
 from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.pgp import parse_recipient
 from strongroom_node.core.ceremonies.rekey import require_cancel_permission, require_replaceable
-from strongroom_node.core.ceremonies.root_key_store import NO_KEY_SHARES, RootKeyStore
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.core.ceremonies.stored_keys import NO_KEY_SHARES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_base62, random_uuid
 from strongroom_storage.seal.errors import CeremonyRejected, SealError

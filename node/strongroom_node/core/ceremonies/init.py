@@ -10,7 +10,8 @@ from msgspec import structs
 from strongroom_node.core.ceremonies.bodies import InitBody
 from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.pgp import PGPRecipient, encrypt_shares, parse_recipient, parse_recipients
-from strongroom_node.core.ceremonies.root_key_store import NO_KEY_SHARES, RootKeyStore
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.core.ceremonies.stored_keys import NO_KEY_SHARES
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.seal.shares import ShareConfig, split_key
 
@@ -23,8 +24,9 @@ _RECOVERY_FIELDS: Final = {
 
 _RECOVERY_KEYS_WARNING: Final = (
     'The seal "{kind}" unseals automatically, so {fields} were applied to the recovery keys. These are recovery keys:'
-    " they authorize generate-root, rekey and a seal change, but cannot unseal the server if the seal's key is lost."
+    " they authorize generate-root, rekey and a seal change"
 )
+_NO_RECOVERY_UNSEAL_WARNING: Final = ", but cannot unseal the server if the seal's key is lost."
 _NO_ROOT_TOKEN_WARNING: Final = "The server is initialized, but no root token could be created: {cause}. {advice}"
 _GENERATE_ROOT_ADVICE: Final = (
     "Keep these keys: they are not shown again. Fix the cause, {unseal} the server, and create a root token with"
@@ -43,6 +45,7 @@ class InitRequest:
     recipients: tuple[PGPRecipient, ...] = ()
     root_recipient: PGPRecipient | None = None
     warnings: tuple[str, ...] = ()
+    recovery_unseal: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,14 +77,18 @@ async def validate_init(body: InitBody, key_store: RootKeyStore) -> InitRequest:
     seal = key_store.seal
     if seal.stores_keys:
         body, warnings = _apply_to_recovery_keys(body, seal.kind)
-    elif recovery_fields := [name for name in _RECOVERY_FIELDS.values() if getattr(body, name)]:
+    elif recovery_fields := [name for name in (*_RECOVERY_FIELDS.values(), "recovery_unseal") if getattr(body, name)]:
         raise BadRequest(f"parameters {','.join(recovery_fields)} not applicable to seal type {seal.kind}")
     if key_store.is_initialized:
         raise BadRequest("Vault is already initialized")
     if seal.stores_keys:
         share_config = ShareConfig(body.recovery_shares, body.recovery_threshold)
+        if body.recovery_unseal and share_config == NO_KEY_SHARES:
+            raise BadRequest("recovery_unseal needs recovery keys: set recovery_shares and recovery_threshold")
         init_request = replace(
-            await _validate_share_config("recovery", share_config, body.recovery_pgp_keys), warnings=warnings
+            await _validate_share_config("recovery", share_config, body.recovery_pgp_keys),
+            warnings=warnings,
+            recovery_unseal=body.recovery_unseal,
         )
     else:
         init_request = await _validate_share_config(
@@ -115,7 +122,8 @@ def _apply_to_recovery_keys(body: InitBody, seal_type: str) -> tuple[InitBody, t
     merged_body = structs.replace(
         body, **{recovery_name: getattr(body, name) for name, recovery_name in provided_fields.items()}
     )
-    return merged_body, (_RECOVERY_KEYS_WARNING.format(kind=seal_type, fields=", ".join(provided_fields)),)
+    warning = _RECOVERY_KEYS_WARNING.format(kind=seal_type, fields=", ".join(provided_fields))
+    return merged_body, (warning + ("." if body.recovery_unseal else _NO_RECOVERY_UNSEAL_WARNING),)
 
 
 async def generate_keys(init_request: InitRequest, key_store: RootKeyStore) -> InitKeys:
@@ -130,7 +138,9 @@ async def generate_keys(init_request: InitRequest, key_store: RootKeyStore) -> I
     shares = split_key(combined_key, init_request.share_config, key_store.entropy) if has_shares else []
     encrypted_shares = await encrypt_shares(shares, init_request.recipients)
     with translate_errors():
-        await key_store.initialize(root_key, combined_key, init_request.share_config)
+        await key_store.initialize(
+            root_key, combined_key, init_request.share_config, recovery_unseal=init_request.recovery_unseal
+        )
     return InitKeys(root_key, tuple(encrypted_shares), key_store.seal.stores_keys)
 
 

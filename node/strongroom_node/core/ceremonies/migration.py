@@ -11,10 +11,8 @@ from collections.abc import Mapping
 import structlog
 
 from strongroom_node.core.ceremonies.errors import translate_errors
-from strongroom_node.core.ceremonies.root_key_store import (
-    ROOT_KEY_PATH,
-    RootKeyStore,
-)
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.core.ceremonies.stored_keys import ROOT_KEY_PATH
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.errors import NotActive
 

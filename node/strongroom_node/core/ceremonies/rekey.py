@@ -7,9 +7,11 @@ from typing import Any, Final
 from strongroom_node.core.ceremonies.bodies import RekeyBody
 from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.init import build_key_fields
+from strongroom_node.core.ceremonies.key_records import build_shamir_records
 from strongroom_node.core.ceremonies.pgp import encrypt_shares, parse_recipients
-from strongroom_node.core.ceremonies.root_key_store import NO_KEY_SHARES, SEAL_CONFIG_PATH, RootKeyStore
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.core.ceremonies.stored_keys import NO_KEY_SHARES
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_storage import codec
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.seal.errors import CeremonyRejected, ShareConfigInvalid, ShareInvalid
@@ -70,7 +72,7 @@ class Rekey:
         }
         if progress is not None and progress.is_verifying:
             status["verification_nonce"] = progress.verification_nonce
-        return status
+        return status | _build_seal_fields(parameters)
 
     async def start(self, body: RekeyBody, *, is_authorized: bool = False) -> dict[str, Any]:
         """Start a rekey and return its status with the nonce. Raises BadRequest, also if one is in progress.
@@ -241,7 +243,7 @@ class Rekey:
         if not progress.matches(key):
             _reset_verification_nonce(progress)
             raise BadRequest("rekey verification failed; incorrect key shares supplied")
-        await self._commit_new_key(key, progress.parameters.share_config)
+        await self._commit_new_key(key, progress.parameters)
         self.reset()
         return {"nonce": nonce, "complete": True}
 
@@ -264,7 +266,34 @@ class Rekey:
             share_config.check()
             recipients = await parse_recipients(body.pgp_keys, share_config.shares)
         fingerprints = tuple(recipient.fingerprint for recipient in recipients)
-        return RekeyParameters(share_config, tuple(body.pgp_keys), fingerprints, body.backup, body.require_verification)
+        with translate_errors():
+            recovery_unseal = await self._validate_seal_fields(body)
+        return RekeyParameters(
+            share_config,
+            tuple(body.pgp_keys),
+            fingerprints,
+            body.backup,
+            body.require_verification,
+            recovery_unseal,
+            tuple(sorted(set(body.skip_seals))),
+        )
+
+    async def _validate_seal_fields(self, body: RekeyBody) -> bool:
+        """Check the seals before key holders are called, and return whether the new recovery keys will unseal."""
+        key_store = self._key_store
+        if not self._is_recovery:
+            if body.recovery_unseal is not None:
+                raise BadRequest("recovery_unseal applies only to a rekey of the recovery keys")
+            await key_store.check_rekey(body.skip_seals)
+            return False
+        if body.skip_seals:
+            raise BadRequest("skip_seals does not apply to the recovery keys, whose rekey needs none of several seals")
+        if body.recovery_unseal is None:
+            public_key = key_store.stored.read_recovery_public_key(key_store.barrier.keys.root_key())
+            return public_key is not None and public_key.can_unseal
+        if body.recovery_unseal:
+            key_store.require_format("recovery_unseal")
+        return body.recovery_unseal
 
     async def _authenticate(self, shares: Sequence[bytes], threshold: int) -> None:
         """Raise BadRequest unless the shares combine to the current unseal or recovery key."""
@@ -293,15 +322,16 @@ class Rekey:
             "pgp_fingerprints": list(parameters.pgp_fingerprints) or None,
             "backup": parameters.has_backup,
             "verification_required": parameters.requires_verification,
+            **_build_seal_fields(parameters),
         }
         if parameters.requires_verification:
             progress.begin_verification(new_key, random_uuid())
             return response | {"verification_nonce": progress.verification_nonce}
-        await self._commit_new_key(new_key, parameters.share_config)
+        await self._commit_new_key(new_key, parameters)
         self.reset()
         return response
 
-    async def _commit_new_key(self, new_key: bytes, share_config: ShareConfig) -> None:
+    async def _commit_new_key(self, new_key: bytes, parameters: RekeyParameters) -> None:
         """Put the new key into effect in one commit, after which only the new shares work."""
         key_store = self._key_store
         if key_store.active_seal is not key_store.seal:  # the new keys would be wrapped by the wrong seal
@@ -309,17 +339,22 @@ class Rekey:
                 "cannot rekey: the active node's configured seal is not the seal that wrapped the stored keys"
             )
         with translate_errors():
+            old_records = key_store.stored.export()
+            root_key = key_store.generate_key()
             if self._is_recovery:
                 records = await key_store.build_recovery_records(
-                    key_store.seal, new_key, share_config, key_store.barrier.keys.root_key()
+                    new_key, parameters.share_config, can_unseal=parameters.recovery_unseal
                 )
+            elif key_store.seal.stores_keys:
+                records = await key_store.build_rotation_records(root_key, parameters.skip_seals)
+            else:
+                records = await build_shamir_records(root_key, new_key, parameters.share_config)
+            if key_store.stored.export() != old_records:  # by a restore or another leader, during the KMS calls
+                raise Unavailable("the stored keys were replaced concurrently, so nothing was changed")
+            if self._is_recovery:
                 await key_store.barrier.put_plain(records)  # stored without barrier encryption
-                return
-            root_key = key_store.generate_key()
-            records = await key_store.build_root_records(root_key, None if key_store.seal.stores_keys else new_key)
-            records[SEAL_CONFIG_PATH] = key_store.encode_share_config(share_config, key_store.seal.kind)
-            records |= await key_store.rebuild_recovery_verifier(root_key)
-            await key_store.barrier.keyring.rekey(root_key, records, await self._on_root_key_change(root_key))
+            else:
+                await key_store.barrier.keyring.rekey(root_key, records, await self._on_root_key_change(root_key))
 
     async def _store_backup(self, progress: RekeyProgress, encrypted_shares: Sequence[bytes]) -> None:
         keys = group_by_fingerprint(progress.parameters.pgp_fingerprints, encrypted_shares)
@@ -336,6 +371,12 @@ class Rekey:
     def _require_unsealed(self) -> None:
         with translate_errors():
             self._key_store.barrier.require_unsealed()
+
+
+def _build_seal_fields(parameters: RekeyParameters) -> dict[str, Any]:
+    """Return the status fields that show key holders what they approve beyond Vault's parameters."""
+    fields = {"recovery_unseal": parameters.recovery_unseal, "skip_seals": list(parameters.skip_seals)}
+    return {name: value for name, value in fields.items() if value}
 
 
 def _check_pgp_keys(body: RekeyBody) -> None:

@@ -1,49 +1,49 @@
 """The stored records that protect the root key, and the checks that authorize its use.
 
 Key hierarchy: key shares -> seal key -> root key -> keyring -> data. With auto-unseal, the shares combine to a recovery
-key instead. It decrypts nothing, but is required to replace keys or generate a root token.
+key instead. It is required to replace keys or generate a root token, and decrypts nothing without `recovery_unseal`.
 
 The *verifier* is a stored HMAC of the recovery key. It lets a node check that key without calling the seal.
 """
 
 import asyncio
 import hmac
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
-from strongroom_cluster.network.join import derive_join_key
+from strongroom_node.core.ceremonies import key_records, recovery_key, rewrap
+from strongroom_node.core.ceremonies.key_records import SEVERAL_KEYS_FORMAT, KeyRecords
 from strongroom_node.core.ceremonies.recovery_verifier import build_verifier, is_verifier_current
+from strongroom_node.core.ceremonies.stored_keys import (
+    JOIN_KEY_PATH,
+    JOIN_PURPOSE,
+    KEY_RECORD_PATHS,
+    RECOVERY_KEY_PATH,
+    RECOVERY_PUBLIC_KEY_PATH,
+    RECOVERY_PURPOSE,
+    RECOVERY_VERIFIER_PATH,
+    ROOT_KEY_PATH,
+    ROOT_PURPOSE,
+    StoredKeys,
+    parse_copies,
+    unwrap_copies,
+    unwrap_key,
+)
 from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.seals.deferred import require_initialized_seal
+from strongroom_node.seals.seal_set import NamedSeal, SealSet, list_members, read_copies, unwrap_any_copy
 from strongroom_node.seals.shamir import ShamirSeal
-from strongroom_storage import codec
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.crypto.secret import SecretBytes
-from strongroom_storage.entry import BODY_OFFSET, FLAGS_OFFSET, FLAGS_PLAIN
-from strongroom_storage.errors import CodecInvalid, StoreCorrupt
-from strongroom_storage.seal.errors import SealConfigInvalid, SealUnavailable, UnwrapFailed
+from strongroom_storage.errors import StoreCorrupt
+from strongroom_storage.seal.copies import COPIES_MAX, SealCopy
+from strongroom_storage.seal.errors import CeremonyRejected, SealConfigInvalid, SealError, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 from strongroom_storage.seal.shares import KEY_BYTES, ShareConfig
 
 T = TypeVar("T")
-
-SEAL_CONFIG_PATH: Final = "core/seal-config"
-ROOT_KEY_PATH: Final = "core/hsm/barrier-unseal-keys"
-RECOVERY_CONFIG_PATH: Final = "core/recovery-config"
-RECOVERY_KEY_PATH: Final = "core/recovery-key"
-RECOVERY_VERIFIER_PATH: Final = "core/recovery-key-verifier"
-JOIN_KEY_PATH: Final = "core/hsm/join-key"
-"""The key that a joining node must prove it holds. Its wrapped form is public (`network/join.py`)."""
-
-# A key's purpose is wrapped together with it. Otherwise an attacker with write access to the disk could swap the
-# wrapped recovery key and the wrapped root key.
-_ROOT_PURPOSE: Final = b"root\x00"
-_RECOVERY_PURPOSE: Final = b"recovery\x00"
-_JOIN_PURPOSE: Final = b"join\x00"
-_PROBE_PURPOSE: Final = b"probe\x00"
-NO_KEY_SHARES: Final = ShareConfig(0, 0)
-"""The share count and threshold when no key shares exist, as in a cluster initialized without recovery keys."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,8 +73,9 @@ class RootKeyStore:
         old_seal: Seal | None = None,
         entropy: Callable[[int], bytes] = random_bytes,
     ) -> None:
-        """Use `seal` as the configured seal. `old_seal` is the seal being migrated from, if still configured."""
+        """Use `seal`, which may be a `SealSet`. `old_seal` is the seal being migrated from, if still configured."""
         self.barrier = barrier
+        self.stored = StoredKeys(barrier.get_plain)
         self.seal = seal
         self.old_seal = old_seal
         self.entropy = entropy
@@ -110,151 +111,202 @@ class RootKeyStore:
         The type is ambiguous in a migration between two seals of the same type. Raises SealUnavailable, SealRefused or
         StoreCorrupt.
         """
-        if self.old_seal is not None and self._read_seal_type() == self.seal.kind == self.old_seal.kind:
+        if self.old_seal is not None and self._matches_type(self.seal) and self._matches_type(self.old_seal):
             wrapped_root = self.barrier.get_plain(ROOT_KEY_PATH)
             try:
-                await self._unwrap_record(ROOT_KEY_PATH, _ROOT_PURPOSE, self.seal)
+                await self.stored.unwrap_with_seal(self.seal)
             except UnwrapFailed:
                 self._root_key_blob_of_old_seal = wrapped_root  # valid until the stored root key changes
         return self.active_seal
 
     def read_share_config(self) -> ShareConfig:
         """Return the share count and threshold of the unseal keys or, with auto-unseal, of the recovery keys."""
-        return self._read_share_config(RECOVERY_CONFIG_PATH if self.active_seal.stores_keys else SEAL_CONFIG_PATH)
+        return self.stored.share_config
 
     def check_seal_type(self) -> None:
         """Raise SealConfigInvalid if the store's seal type matches no configured seal."""
-        if self._select_active_seal() is None:
-            stored_type = self._read_seal_type()
-            raise SealConfigInvalid(
-                f'this store is sealed with "{stored_type}" but the configured seal is "{self.seal.kind}":'
-                f' to migrate, keep the stanza seal "{stored_type}" and add disabled = "true" to it'
-            )
+        if self._select_active_seal() is not None:
+            return
+        stored_type = self.stored.list_copies()[0].kind if self.stored.is_multiseal else self.stored.seal_type
+        raise SealConfigInvalid(
+            f'this store is sealed with "{stored_type}" but the configured seal is "{self.seal.kind}":'
+            f' to migrate, keep the stanza seal "{stored_type}" and add disabled = "true" to it'
+        )
+
+    def check_configuration(self) -> None:
+        """Raise SealConfigInvalid at startup if neither a configured seal nor the recovery keys could ever unseal."""
+        if not self.stored.has_recovery_unseal:
+            require_initialized_seal(self.seal)
+        self.check_seal_type()
+
+    def require_format(self, feature: str) -> None:
+        """Raise CeremonyRejected while a node could not read several seals. Other sites never get these records."""
+        if not self.barrier.cluster_supports_format(SEVERAL_KEYS_FORMAT):
+            raise CeremonyRejected(self.barrier.explain_format_wait(feature, SEVERAL_KEYS_FORMAT, with_names=False))
 
     def generate_key(self) -> bytes:
         """Generate a 32-byte key."""
         return self.entropy(KEY_BYTES)
 
-    async def initialize(self, root_key: bytes, combined_key: bytes, share_config: ShareConfig) -> None:
-        """Store the first keyring and the seal's records in one commit. The shares combine to `combined_key`."""
-        if self.seal.stores_keys:
-            records = await self.build_root_records(root_key, None)
-            records[SEAL_CONFIG_PATH] = self.encode_share_config(ShareConfig(1, 1), self.seal.kind)
-            if share_config != NO_KEY_SHARES:
-                records |= await self.build_recovery_records(self.seal, combined_key, share_config, root_key)
-        else:
-            records = await self.build_root_records(root_key, combined_key)
-            records[SEAL_CONFIG_PATH] = self.encode_share_config(share_config, self.seal.kind)
-        await self.barrier.keyring.initialize(root_key, records)
+    async def initialize(
+        self, root_key: bytes, combined_key: bytes, share_config: ShareConfig, *, recovery_unseal: bool = False
+    ) -> None:
+        """Store the first keyring and the seals' records in one commit. The shares combine to `combined_key`."""
+        records = await self._build_records(self.seal, root_key, combined_key, share_config, can_unseal=recovery_unseal)
+        await self.barrier.keyring.initialize(root_key, {path: body for path, body in records.items() if body})
 
-    async def build_root_records(self, root_key: bytes, unseal_key: bytes | None) -> dict[str, bytes]:
-        """Build the records of `root_key` and of the join key derived from it. Only a Shamir seal uses `unseal_key`."""
-        return await _wrap_root_and_join_keys(_apply_unseal_key(self.seal, unseal_key), root_key)
-
-    async def build_recovery_records(
-        self, seal: Seal, recovery_key: bytes, share_config: ShareConfig, root_key: bytes
-    ) -> dict[str, bytes]:
-        """Build the records of the recovery key: the key wrapped by `seal`, its share counts, and its verifier."""
-        blob = await _wrap_and_verify(seal, _RECOVERY_PURPOSE + recovery_key)
-        return {
-            RECOVERY_KEY_PATH: blob,
-            RECOVERY_CONFIG_PATH: self.encode_share_config(share_config, "shamir"),
-            RECOVERY_VERIFIER_PATH: build_verifier(root_key, blob, recovery_key),
-        }
-
-    async def build_seal_records(self, seal: Seal, root_key: bytes, combined_key: bytes) -> dict[str, bytes | None]:
-        """Build every record that switches the store to another seal; None deletes one. Raises SealError.
+    async def build_seal_records(
+        self, seal: Seal, root_key: bytes, combined_key: bytes, skip_seals: Collection[str] = ()
+    ) -> KeyRecords:
+        """Build every record that switches the store to other seals. Raises SealError.
 
         Key holders keep their shares: `combined_key`, which the shares combine to, becomes the recovery key of an
-        auto-unseal seal or the unseal key of a Shamir seal.
+        auto-unseal seal or the unseal key of a Shamir seal. The seals in `skip_seals` keep their stored copies.
         """
-        share_config = self.read_share_config()
-        records: dict[str, bytes | None] = {
-            **await _wrap_root_and_join_keys(_apply_unseal_key(seal, combined_key), root_key)
-        }
-        if seal.stores_keys:
-            records[SEAL_CONFIG_PATH] = self.encode_share_config(ShareConfig(1, 1), seal.kind)
-            return records | await self.build_recovery_records(seal, combined_key, share_config, root_key)
-        records[SEAL_CONFIG_PATH] = self.encode_share_config(share_config, seal.kind)
-        return records | dict.fromkeys((RECOVERY_KEY_PATH, RECOVERY_CONFIG_PATH, RECOVERY_VERIFIER_PATH))
+        public_key = self.stored.read_recovery_public_key(root_key)
+        return await self._build_records(
+            seal,
+            root_key,
+            combined_key,
+            self.read_share_config(),
+            can_unseal=public_key is not None and public_key.can_unseal,
+            kept_copies=self.select_skipped_copies(skip_seals),
+        )
 
-    async def rebuild_recovery_verifier(self, root_key: bytes, blob: bytes | None = None) -> dict[str, bytes]:
-        """Build the verifier record of a wrapped recovery key, by default the stored one. Calls the seal.
+    def select_skipped_copies(self, skip_seals: Collection[str]) -> list[SealCopy]:
+        """Return the stored copies that `skip_seals` names. Raises CeremonyRejected for an unknown name."""
+        if not skip_seals:
+            return []
+        if not self.stored.is_multiseal:
+            raise CeremonyRejected("skip_seals applies only to a cluster that has several seals")
+        copies = {copy.name: copy for copy in self.stored.list_trusted_copies(self.barrier.keys.root_key())}
+        if unknown_names := set(skip_seals) - copies.keys():
+            raise CeremonyRejected(f"skip_seals: {min(unknown_names)[:64]!r} is not one of: {', '.join(copies)}")
+        return [copy for name, copy in copies.items() if name in skip_seals]
 
-        Returns no record if there is no recovery key.
-        """
-        blob = blob or self.barrier.get_plain(RECOVERY_KEY_PATH)
-        if blob is None:
-            return {}
-        return {
-            RECOVERY_VERIFIER_PATH: build_verifier(
-                root_key, blob, await _unwrap_key(blob, _RECOVERY_PURPOSE, self.seal)
+    async def build_recovery_records(
+        self, new_key: bytes, share_config: ShareConfig, *, can_unseal: bool = False
+    ) -> KeyRecords:
+        """Build the records that replace the recovery key. Raises SealError."""
+        if can_unseal:
+            self.require_format("recovery_unseal")
+        only_seal = None if can_unseal or self.stored.is_multiseal else (await self._find_only_seal()).seal
+        root_key = self.barrier.keys.root_key()
+        return await key_records.build_recovery_records(
+            only_seal, new_key, share_config, root_key, can_unseal=can_unseal
+        )
+
+    async def check_rekey(self, skip_seals: Collection[str]) -> None:
+        """Raise SealError if one of several seals is neither skipped nor able to wrap a new root key."""
+        self.select_skipped_copies(skip_seals)
+        if self.stored.is_multiseal:
+            copies = self.stored.list_trusted_copies(self.barrier.keys.root_key())
+            await rewrap.check_listed_seals(self.seal, copies, skip_seals)
+
+    async def build_rotation_records(self, new_root_key: bytes, skip_seals: Collection[str] = ()) -> KeyRecords:
+        """Build the records that replace the root key under auto-unseal. Raises SealError."""
+        stored = self.stored
+        root_key = self.barrier.keys.root_key()
+        if stored.is_multiseal:
+            copies = await rewrap.rotate_copies(
+                self.seal, stored.list_trusted_copies(root_key), new_root_key, skip_seals
             )
-        }
+        else:
+            copies = [await key_records.wrap_copy(await self._find_only_seal(), new_root_key)]
+        records = key_records.encode_root_records(copies, new_root_key)
+        if (public_key := stored.read_recovery_public_key(root_key)) is not None:
+            records[RECOVERY_PUBLIC_KEY_PATH] = recovery_key.encode_record(public_key, new_root_key)
+        return records | await self._rebuild_verifier(new_root_key, stored.get(RECOVERY_KEY_PATH))
+
+    async def probe_copy(self, member: NamedSeal) -> bytes:
+        """Return the stored copy that one seal unwraps, or no bytes if that seal is stale. Raises SealError."""
+        copies = self.stored.list_copies()
+        if (copy := member.find_copy(copies)) is not None and copy.is_stale:
+            await unwrap_key(copy.pin, JOIN_PURPOSE, member.seal)
+            return b""
+
+        async def unwrap(seal: Seal, blob: bytes) -> bytes:
+            await unwrap_key(blob, ROOT_PURPOSE, seal)
+            return blob
+
+        return await unwrap_any_copy(SealSet([member]), copies, unwrap)
 
     async def is_wrapped_by(self, seal: Seal) -> bool:
-        """Return whether the current key of `seal` wrapped the stored root key. Raises SealError if unreachable."""
+        """Return whether the current key of each configured seal wrapped the root key. Raises SealError if unreachable.
+
+        A seal that the store lists may be stale or unreachable, as long as another one works.
+        """
         blob = self.barrier.get_plain(ROOT_KEY_PATH)
-        if blob is None or self._read_seal_type() != seal.kind:
+        if blob is None or not self._matches_type(seal):
             return False
-        try:
-            if seal.stores_keys:
-                await _unwrap_key(blob, _ROOT_PURPOSE, seal)
+        if not seal.stores_keys:
             return seal.is_current(blob)
-        except UnwrapFailed:
+        members = list_members(seal)
+        blobs, errors = await key_records.call_each_seal(members, self.probe_copy)
+        if any(isinstance(error, UnwrapFailed) for error in errors.values()):
             return False
+        for member in members:
+            if member.name in errors and not (any(blobs.values()) and member.find_copy(self.stored.list_copies())):
+                raise errors[member.name]
+        return any(blobs.values()) and all(
+            member.seal.is_current(blobs[member.name]) for member in members if blobs.get(member.name)
+        )
 
     def use_seal(self, seal: Seal) -> None:
         """Replace the configured seal by one that has wrapped the stored keys."""
         self.seal, self.old_seal, self._root_key_blob_of_old_seal = seal, None, None
 
-    def encode_share_config(self, share_config: ShareConfig, kind: str) -> bytes:
-        """Encode the share count and threshold. Tampering gains nothing: too few shares yield a wrong key."""
-        return codec.pack({"type": kind, "shares": share_config.shares, "threshold": share_config.threshold})
-
     async def unwrap_root_key(self, unseal_key: bytes | None = None) -> bytes:
         """Unwrap the root key with `active_seal`. Raises UnwrapFailed, SealUnavailable, SealRefused or StoreCorrupt."""
-        return await self._unwrap_record(ROOT_KEY_PATH, _ROOT_PURPOSE, _apply_unseal_key(self.active_seal, unseal_key))
+        return await self.stored.unwrap_with_seal(_apply_unseal_key(self.active_seal, unseal_key))
 
     async def unwrap_join_key(self, blob: bytes, unseal_key: bytes | None = None) -> SecretBytes:
-        """Unwrap the join key of a cluster that uses the same seal. Raises UnwrapFailed or SealUnavailable."""
-        return SecretBytes(await _unwrap_key(blob, _JOIN_PURPOSE, _apply_unseal_key(self.seal, unseal_key)))
+        """Unwrap the join key of a cluster that has a seal in common with this node. Raises SealError."""
+        seal = _apply_unseal_key(self.seal, unseal_key)
+        return SecretBytes(await unwrap_copies(seal, read_copies(seal, blob), JOIN_PURPOSE))
 
     def build_join_seal_info(self) -> tuple[str, ShareConfig, bytes]:
         """Return the seal type, the share count and threshold, and the wrapped join key, for a joining node."""
         blob = self.barrier.get_plain(JOIN_KEY_PATH)
         if blob is None:
             raise StoreCorrupt(f"{JOIN_KEY_PATH} is missing: rekey, or restore a snapshot")
-        return self.active_seal.kind, self.read_share_config(), blob
+        return self.stored.seal_type, self.read_share_config(), blob
 
     @property
     def seal_record_keys(self) -> tuple[bytes, ...]:
-        """Return the storage keys of the seal configuration and the wrapped root key."""
-        return (SEAL_CONFIG_PATH.encode(), ROOT_KEY_PATH.encode())
+        """Return the storage keys of the seal configuration and the wrapped keys."""
+        return tuple(path.encode() for path in KEY_RECORD_PATHS)
 
-    async def require_restorable(self, get_record: Callable[[bytes], bytes | None]) -> bytes | None:
-        """Raise BadRequest if a snapshot's seal records, read with `get_record`, show that this seal cannot unseal it.
+    async def require_restorable(
+        self, get_record: Callable[[bytes], bytes | None], *, is_forced: bool = False
+    ) -> bytes | None:
+        """Raise BadRequest if a snapshot's seal records, read with `get_record`, show that no seal here can unseal it.
 
-        Restoring a snapshot that no node can unseal would destroy the cluster. Return the snapshot's root key, or None
-        under a Shamir seal. Raises Unavailable if the seal is unreachable.
+        Restoring a snapshot that no node can unseal would destroy the cluster. A forced restore may rely on the
+        snapshot's recovery keys instead. Return the snapshot's root key, or None if key shares must unseal it. Raises
+        Unavailable if the seal is unreachable.
         """
-        config, wrapped_root = (get_record(path.encode()) for path in (SEAL_CONFIG_PATH, ROOT_KEY_PATH))
-        if any(record is None or record[FLAGS_OFFSET] != FLAGS_PLAIN for record in (config, wrapped_root)):
+        snapshot = StoredKeys.from_backend(get_record)
+        try:
+            snapshot.list_copies()
+            is_valid = bool(snapshot.seal_type)
+        except StoreCorrupt:
+            is_valid = False
+        if not is_valid:
             raise BadRequest("the snapshot has no valid seal configuration, so the restored data could not be unsealed")
-        seal_type = _decode_config(config).get("type") if config is not None else None
-        if seal_type != self.seal.kind:
+        if is_forced and snapshot.has_recovery_unseal and self.seal.stores_keys:
+            return None
+        if not snapshot.matches_type(self.seal):
             raise BadRequest(
-                f'the snapshot is sealed with "{str(seal_type)[:64]}", but this node is configured with'
+                f'the snapshot is sealed with "{snapshot.seal_type}", but this node is configured with'
                 f' "{self.seal.kind}": configure that seal first'
             )
-        if self.seal.stores_keys and wrapped_root is not None:
-            try:
-                return await _unwrap_key(wrapped_root[BODY_OFFSET:], _ROOT_PURPOSE, self.seal)
-            except UnwrapFailed as error:
-                raise BadRequest(f"this node's seal cannot unwrap the snapshot's root key: {error}") from error
-            except SealUnavailable as error:
-                raise Unavailable(f"the seal is unreachable, and nothing was changed: {error}") from error
-        return None
+        try:
+            return await snapshot.unwrap_with_seal(self.seal) if self.seal.stores_keys else None
+        except UnwrapFailed as error:
+            raise BadRequest(f"this node's seal cannot unwrap the snapshot's root key: {error}") from error
+        except SealError as error:
+            raise Unavailable(f"the seal is unreachable, and nothing was changed: {error}") from error
 
     async def unwrap_snapshot_key(self, seal_type: str, wrapped: bytes) -> bytes:
         """Return the root key of a snapshot. Raises UnwrapFailed, SealUnavailable or SealRefused.
@@ -262,13 +314,12 @@ class RootKeyStore:
         A node does not retain a Shamir seal's unseal key, so under that seal this returns the current root key.
         """
         self.barrier.require_unsealed()
-        if seal_type != self.seal.kind:
+        copies = parse_copies(seal_type, wrapped)
+        if not any(member.select_copies(copies) for member in list_members(self.seal)):
             raise UnwrapFailed(f'the snapshot is sealed with "{seal_type}", but this node uses "{self.seal.kind}"')
-        return (
-            await _unwrap_key(wrapped, _ROOT_PURPOSE, self.seal)
-            if self.seal.stores_keys
-            else self.barrier.keys.root_key()
-        )
+        if not self.seal.stores_keys:
+            return self.barrier.keys.root_key()
+        return await unwrap_copies(self.seal, copies, ROOT_PURPOSE)
 
     async def authenticate(self, key: bytes) -> None:
         """Raise UnwrapFailed unless `key`, combined from shares, is the unseal key or the recovery key in use."""
@@ -289,34 +340,96 @@ class RootKeyStore:
         if blob is None or verifier is None:
             await self.authenticate(key)
         elif not hmac.compare_digest(verifier, build_verifier(self.barrier.keys.root_key(), blob, key)):
-            raise UnwrapFailed("recovery key does not match submitted values")
+            raise UnwrapFailed(recovery_key.MISMATCH_MESSAGE)
 
     async def check_recovery_key(self, key: bytes) -> None:
         """Raise UnwrapFailed unless `key` is the recovery key."""
-        if self.barrier.get_plain(RECOVERY_KEY_PATH) is None:
+        if (record := self.stored.get(RECOVERY_PUBLIC_KEY_PATH)) is not None:
+            root_key = await self.unwrap_root_key() if self.barrier.is_sealed else self.barrier.keys.root_key()
+            stored_key = recovery_key.decrypt_public_key(record, root_key).key
+            key = recovery_key.derive_public_key(key)
+        elif self.stored.get(RECOVERY_KEY_PATH) is not None:
+            stored_key = await self.stored.unwrap_recovery_key(self.active_seal)
+        else:
             raise UnwrapFailed("no recovery key found")
-        stored_key = await self._unwrap_record(RECOVERY_KEY_PATH, _RECOVERY_PURPOSE, self.active_seal)
         if not hmac.compare_digest(stored_key, key):
-            raise UnwrapFailed("recovery key does not match submitted values")
+            raise UnwrapFailed(recovery_key.MISMATCH_MESSAGE)
 
-    async def build_rewrapped_records(self) -> dict[str, bytes]:
-        """Build the records that rewrap the stored keys with the seal's current key, and renew a stale verifier.
+    async def build_rewrapped_records(self) -> KeyRecords:
+        """Build the records that rewrap the stored keys with each seal's current key, and renew a stale verifier.
 
         Returns no records if everything is current, or a migration is pending.
         """
-        if self.active_seal is not self.seal:
+        if self.active_seal is not self.seal or not self._matches_type(self.seal):
             return {}
-        records = {}
+        root_key = self.barrier.keys.root_key()
+        if self.stored.is_multiseal:
+            return await rewrap.refresh_copies(self.seal, self.stored.list_trusted_copies(root_key), root_key)
+        seal = (await self._find_only_seal()).seal if len(list_members(self.seal)) > 1 else self.seal
+        records: KeyRecords = {}
         for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH, JOIN_KEY_PATH):
             blob = self.barrier.get_plain(path)
-            if blob is not None and not self.seal.is_current(blob):
-                with await self.seal.unwrap(blob) as plaintext:
-                    records[path] = await _wrap_and_verify(self.seal, plaintext.reveal())
+            if blob is not None and not seal.is_current(blob):
+                with await seal.unwrap(blob) as plaintext:
+                    records[path] = await key_records.wrap_and_verify(seal, plaintext.reveal())
         if RECOVERY_KEY_PATH in records or self._read_current_verifier() is None:
-            records |= await self.rebuild_recovery_verifier(
-                self.barrier.keys.root_key(), records.get(RECOVERY_KEY_PATH)
-            )
+            blob = records.get(RECOVERY_KEY_PATH) or self.barrier.get_plain(RECOVERY_KEY_PATH)
+            records |= await self._rebuild_verifier(root_key, blob)
         return records
+
+    async def _build_records(
+        self,
+        seal: Seal,
+        root_key: bytes,
+        combined_key: bytes,
+        share_config: ShareConfig,
+        *,
+        can_unseal: bool,
+        kept_copies: Sequence[SealCopy] = (),
+    ) -> KeyRecords:
+        members = self.select_wrapping_seals(seal, kept_copies)
+        if not seal.stores_keys:
+            return await key_records.build_shamir_records(root_key, combined_key, share_config)
+        if can_unseal:
+            self.require_format("recovery_unseal")
+        copies = await key_records.call_all_seals(members, lambda member: key_records.wrap_copy(member, root_key))
+        copies += kept_copies
+        only_seal = members[0].seal if len(copies) == 1 else None
+        return key_records.encode_root_records(copies, root_key) | await key_records.build_recovery_records(
+            only_seal, combined_key, share_config, root_key, can_unseal=can_unseal
+        )
+
+    def select_wrapping_seals(self, seal: Seal, kept_copies: Sequence[SealCopy]) -> list[NamedSeal]:
+        """Return the configured seals that wrap the keys beside the kept copies. Raises CeremonyRejected."""
+        kept_names = {copy.name for copy in kept_copies}
+        members = [member for member in list_members(seal) if member.name not in kept_names]
+        if not members or (kept_copies and not seal.stores_keys):
+            raise CeremonyRejected("skip_seals must leave at least one configured auto-unseal seal")
+        if len(members) + len(kept_copies) > COPIES_MAX:
+            raise CeremonyRejected(f"a cluster can have at most {COPIES_MAX} seals")
+        if len(members) + len(kept_copies) > 1:
+            self.require_format("enable_multiseal")
+        return members
+
+    async def _find_only_seal(self) -> NamedSeal:
+        """Return the configured seal that unwraps the root key of a store with one seal. Raises SealError.
+
+        Any other stanza has not been approved by the key holders, and must not get a key.
+        """
+        members = list_members(self.seal)
+
+        async def identify(seal: Seal, blob: bytes) -> NamedSeal:
+            await unwrap_key(blob, ROOT_PURPOSE, seal)
+            return next(member for member in members if member.seal is seal)
+
+        return await unwrap_any_copy(self.seal, self.stored.list_copies(), identify)
+
+    async def _rebuild_verifier(self, root_key: bytes, blob: bytes | None) -> KeyRecords:
+        """Build the verifier record of a wrapped recovery key, if there is one. Calls the seal."""
+        if blob is None:
+            return {}
+        key = await unwrap_copies(self.seal, parse_copies(self.stored.seal_type, blob), RECOVERY_PURPOSE)
+        return {RECOVERY_VERIFIER_PATH: build_verifier(root_key, blob, key)}
 
     def _read_current_verifier(self) -> bytes | None:
         blob, verifier = (self.barrier.get_plain(path) for path in (RECOVERY_KEY_PATH, RECOVERY_VERIFIER_PATH))
@@ -333,23 +446,27 @@ class RootKeyStore:
         if not step.cancelled():
             step.exception()  # mark as retrieved: the caller has seen it, or was canceled
 
-    def _read_seal_type(self) -> object:
-        """Return the seal type recorded in the store, or the configured type before init."""
-        return self._read_config(SEAL_CONFIG_PATH).get("type", self.seal.kind)
+    def _matches_type(self, seal: Seal) -> bool:
+        return bool(self.stored.seal_type) and self.stored.matches_type(seal)
 
     def _select_active_seal(self) -> Seal | None:
-        """Return the seal that wrapped the stored keys, or None if it is not configured. Shamir needs no stanza."""
-        stored_type = self._read_seal_type()
+        """Return the seal that wrapped the stored keys, or None if it is not configured. Shamir needs no stanza.
+
+        If the recovery keys unseal, any auto-unseal seal will do, as the target of a seal change.
+        """
+        if not self.stored.seal_type:
+            return self.seal
         old_seal = self.old_seal
+        is_configured = self._matches_type(self.seal)
         if (
             old_seal is not None
-            and old_seal.kind == stored_type
-            and (stored_type != self.seal.kind or self._is_wrapped_by_old_seal())
+            and self._matches_type(old_seal)
+            and (not is_configured or self._is_wrapped_by_old_seal())
         ):
             return old_seal
-        if stored_type == self.seal.kind:
+        if is_configured or (self.seal.stores_keys and self.stored.has_recovery_unseal):
             return self.seal
-        return ShamirSeal() if stored_type == ShamirSeal.kind else None
+        return ShamirSeal() if self.stored.is_shamir else None
 
     def _is_wrapped_by_old_seal(self) -> bool:
         return (
@@ -357,82 +474,7 @@ class RootKeyStore:
             and self._root_key_blob_of_old_seal == self.barrier.get_plain(ROOT_KEY_PATH)
         )
 
-    async def _unwrap_record(self, path: str, purpose: bytes, seal: Seal) -> bytes:
-        blob = self.barrier.get_plain(path)
-        if blob is None:
-            raise StoreCorrupt(f"{path} is missing: restore a snapshot")
-        return await _unwrap_key(blob, purpose, seal)
-
-    def _read_share_config(self, path: str) -> ShareConfig:
-        config = self._read_config(path)
-        if not config:
-            return NO_KEY_SHARES
-        shares = config.get("shares")
-        threshold = config.get("threshold")
-        if not isinstance(shares, int) or not isinstance(threshold, int):
-            raise StoreCorrupt(f"{path} is not readable: restore a snapshot")
-        return ShareConfig(shares, threshold)
-
-    def _read_config(self, path: str) -> dict[str, object]:
-        record = self.barrier.get_plain(path)
-        if record is None:
-            return {}
-        try:
-            config = codec.unpack(record)
-        except CodecInvalid as error:
-            raise StoreCorrupt(f"{path} is not readable: restore a snapshot") from error
-        return config if isinstance(config, dict) else {}
-
-
-async def wrap_probe(seal: Seal) -> bytes:
-    """Return a probe for `check_probe`: a random test key, wrapped and verified by the seal. Raises SealError."""
-    return await _wrap_and_verify(seal, _PROBE_PURPOSE + random_bytes(KEY_BYTES)) if seal.stores_keys else b""
-
-
-async def check_probe(seal: Seal, probe: bytes) -> None:
-    """Raise SealError unless `seal` unwraps a probe. A Shamir seal has no key of its own to check."""
-    if seal.stores_keys:
-        await _unwrap_key(probe, _PROBE_PURPOSE, seal)
-
-
-async def _wrap_root_and_join_keys(seal: Seal, root_key: bytes) -> dict[str, bytes]:
-    """Wrap the root key and the join key derived from it, and return both records by path."""
-    return {
-        ROOT_KEY_PATH: await _wrap_and_verify(seal, _ROOT_PURPOSE + root_key),
-        JOIN_KEY_PATH: await _wrap_and_verify(seal, _JOIN_PURPOSE + derive_join_key(root_key).reveal()),
-    }
-
-
-def _decode_config(record: bytes) -> dict[str, object]:
-    try:
-        config = codec.unpack(record[BODY_OFFSET:])
-    except CodecInvalid:
-        return {}
-    return config if isinstance(config, dict) else {}
-
-
-async def _unwrap_key(blob: bytes, purpose: bytes, seal: Seal) -> bytes:
-    """Unwrap a key and verify its purpose. Raises UnwrapFailed or SealUnavailable."""
-    with await seal.unwrap(blob) as plaintext:
-        payload = plaintext.reveal()
-    if not payload.startswith(purpose) or len(payload) != len(purpose) + KEY_BYTES:
-        raise UnwrapFailed("the key was wrapped for a different purpose")
-    return payload[len(purpose) :]
-
 
 def _apply_unseal_key(seal: Seal, unseal_key: bytes | None) -> Seal:
     """Return a Shamir seal with its unseal key set, or any other seal unchanged."""
     return seal.with_key(unseal_key) if isinstance(seal, ShamirSeal) and unseal_key is not None else seal
-
-
-async def _wrap_and_verify(seal: Seal, payload: bytes) -> bytes:
-    """Wrap `payload` with the seal, and verify that the result unwraps.
-
-    A KMS may permit encryption but not decryption. That would otherwise show only at the next start, when the key is
-    already lost. Raises UnwrapFailed, SealUnavailable or SealRefused.
-    """
-    blob = await seal.wrap(payload)
-    with await seal.unwrap(blob) as plaintext:
-        if not hmac.compare_digest(plaintext.reveal(), payload):
-            raise UnwrapFailed("the seal's decryption did not return the original plaintext")
-    return blob

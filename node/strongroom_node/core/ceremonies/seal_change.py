@@ -1,6 +1,7 @@
 """`sys/seal-change`: rewraps the keys of an unsealed cluster under the staged seal, without calling the old one.
 
-The staged seal is the one that a configuration reload has read, and that is not in use yet. The root key is taken
+The staged seal is the one that a configuration reload has read, and that is not in use yet. If there is none, the seals
+in use are the target, provided that they differ from the stored ones. The root key is taken
 from memory, and a threshold of recovery (or unseal) keys authorizes the change.
 See docs/adr/0022-online-seal-change.md.
 """
@@ -12,16 +13,18 @@ from typing import Any, Final
 import structlog
 
 from strongroom_node.core.ceremonies.errors import translate_errors
-from strongroom_node.core.ceremonies.root_key_store import (
-    NO_KEY_SHARES,
-    RECOVERY_KEY_PATH,
-    ROOT_KEY_PATH,
-    RootKeyStore,
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.core.ceremonies.seal_peers import (
+    ADOPT_SEAL_REQUEST,
+    CHECK_SEAL_REQUEST,
+    Peer,
+    send_to_peers,
     wrap_probe,
 )
-from strongroom_node.core.ceremonies.seal_peers import ADOPT_SEAL_REQUEST, CHECK_SEAL_REQUEST, Peer, send_to_peers
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
+from strongroom_node.core.ceremonies.stored_keys import NO_KEY_SHARES
 from strongroom_node.sdk.errors import BadRequest, Unavailable
+from strongroom_node.seals.seal_set import list_members
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.seal.errors import SealError
 from strongroom_storage.seal.progress import ShareCollector
@@ -53,14 +56,25 @@ class _Attempt:
 
     seal: Seal
     skip_nodes: frozenset[str]
+    skip_seals: frozenset[str]
     nonce: str = field(default_factory=random_uuid)
     shares: ShareCollector = field(default_factory=ShareCollector)
 
 
 class SealChange:
-    """Runs at most one attempt at a time, on the active node. `peers` returns the other nodes by their ids."""
+    """Runs at most one attempt at a time, on the active node. `peers` returns the other nodes by their ids.
 
-    def __init__(self, key_store: RootKeyStore, staged: StagedSeal, peers: Callable[[], Mapping[str, Peer]]) -> None:
+    `differs_from_stored_seals` returns whether the seals in use are not exactly those that wrap the root key.
+    """
+
+    def __init__(
+        self,
+        key_store: RootKeyStore,
+        staged: StagedSeal,
+        peers: Callable[[], Mapping[str, Peer]],
+        differs_from_stored_seals: Callable[[], bool],
+    ) -> None:
+        self._differs_from_stored_seals = differs_from_stored_seals
         self._key_store = key_store
         self._staged = staged
         self._peers = peers
@@ -72,27 +86,46 @@ class SealChange:
             self._attempt.shares.wipe()
             self._attempt = None
 
+    def reset_unless_target(self, seal: Seal) -> None:
+        """Drop an attempt at another seal. A node adopts fewer seals on its own, perhaps while their change runs."""
+        if self._attempt is not None and self._attempt.seal is not seal:
+            self.reset()
+
     def get_status(self) -> dict[str, Any]:
         """Return the current and the staged seal, and the progress of the attempt."""
-        attempt, staged_seal = self._attempt, self._staged.seal
+        attempt = self._attempt
+        staged_seal = self._find_target() if attempt is None else attempt.seal
         return {
             "started": attempt is not None,
             "nonce": "" if attempt is None else attempt.nonce,
             "progress": 0 if attempt is None else len(attempt.shares),
             "required": self._key_store.read_share_config().threshold,
             "complete": False,
-            "seal_type": self._key_store.seal.kind,
+            "seal_type": self._key_store.stored.seal_type,
             "new_seal_type": "" if staged_seal is None else staged_seal.kind,
             "new_seal": repr(staged_seal).strip("<>") if staged_seal is not None and staged_seal.stores_keys else "",
             "skip_nodes": [] if attempt is None else sorted(attempt.skip_nodes),
+            **self._describe_seal_list(staged_seal, frozenset() if attempt is None else attempt.skip_seals),
         }
 
-    async def start(self, skip_nodes: Sequence[str] = ()) -> dict[str, Any]:
+    def _find_target(self) -> Seal | None:
+        return self._staged.seal or (self._key_store.seal if self._differs_from_stored_seals() else None)
+
+    def _describe_seal_list(self, seal: Seal | None, skip_seals: frozenset[str]) -> dict[str, list[str]]:
+        """Return the status fields that show key holders which of several seals the change keeps and removes."""
+        stored = self._key_store.stored
+        if seal is None or not stored.is_multiseal:
+            return {}
+        kept_names = skip_seals | {member.name for member in list_members(seal)}
+        removed_names = [copy.name for copy in stored.list_copies() if copy.name not in kept_names]
+        return {"skip_seals": sorted(skip_seals), "removed_seals": removed_names}
+
+    async def start(self, skip_nodes: Sequence[str] = (), skip_seals: Sequence[str] = ()) -> dict[str, Any]:
         """Check the staged seal on every node, start an attempt, and return its status.
 
-        Raises BadRequest or Unavailable.
+        The seals in `skip_seals` are not called, and keep their copies. Raises BadRequest or Unavailable.
         """
-        return await self._key_store.run_exclusive(lambda: self._start(frozenset(skip_nodes)))
+        return await self._key_store.run_exclusive(lambda: self._start(frozenset(skip_nodes), frozenset(skip_seals)))
 
     async def cancel(self) -> None:
         """Cancel the attempt, if there is one."""
@@ -109,8 +142,8 @@ class SealChange:
         """
         return await self._key_store.run_exclusive(lambda: self._submit_share(share, nonce))
 
-    async def _start(self, skip_nodes: frozenset[str]) -> dict[str, Any]:
-        seal = self._staged.seal
+    async def _start(self, skip_nodes: frozenset[str], skip_seals: frozenset[str]) -> dict[str, Any]:
+        seal = self._find_target()
         if self._attempt is not None:
             raise BadRequest("a seal change is already in progress")
         if seal is None:
@@ -121,7 +154,7 @@ class SealChange:
             )
         if unknown_nodes := skip_nodes - self._peers().keys():
             raise BadRequest(f"skip_nodes: {min(unknown_nodes)!r} is not the id of a standby node")
-        attempt = _Attempt(seal, skip_nodes)
+        attempt = _Attempt(seal, skip_nodes, skip_seals)
         await self._verify_seal_on_nodes(attempt)
         self._require_staged(attempt)
         self._attempt = attempt
@@ -147,25 +180,25 @@ class SealChange:
         with translate_errors("invalid key: "):
             combined_key = combine_shares(shares, threshold)
         await self._commit_change(attempt, combined_key)
-        status |= {"complete": True, "seal_type": attempt.seal.kind}
+        status |= {"complete": True, "seal_type": self._key_store.stored.seal_type}
         return status, await self._wait_for_nodes_to_apply(attempt)
 
     async def _commit_change(self, attempt: _Attempt, combined_key: bytes) -> None:
         """Verify the key, and replace all seal records in one commit. All checks run before that commit."""
         key_store, barrier = self._key_store, self._key_store.barrier
-        old_wrapped_keys = self._read_wrapped_keys()
+        old_records = key_store.stored.export()
         with translate_errors("key verification failed, submit all keys again: "):
             root_key = barrier.keys.root_key()
             await key_store.authenticate_with_verifier(combined_key)
         try:
-            records = await key_store.build_seal_records(attempt.seal, root_key, combined_key)
+            records = await key_store.build_seal_records(attempt.seal, root_key, combined_key, attempt.skip_seals)
         except SealError as error:
             raise _translate_seal_error(error) from error
         await self._verify_seal_on_nodes(attempt)
         self._require_staged(attempt)
         with translate_errors():
             # A snapshot restore, or a rekey under another leader, may have replaced the keys during the KMS calls.
-            if self._read_wrapped_keys() != old_wrapped_keys or not barrier.keys.is_root_key(root_key):
+            if key_store.stored.export() != old_records or not barrier.keys.is_root_key(root_key):
                 raise Unavailable("the stored keys were replaced concurrently, so the seal was not changed")
             await barrier.put_plain(records)
         log.info("seal changed", before=key_store.seal.kind, after=attempt.seal.kind, seal=repr(attempt.seal))
@@ -174,11 +207,14 @@ class SealChange:
 
     async def _verify_seal_on_nodes(self, attempt: _Attempt) -> None:
         """Check that the new seal wraps and unwraps a test value here, and that all non-skipped nodes can unwrap it."""
+        with translate_errors():
+            kept_copies = self._key_store.select_skipped_copies(attempt.skip_seals)
+            members = self._key_store.select_wrapping_seals(attempt.seal, kept_copies)
         try:
-            probe = await wrap_probe(attempt.seal)
+            seal_type, probe = await wrap_probe(members, kept_copies)
         except SealError as error:
             raise _translate_seal_error(error) from error
-        if failures := await send_to_peers(self._select_peers(attempt), CHECK_SEAL_REQUEST, attempt.seal.kind, probe):
+        if failures := await send_to_peers(self._select_peers(attempt), CHECK_SEAL_REQUEST, seal_type, probe):
             raise BadRequest(
                 f"these nodes could not restart under the new seal, so nothing was changed: {'; '.join(failures)}."
                 " Fix them, or start the change with their ids in skip_nodes"
@@ -197,11 +233,8 @@ class SealChange:
         return {node_id: peer for node_id, peer in self._peers().items() if node_id not in attempt.skip_nodes}
 
     def _require_staged(self, attempt: _Attempt) -> None:
-        if self._staged.seal is not attempt.seal:
+        if (self._staged.seal or self._key_store.seal) is not attempt.seal:
             raise BadRequest("the configuration was reloaded during the seal change: start the seal change again")
-
-    def _read_wrapped_keys(self) -> list[bytes | None]:
-        return [self._key_store.barrier.get_plain(path) for path in (ROOT_KEY_PATH, RECOVERY_KEY_PATH)]
 
 
 def _translate_seal_error(error: SealError) -> Unavailable:

@@ -1,7 +1,7 @@
-"""Watches the health of an auto-unseal seal while the node is unsealed.
+"""Watches the health of each auto-unseal seal while the node is unsealed.
 
-An outage is logged at once, because the node could not unseal after a restart. The stored keys are rewrapped after the
-seal's key has rotated.
+An outage is logged at once, because that seal could not unseal after a restart. The stored keys are rewrapped after a
+seal's key has rotated, or a stale seal has returned.
 """
 
 import asyncio
@@ -11,7 +11,9 @@ from typing import Final
 
 import structlog
 
+from strongroom_node.seals.seal_set import NamedSeal, list_members
 from strongroom_storage.errors import StorageError
+from strongroom_storage.seal.errors import UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 
 HEALTHY_INTERVAL_SECONDS: Final = 600.0
@@ -21,45 +23,79 @@ UNHEALTHY_INTERVAL_SECONDS: Final = 60.0
 log = structlog.get_logger("core")
 
 
-class SealHealthMonitor:
-    """Periodic health checks of a seal.
+async def _skip_probe(_member: NamedSeal) -> None:
+    """Do nothing; the default for a monitor without a store."""
 
-    `rewrap_keys` rewraps the stored keys if necessary. It runs after each successful check, and is retried after a
-    StorageError.
+
+class SealHealthMonitor:
+    """Periodic health checks of the configured seals.
+
+    `probe_copy` unwraps one seal's stored copy, or raises StorageError. A test value alone would not show that the key
+    was replaced, or its old version deleted. `rewrap_keys` rewraps the stored keys if necessary. It runs after each
+    check in which a seal was healthy, and is retried after a StorageError.
     """
 
     def __init__(
-        self, seal: Seal, rewrap_keys: Callable[[], Awaitable[None]], clock: Callable[[], float] = time.monotonic
+        self,
+        seal: Seal,
+        rewrap_keys: Callable[[], Awaitable[None]],
+        clock: Callable[[], float] = time.monotonic,
+        probe_copy: Callable[[NamedSeal], Awaitable[object]] = _skip_probe,
     ) -> None:
-        self._seal = seal
+        self._members = list_members(seal)
         self._rewrap_keys = rewrap_keys
         self._clock = clock
-        self._unhealthy_since: float | None = None
+        self._probe_copy = probe_copy
+        self.unhealthy_since: dict[str, float] = {}
+        """When each unhealthy seal first failed, by name, on the injected clock."""
+        self.names_without_copy: set[str] = set()
+        """The seals that work, but whose key unwraps no stored copy."""
 
     @property
     def unreachable_seconds(self) -> float:
-        """Return how long the seal has been unhealthy; 0 if it is healthy."""
-        return 0.0 if self._unhealthy_since is None else self._clock() - self._unhealthy_since
+        """Return how long all seals have been unhealthy; 0 if one is healthy."""
+        if len(self.unhealthy_since) < len(self._members):
+            return 0.0
+        return self._clock() - max(self.unhealthy_since.values())
 
     async def run(self, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
-        """Check the seal until canceled."""
+        """Check the seals until canceled."""
         while True:
             await sleep(await self.check_health())
 
     async def check_health(self) -> float:
-        """Check the seal once, and return the seconds until the next check."""
-        health = await self._seal.health()
-        if not health.is_healthy:
-            if self._unhealthy_since is None:
-                self._unhealthy_since = self._clock()
-                log.warning("seal is not healthy", kind=self._seal.kind, seal=repr(self._seal), reason=health.reason)
+        """Check each seal once, and return the seconds until the next check."""
+        results = await asyncio.gather(*map(self._check_member, self._members))
+        if not any(results):
             return UNHEALTHY_INTERVAL_SECONDS
-        if self._unhealthy_since is not None:
-            log.info("seal is healthy again", kind=self._seal.kind, after_seconds=round(self.unreachable_seconds))
-            self._unhealthy_since = None
         try:
             await self._rewrap_keys()
         except StorageError as error:
-            log.warning("rewrapping the stored keys failed", kind=self._seal.kind, reason=str(error))
+            log.warning("rewrapping the stored keys failed", reason=str(error))
             return UNHEALTHY_INTERVAL_SECONDS
-        return HEALTHY_INTERVAL_SECONDS
+        return HEALTHY_INTERVAL_SECONDS if all(results) else UNHEALTHY_INTERVAL_SECONDS
+
+    async def _check_member(self, member: NamedSeal) -> bool:
+        reason = await self._find_problem(member)
+        fields = {"name": member.name, "kind": member.seal.kind}
+        if reason is None and member.name in self.unhealthy_since:
+            outage_seconds = self._clock() - self.unhealthy_since.pop(member.name)
+            log.info("seal is healthy again", **fields, after_seconds=round(outage_seconds))
+        elif reason is not None and member.name not in self.unhealthy_since:
+            self.unhealthy_since[member.name] = self._clock()
+            log.warning("seal is not healthy", **fields, seal=repr(member.seal), reason=reason)
+        return reason is None
+
+    async def _find_problem(self, member: NamedSeal) -> str | None:
+        health = await member.seal.health()
+        if not health.is_healthy:
+            return health.reason
+        try:
+            await self._probe_copy(member)
+        except UnwrapFailed as error:
+            self.names_without_copy.add(member.name)
+            return f"it cannot unwrap the root key until operator change-seal adds it: {error}"
+        except StorageError as error:
+            return str(error)
+        self.names_without_copy.discard(member.name)
+        return None

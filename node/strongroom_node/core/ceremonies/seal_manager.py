@@ -21,10 +21,12 @@ from strongroom_node.core.ceremonies.root_key_store import NodeInfo, RootKeyStor
 from strongroom_node.core.ceremonies.seal_change import SealChange
 from strongroom_node.core.ceremonies.seal_health import SealHealthMonitor
 from strongroom_node.core.ceremonies.seal_peers import Peer
+from strongroom_node.core.ceremonies.seal_status import SealState, is_fully_wrapped, list_seal_states
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
 from strongroom_node.core.ceremonies.unseal import InvitedNode, ShareUnsealer
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.sdk.errors import BadRequest, Internal
+from strongroom_node.seals.seal_set import NamedSeal, list_members
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import NotActive, RootKeyInvalid
 from strongroom_storage.seal.errors import SealError
@@ -104,14 +106,16 @@ class SealManager:
         self._seal_tasks = LoopSupervisor()  # runs until the node stops or the seal changes
         self._staging_tasks = LoopSupervisor()  # runs until the node stops
         self._health_tasks = LoopSupervisor()  # runs while the node is unsealed
-        self.health_monitor = SealHealthMonitor(seal, self.maintain_seal, clock)
+        self.health_monitor = SealHealthMonitor(seal, self.maintain_seal, clock, self._probe_copy)
+        self.is_unsealed_by_recovery_keys = False
+        """Whether recovery keys unsealed this node without a seal, until the seal is changed or the node is sealed."""
         self.auto_unsealer = AutoUnsealer(self.key_store, self._auto_unseal, clock)
         self.rekey = Rekey(self.key_store, on_root_key_change, is_recovery=False)
         self.rekey_recovery = Rekey(self.key_store, ignore_root_key_change, is_recovery=True)
         self.generate_root = GenerateRoot(self.key_store, create_root_token, revoke_root_token)
         self.staged = StagedSeal(self.key_store, self._use_seal)
         """The new seal from a reloaded configuration, if any, until the node switches to it."""
-        self.seal_change = SealChange(self.key_store, self.staged, peers)
+        self.seal_change = SealChange(self.key_store, self.staged, peers, self._differs_from_stored_seals)
 
     @property
     def is_initialized(self) -> bool:
@@ -146,11 +150,20 @@ class SealManager:
 
     @property
     def seal_unreachable_seconds(self) -> float:
-        """Return how long the auto-unseal seal has been known to be unhealthy; 0 if it is healthy."""
+        """Return how long all auto-unseal seals have been known to be unhealthy; 0 if one is healthy."""
         failure = self.auto_unsealer.failure
         if self.is_sealed and failure is not None:
             return self._clock() - failure.start_time
         return self.health_monitor.unreachable_seconds
+
+    def list_seal_states(self) -> list[SealState]:
+        """Return the state of each seal. On a sealed node, a failed auto-unseal means that all of them failed."""
+        unhealthy_seconds = {name: self._clock() - since for name, since in self.health_monitor.unhealthy_since.items()}
+        if (seconds := self.seal_unreachable_seconds) or (self.is_sealed and self.auto_unsealer.failure is not None):
+            unhealthy_seconds = {
+                member.name: seconds for member in list_members(self.key_store.seal)
+            } | unhealthy_seconds
+        return list_seal_states(self.key_store, unhealthy_seconds, self.health_monitor.names_without_copy)
 
     async def maintain_seal(self) -> None:
         """Commit a migration prepared on this node, and rewrap the stored keys with the seal's current key.
@@ -184,7 +197,7 @@ class SealManager:
         if self.is_joining and not self.is_initialized:
             await self._wait_for_invitation()
         is_duplicate = self._share_unsealer.has_share(share)
-        submission = self.key_store.run_exclusive(lambda: self._submit_unseal_share(share, migrate=body.migrate))
+        submission = self.key_store.run_exclusive(lambda: self._submit_unseal_share(share, body))
         timeout_seconds = JOIN_TIMEOUT_SECONDS if self._share_unsealer.is_invited else None
         try:
             async with asyncio.timeout(timeout_seconds) as join_timeout:
@@ -251,6 +264,10 @@ class SealManager:
         status["recovery_seal"] = self.uses_auto_unseal
         if self.uses_auto_unseal:
             status["recovery_seal_type"] = "shamir"
+        if self.key_store.stored.has_recovery_unseal:
+            status["recovery_unseal"] = True
+        if self.is_unsealed_by_recovery_keys:
+            status["unsealed_by_recovery_keys"] = True
         return status | {"storage_type": node_info.storage_type}
 
     async def _wait_for_invitation(self) -> None:
@@ -292,9 +309,32 @@ class SealManager:
             await self._seal_barrier()
         return keys.build_response(token, warnings)
 
-    async def _submit_unseal_share(self, share: bytes, *, migrate: bool) -> None:
-        if self.is_sealed and (root_key := await self._share_unsealer.submit_share(share, migrate=migrate)) is not None:
-            await self._unseal_barrier(root_key)
+    async def _submit_unseal_share(self, share: bytes, body: UnsealBody) -> None:
+        if not self.is_sealed:
+            return
+        root_key = await self._share_unsealer.submit_share(share, migrate=body.migrate, recovery=body.recovery)
+        if root_key is None:
+            return
+        await self._unseal_barrier(root_key)
+        if body.recovery:
+            self.is_unsealed_by_recovery_keys = True
+            log.warning("unsealed with recovery keys", advice="if the seal's key is lost, run operator change-seal")
+
+    async def _probe_copy(self, member: NamedSeal) -> None:
+        if self.key_store.active_seal is self.key_store.seal:  # otherwise the migration will create the copy
+            await self.key_store.probe_copy(member)
+
+    def _differs_from_stored_seals(self) -> bool:
+        """Return whether a change to the seals that this node already uses would change anything."""
+        if not self.uses_auto_unseal or self.is_sealed:
+            return False
+        states = self.list_seal_states()
+        return (
+            self.is_unsealed_by_recovery_keys
+            or not is_fully_wrapped(states)
+            or not all(state.is_configured for state in states)
+            or not self.key_store.stored.is_seal_list_authentic(self._barrier.keys.root_key())
+        )
 
     async def _accept_invitation(self, invited_node: InvitedNode) -> None:
         root_key = await self._share_unsealer.accept_invitation(invited_node)
@@ -326,11 +366,12 @@ class SealManager:
             self.rekey.reset()
             self.rekey_recovery.reset()
         self.key_store.use_seal(seal)
-        self.seal_change.reset()
+        self.seal_change.reset_unless_target(seal)
         await self._health_tasks.stop()
         await self._seal_tasks.stop()
         self._seal_tasks.start("seal", seal.run)
-        self.health_monitor = SealHealthMonitor(seal, self.maintain_seal, self._clock)
+        self.health_monitor = SealHealthMonitor(seal, self.maintain_seal, self._clock, self._probe_copy)
+        self.is_unsealed_by_recovery_keys = False
         if self.uses_auto_unseal and not self.is_sealed:
             self._health_tasks.start("seal health", self.health_monitor.run)
 
@@ -368,6 +409,7 @@ class SealManager:
     async def _seal_barrier(self) -> None:
         await self._health_tasks.stop()
         self._reset_ceremonies()
+        self.is_unsealed_by_recovery_keys = False
         try:
             await self._on_sealing()
         finally:
@@ -375,8 +417,9 @@ class SealManager:
 
     async def _rewrap_keys(self) -> None:
         """Rewrap the stored keys after the seal's key has rotated. A standby leaves this to the active node."""
+        old_records = self.key_store.stored.export()
         records = await self.key_store.build_rewrapped_records()
-        if records:
+        if records and self.key_store.stored.export() == old_records:  # a restore may replace them during the KMS calls
             try:
                 await self._barrier.put_plain(records)
             except NotActive:

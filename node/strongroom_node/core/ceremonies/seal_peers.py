@@ -1,7 +1,7 @@
 """The two requests that the active node sends to the other nodes during a seal change. Neither carries a key."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from strongroom_cluster.forwarding.outcome import (
@@ -10,11 +10,18 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardOutcomeUnknown,
     ForwardRejected,
 )
-from strongroom_node.core.ceremonies.root_key_store import RootKeyStore, check_probe
+from strongroom_node.core.ceremonies.key_records import call_all_seals, wrap_and_verify
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
+from strongroom_node.core.ceremonies.stored_keys import JOIN_PURPOSE, parse_copies, unwrap_copies, unwrap_key
 from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.sdk.errors import RequestError
+from strongroom_node.seals.seal_set import NamedSeal, has_seal_type, list_members
+from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.errors import StorageError
+from strongroom_storage.seal.copies import MULTISEAL_TYPE, SealCopy, encode_copies
+from strongroom_storage.seal.protocol import Seal
+from strongroom_storage.seal.shares import KEY_BYTES
 
 CHECK_SEAL_REQUEST: Final = "seal-check"
 """Verify that the node's configured seal unwraps the payload: a test key (probe) that the new seal wrapped."""
@@ -27,6 +34,7 @@ REQUEST_KINDS: Final = frozenset({CHECK_SEAL_REQUEST, ADOPT_SEAL_REQUEST})
 PEER_TIMEOUT_SECONDS: Final = 20.0
 """The timeout for a peer's response. It allows a few KMS calls, and both requests fit into a client's 60 s timeout."""
 
+_PROBE_PURPOSE: Final = b"probe\x00"
 _SEAL_TYPE_FIELD: Final = "seal"
 _RESULT_FIELD: Final = "result"
 _RESULT_OK: Final = "ok"
@@ -39,6 +47,25 @@ class Peer(NamedTuple):
     api_address: str
     send: Callable[[Mapping[str, str], bytes, float], Awaitable[ForwardedResponse]]
     """Sends a header and a payload, with a timeout in seconds. Raises ForwardRejected or ForwardOutcomeUnknown."""
+
+
+async def wrap_probe(members: Sequence[NamedSeal], kept_copies: Sequence[SealCopy]) -> tuple[str, bytes]:
+    """Return the new seal type and a probe: a random test key, wrapped by each new seal. Raises SealError.
+
+    A seal that keeps its copy is represented by its pin, which is public.
+    """
+    if not members[0].seal.stores_keys:
+        return members[0].seal.kind, b""
+    test_key = random_bytes(KEY_BYTES)
+
+    async def wrap(member: NamedSeal) -> SealCopy:
+        return SealCopy(member.name, member.seal.kind, await wrap_and_verify(member.seal, _PROBE_PURPOSE + test_key))
+
+    copies = await call_all_seals(members, wrap)
+    copies += [copy._replace(blob=b"") for copy in kept_copies if not copy.is_stale]
+    if len(copies) == 1:
+        return copies[0].kind, copies[0].blob
+    return MULTISEAL_TYPE, encode_copies(copies, test_key)
 
 
 async def send_to_peers(peers: Mapping[str, Peer], kind: str, seal_type: str, probe: bytes = b"") -> list[str]:
@@ -68,9 +95,7 @@ async def handle_peer_request(
             reason = await _find_seal_problem(request, key_store, staged)
         else:
             await catch_up()
-            await staged.adopt_if_current()
-            can_unwrap = await key_store.is_wrapped_by(key_store.seal)
-            reason = "" if can_unwrap else "the configured seal cannot unwrap the stored keys"
+            reason = "" if await staged.apply_change() else "the configured seal cannot unwrap the stored keys"
     except (StorageError, RequestError) as error:
         reason = str(error) or type(error).__name__
     return ForwardedResponse({_RESULT_FIELD: "failed" if reason else _RESULT_OK}, reason.encode())
@@ -80,10 +105,28 @@ async def _find_seal_problem(request: ForwardedRequest, key_store: RootKeyStore,
     """Return why this node could not restart under the new seal, or an empty string."""
     seal = staged.seal or key_store.seal  # a node that restarted with the new configuration has nothing staged
     reload_hint = "" if staged.seal else " (no new seal is staged on that node: change its configuration and reload it)"
-    if seal.kind != request.header.get(_SEAL_TYPE_FIELD):
+    seal_type = request.header.get(_SEAL_TYPE_FIELD, "")
+    if not has_seal_type(seal, seal_type) and not (seal_type == MULTISEAL_TYPE and seal.stores_keys):
         return f'the configured seal type is "{seal.kind}"{reload_hint}'
     try:
-        await check_probe(seal, request.payload)
+        if seal.stores_keys:  # a Shamir seal has no key of its own to check
+            await _check_probe(seal, parse_copies(seal_type, request.payload))
     except StorageError as error:
         return f"the configured seal cannot unwrap a test key wrapped by the new seal: {error}{reload_hint}"
     return ""
+
+
+async def _check_probe(seal: Seal, copies: tuple[SealCopy, ...]) -> None:
+    """Raise SealError unless every new seal that this node configures works here, and it has at least one seal."""
+    members = list_members(seal)
+    blobs = {member.name: copy.blob for member in members if (copy := member.find_copy(copies)) and copy.blob}
+    pins = tuple(SealCopy(copy.name, copy.kind, copy.pin) for copy in copies if copy.pin)
+    if blobs:
+        await call_all_seals(
+            [member for member in members if member.name in blobs],
+            lambda member: unwrap_key(blobs[member.name], _PROBE_PURPOSE, member.seal),
+        )
+    elif any(member.find_copy(pins) for member in members):
+        await unwrap_copies(seal, pins, JOIN_PURPOSE)
+    else:
+        await unwrap_copies(seal, copies, _PROBE_PURPOSE)

@@ -11,8 +11,10 @@ from typing import Final
 import structlog
 
 from strongroom_node.core.background import LoopSupervisor
-from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH, RootKeyStore
-from strongroom_storage.seal.errors import SealError, SealUnavailable
+from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.core.ceremonies.stored_keys import ROOT_KEY_PATH
+from strongroom_node.seals.seal_set import list_members
+from strongroom_storage.seal.errors import SealError, SealUnavailable, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 
 POLL_INTERVAL_SECONDS: Final = 10.0
@@ -72,6 +74,26 @@ class StagedSeal:
                 self._mismatched_record = record
 
         await key_store.run_exclusive(adopt_if_unchanged)
+
+    async def apply_change(self) -> bool:
+        """Follow a seal change that another node has committed, and return whether this node can unseal after it.
+
+        Raises SealUnavailable or SealRefused.
+        """
+        key_store = self._key_store
+        was_staged = self.seal is not None
+        await self.adopt_if_current()
+        seal = key_store.seal
+        if not key_store.stored.is_multiseal and len(list_members(seal)) == 1:
+            can_unseal = await key_store.is_wrapped_by(seal)
+        else:
+            try:
+                can_unseal = bool(await key_store.stored.unwrap_with_seal(seal))
+            except UnwrapFailed:
+                can_unseal = False
+        if can_unseal and not was_staged:  # the node started with the new seals, and its health checks are outdated
+            await key_store.run_exclusive(lambda: self.adopt(key_store.seal))
+        return can_unseal
 
     async def adopt(self, seal: Seal) -> None:
         """Switch to a seal that has wrapped the stored keys. Call with the ceremony lock held."""

@@ -8,9 +8,12 @@ from typing import Any, Protocol
 from strongroom_node.core.ceremonies.errors import translate_errors
 from strongroom_node.core.ceremonies.migration import SealMigration
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
+from strongroom_node.core.ceremonies.stored_keys import RECOVERY_UNSEAL_OFF_MESSAGE
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.seals.seal_set import has_seal_type
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.crypto.secret import SecretBytes
+from strongroom_storage.seal.copies import MULTISEAL_TYPE
 from strongroom_storage.seal.errors import ShareInvalid
 from strongroom_storage.seal.progress import UnsealProgress
 from strongroom_storage.seal.shares import ShareConfig, check_share_length, check_share_length_bounds, combine_shares
@@ -71,14 +74,19 @@ class ShareUnsealer:
             "nonce": progress.nonce,
         }
 
-    async def submit_share(self, share: bytes, *, migrate: bool) -> bytes | None:
-        """Submit one share. Return the root key once the threshold is reached. Raises BadRequest for wrong shares."""
+    async def submit_share(self, share: bytes, *, migrate: bool, recovery: bool = False) -> bytes | None:
+        """Submit one share. Return the root key once the threshold is reached. Raises BadRequest for wrong shares.
+
+        With `recovery`, the recovery key itself decrypts the root key, and no seal is called.
+        """
         key_store = self._key_store
         if not key_store.is_initialized and self._invited_node is None:
             raise BadRequest("Vault is not initialized")
         with translate_errors("invalid key: "):
             check_share_length_bounds(share)
-        is_migration = await self._migration.check_migrate_option(migrate=migrate)
+        if recovery:
+            self._check_recovery_option(migrate=migrate)
+        is_migration = not recovery and await self._migration.check_migrate_option(migrate=migrate)
         threshold = self._get_share_config().threshold
         if threshold < 1:
             raise BadRequest("no recovery key found")
@@ -91,6 +99,9 @@ class ShareUnsealer:
             key = combine_shares(shares, threshold)
         except ShareInvalid as error:
             raise BadRequest(f"invalid key: failed to compute combined key: {error}") from error
+        if recovery:
+            with translate_errors("invalid key: "):
+                return await key_store.stored.unwrap_with_shares(key)
         with translate_errors("unable to retrieve stored keys: invalid key: failed to decrypt keys from storage: "):
             if self._invited_node is not None and not key_store.is_initialized:
                 await self._join_cluster(self._invited_node, key)
@@ -110,7 +121,8 @@ class ShareUnsealer:
         key_store = self._key_store
         if key_store.is_initialized:
             return None
-        if invited_node.seal_kind != key_store.seal.kind:
+        is_multiseal = invited_node.seal_kind == MULTISEAL_TYPE and key_store.seal.stores_keys
+        if not is_multiseal and not has_seal_type(key_store.seal, invited_node.seal_kind):
             raise BadRequest(
                 f'the cluster is sealed with "{invited_node.seal_kind}" but this node\'s configured seal is'
                 f' "{key_store.seal.kind}"'
@@ -137,6 +149,14 @@ class ShareUnsealer:
         """Stop waiting for the cluster's data, which can take minutes, or forever if no member is reachable."""
         if self._invited_node is not None:
             self._invited_node.abort_join()
+
+    def _check_recovery_option(self, *, migrate: bool) -> None:
+        if migrate:
+            raise BadRequest("recovery and migrate cannot be combined: unseal first, then run operator change-seal")
+        if self._key_store.stored.is_shamir or not self._key_store.is_initialized:
+            raise BadRequest("this node has no recovery keys: unseal it without the recovery option")
+        if not self._key_store.stored.has_recovery_unseal:
+            raise BadRequest(RECOVERY_UNSEAL_OFF_MESSAGE)
 
     async def _join_cluster(self, invited_node: InvitedNode, unseal_key: bytes | None) -> None:
         """Unwrap the join key and join the cluster. Raises UnwrapFailed for wrong shares."""

@@ -51,8 +51,10 @@ class ClusterSealInfo(Protocol):
         """Return a snapshot's root key, or this node's current root key under a Shamir seal. Raises SealError."""
         ...
 
-    async def require_restorable(self, get_record: Callable[[bytes], bytes | None]) -> bytes | None:
-        """Return a snapshot's root key, or None under a Shamir seal. Raises BadRequest if it cannot be unsealed."""
+    async def require_restorable(
+        self, get_record: Callable[[bytes], bytes | None], *, is_forced: bool = False
+    ) -> bytes | None:
+        """Return a snapshot's root key, or None if it needs key shares. Raises BadRequest if it cannot be unsealed."""
         ...
 
 

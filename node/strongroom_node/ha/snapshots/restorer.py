@@ -317,7 +317,7 @@ class SnapshotRestorer:
                 unwrap_root_key=unwrap_root_key,
             )
         )
-        await self._seal_info.require_restorable(seal_records.get)
+        await self._seal_info.require_restorable(seal_records.get, is_forced=is_forced)
         if self._is_stopping:
             raise StagingRejected("the node is stopping")
         return unpacked

@@ -71,7 +71,9 @@ class Responder(ABC):
         if settings.rekey_disabled:
             self.local_handlers |= dict.fromkeys(local.REKEY_PATHS, local.reject_disabled_endpoint)
         if settings.chroot_namespace:  # the listener serves a tenant, and these paths concern the whole node
-            self.local_handlers |= dict.fromkeys(local.CEREMONY_PATHS, local.reject_root_namespace_endpoint)
+            self.local_handlers |= dict.fromkeys(
+                (*local.CEREMONY_PATHS, local.SEAL_BACKEND_STATUS_PATH), local.reject_root_namespace_endpoint
+            )
         if settings.replication_status_disabled:
             self.local_handlers |= dict.fromkeys(local.REPLICATION_STATUS_PATHS, local.reject_disabled_endpoint)
         if settings.generate_root_disabled:

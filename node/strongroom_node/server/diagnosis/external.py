@@ -11,7 +11,9 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_node.config.addresses import API_PORT
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.server.diagnosis.finding import Finding, failure, warning
+from strongroom_node.seals.deferred import DeferredSeal
+from strongroom_node.seals.seal_set import NamedSeal, list_members
+from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, failure, warning
 from strongroom_node.server.seals import create_seals
 from strongroom_node.storages.raft_settings import build_join_targets
 from strongroom_node.storages.registry import find_storage
@@ -21,6 +23,10 @@ from strongroom_storage.seal.protocol import SealHealth
 
 CONNECT_TIMEOUT_SECONDS: Final = 3.0
 SEAL_TIMEOUT_SECONDS: Final = 30.0
+_ONE_KEY_MESSAGE: Final = (
+    "the seal can encrypt and decrypt, but it is the only one: unless the status shows Recovery Unseal, the data and"
+    " every backup depend on this one key"
+)
 
 
 def check_retry_join_targets(config: ServerConfig) -> Iterator[Finding]:
@@ -82,21 +88,37 @@ async def _probe_database_servers(dialect: DatabaseDialect) -> Sequence[str]:
 
 
 def check_seal(config: ServerConfig) -> Iterator[Finding]:
-    """Check that the seal can encrypt and decrypt a key."""
-    remedy = "Check the seal's stanza, its KMS, and the network path to it. Until then the node stays sealed."
+    """Check that each seal can encrypt and decrypt a key, and note if the cluster may depend on one key."""
     try:
-        seal, _ = create_seals(config.seals, Metrics())
+        members = list_members(create_seals(config.seals, Metrics(), defer_errors=True)[0])
     except SealConfigInvalid as error:
         yield failure("seal", str(error), "Correct the seal stanza.")
         return
 
-    async def check_health() -> SealHealth:
-        async with asyncio.timeout(SEAL_TIMEOUT_SECONDS):
-            return await seal.health()
+    async def check_members() -> list[Finding | None]:
+        return await asyncio.gather(*map(_check_seal_health, members))
 
+    problems = [finding for finding in asyncio.run(check_members()) if finding is not None]
+    if len(problems) == len(members):
+        yield from problems
+    elif problems:  # the node would start and unseal with another seal
+        yield from (
+            warning("seal", problem.text, "Another seal works. Repair or remove this one.") for problem in problems
+        )
+    elif len(members) == 1 and members[0].seal.stores_keys:
+        # Not a warning, because the configuration does not show whether the recovery keys unseal.
+        yield Finding("seal", FindingStatus.SUCCESS, _ONE_KEY_MESSAGE)
+
+
+async def _check_seal_health(member: NamedSeal) -> Finding | None:
+    if isinstance(member.seal, DeferredSeal):
+        return failure("seal", str(member.seal.error), "Correct the seal stanza.")
     try:
-        seal_health = asyncio.run(check_health())
+        async with asyncio.timeout(SEAL_TIMEOUT_SECONDS):
+            seal_health = await member.seal.health()
     except TimeoutError:
         seal_health = SealHealth(is_healthy=False, reason="timed out")
-    if not seal_health.is_healthy:
-        yield failure("seal", f'"{seal.kind}" failed its health check: {seal_health.reason}', remedy)
+    if seal_health.is_healthy:
+        return None
+    remedy = "Check the seal's stanza, its KMS, and the network path to it. Until then the node stays sealed."
+    return failure("seal", f'"{member.name}" failed its health check: {seal_health.reason}', remedy)

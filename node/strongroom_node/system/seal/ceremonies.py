@@ -36,6 +36,8 @@ _REKEY_FIELDS: Final[dict[str, Field]] = {
     "pgp_keys": StringList("PGP public keys in base64, one for each share, to encrypt them with."),
     "backup": Bool("Store a backup of the PGP-encrypted shares."),
     "require_verification": Bool("Activate the new key only after a threshold of its shares has been submitted."),
+    "recovery_unseal": Bool("For recovery keys: let the new ones unseal. By default the setting stays as it is."),
+    "skip_seals": StringList("For the root key: names of seals that are unreachable, and are rewrapped on return."),
 }
 GENERATE_ROOT_FIELDS: Final[dict[str, Field]] = {
     "otp": Text("One-time password that masks the token.", secret=True),

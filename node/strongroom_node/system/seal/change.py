@@ -29,7 +29,8 @@ async def read_status(engine: "SystemEngine", _request: Request) -> Response:
 
 async def start_change(engine: "SystemEngine", request: Request) -> Response:
     """Check the staged seal on every node, and start collecting keys."""
-    return Response(data=await engine.core.seal_manager.seal_change.start(request.get("skip_nodes", [])))
+    seal_change = engine.core.seal_manager.seal_change
+    return Response(data=await seal_change.start(request.get("skip_nodes", []), request.get("skip_seals", [])))
 
 
 async def cancel_change(engine: "SystemEngine", _request: Request) -> None:
@@ -50,7 +51,10 @@ async def submit_key(engine: "SystemEngine", request: Request) -> Response:
 PATHS: Final = (
     Path(
         "seal-change/init",
-        fields={"skip_nodes": StringList("IDs of standby nodes that are down or sealed, and are not checked.")},
+        fields={
+            "skip_nodes": StringList("IDs of standby nodes that are down or sealed, and are not checked."),
+            "skip_seals": StringList("Names of seals that stay, but that the active node cannot reach or lacks."),
+        },
         read=read_status,
         update=start_change,
         delete=cancel_change,

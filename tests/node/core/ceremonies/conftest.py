@@ -54,3 +54,30 @@ def key_holder():
             return bytes(pysequoia.decrypt(message, decryptor=secret.decryptor()).bytes)
 
     return KeyHolder
+
+
+@pytest.fixture
+async def start_node():
+    """Return a function that starts a node with a seal. The first call initializes, and later ones restart the node."""
+    nodes = []
+
+    async def start(seal, **init_fields):
+        if nodes:
+            await nodes[-1].seal_manager.stop()
+            node = CeremonyHarness(seal=seal, store=nodes[0].store)
+            node.keys = nodes[-1].keys
+            nodes.append(node)
+            node.seal_manager.key_store.check_configuration()
+            await node.seal_manager.start()
+            return node
+        node = CeremonyHarness(seal=seal)
+        nodes.append(node)
+        await node.store.start()
+        response = await node.request("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2, **init_fields})
+        node.keys = response["recovery_keys"]
+        await node.write(b"secret")
+        return node
+
+    yield start
+    await nodes[-1].seal_manager.stop()
+    await nodes[0].store.close()

@@ -8,7 +8,7 @@ from support.fakes.kms import FakeKMS
 from support.harness.ceremonies import STATIC, CeremonyHarness
 
 from strongroom_node.core.ceremonies import auto_unseal
-from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
+from strongroom_node.core.ceremonies.stored_keys import ROOT_KEY_PATH
 from strongroom_storage.seal.errors import SealConfigInvalid, SealRefused, SealUnavailable, UnwrapFailed
 
 UNREACHABLE = SealUnavailable("connection refused")

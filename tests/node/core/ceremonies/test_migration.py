@@ -11,7 +11,7 @@ from support.fakes.kms import FakeKMS
 from support.harness.ceremonies import CeremonyHarness, forge_share
 
 from strongroom_cluster.store import open_store
-from strongroom_node.core.ceremonies.root_key_store import RECOVERY_CONFIG_PATH, RECOVERY_KEY_PATH
+from strongroom_node.core.ceremonies.stored_keys import RECOVERY_CONFIG_PATH, RECOVERY_KEY_PATH
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.seals.registry import create_seal
 from strongroom_storage.errors import LogFailed, NotActive

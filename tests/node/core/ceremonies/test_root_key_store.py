@@ -2,7 +2,8 @@
 
 import pytest
 
-from strongroom_node.core.ceremonies.root_key_store import JOIN_KEY_PATH, ROOT_KEY_PATH, SEAL_CONFIG_PATH
+from strongroom_node.core.ceremonies.key_records import build_shamir_records
+from strongroom_node.core.ceremonies.stored_keys import JOIN_KEY_PATH, ROOT_KEY_PATH, SEAL_CONFIG_PATH
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_storage.entry import BODY_OFFSET, FLAGS_BARRIER, FLAGS_OFFSET
 from strongroom_storage.seal.errors import UnwrapFailed
@@ -11,7 +12,7 @@ from strongroom_storage.seal.errors import UnwrapFailed
 async def test_unseal_key_of_a_forged_root_key_record_does_not_authenticate(unsealed):
     """Write access to the storage is enough to plant the record, and must not be enough to generate a root token."""
     key_store = unsealed.seal_manager.key_store
-    await key_store.barrier.put_plain(await key_store.build_root_records(b"r" * 32, b"u" * 32))
+    await key_store.barrier.put_plain(await build_shamir_records(b"r" * 32, b"u" * 32, key_store.read_share_config()))
     with pytest.raises(UnwrapFailed, match="root key does not match"):
         await key_store.authenticate(b"u" * 32)
 

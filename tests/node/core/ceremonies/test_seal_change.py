@@ -7,14 +7,14 @@ from support.harness.ceremonies import STATIC, CeremonyHarness, forge_share
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardRejected
 from strongroom_node.core.ceremonies.bodies import RekeyBody
 from strongroom_node.core.ceremonies.recovery_verifier import build_verifier
-from strongroom_node.core.ceremonies.root_key_store import (
+from strongroom_node.core.ceremonies.seal_peers import ADOPT_SEAL_REQUEST, Peer, handle_peer_request
+from strongroom_node.core.ceremonies.stored_keys import (
     JOIN_KEY_PATH,
     RECOVERY_KEY_PATH,
     RECOVERY_VERIFIER_PATH,
     ROOT_KEY_PATH,
     SEAL_CONFIG_PATH,
 )
-from strongroom_node.core.ceremonies.seal_peers import ADOPT_SEAL_REQUEST, Peer, handle_peer_request
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.seals.registry import create_seal
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
@@ -309,7 +309,7 @@ async def test_forged_recovery_key_verifier_is_not_trusted(node):
 async def test_seal_change_rejects_old_recovery_keys_after_a_rekey_by_an_older_version(node, old_kms):
     old_kms.failure = None
     key_store = node.seal_manager.key_store
-    records = await key_store.build_recovery_records(key_store.seal, b"n" * 32, key_store.read_share_config(), b"")
+    records = await key_store.build_recovery_records(b"n" * 32, key_store.read_share_config())
     await node.store.barrier.put_plain({RECOVERY_KEY_PATH: records[RECOVERY_KEY_PATH]})
     old_kms.failure = UNREACHABLE
     with pytest.raises(Unavailable, match="the seal is unreachable"):

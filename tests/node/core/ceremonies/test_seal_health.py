@@ -5,12 +5,12 @@ from structlog.testing import capture_logs
 from support.fakes.kms import FakeKMS
 from support.harness.ceremonies import CeremonyHarness
 
-from strongroom_node.core.ceremonies.root_key_store import RECOVERY_KEY_PATH, ROOT_KEY_PATH
 from strongroom_node.core.ceremonies.seal_health import (
     HEALTHY_INTERVAL_SECONDS,
     UNHEALTHY_INTERVAL_SECONDS,
     SealHealthMonitor,
 )
+from strongroom_node.core.ceremonies.stored_keys import RECOVERY_KEY_PATH, ROOT_KEY_PATH
 from strongroom_storage.errors import LogFailed, NotActive
 from strongroom_storage.seal.errors import SealUnavailable
 from strongroom_storage.seal.wrapped import read_wrapped_key

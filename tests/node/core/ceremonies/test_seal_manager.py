@@ -7,7 +7,7 @@ import pytest
 from support.fakes.kms import FakeKMS
 from support.harness.ceremonies import STATIC, CeremonyHarness, forge_share
 
-from strongroom_node.core.ceremonies.root_key_store import RECOVERY_KEY_PATH, ROOT_KEY_PATH
+from strongroom_node.core.ceremonies.stored_keys import RECOVERY_KEY_PATH, ROOT_KEY_PATH
 from strongroom_node.sdk.errors import BadRequest, Internal, Unavailable
 from strongroom_storage.seal.errors import SealConfigInvalid, SealRefused, SealUnavailable, UnwrapFailed
 

@@ -1,6 +1,7 @@
 """Restoring a snapshot: authorization, mutual exclusion, cleanup and atomicity."""
 
 import asyncio
+import base64
 import gc
 import os
 import shutil
@@ -9,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 from support.fakes.kms import FakeKMS
+from support.fakes.seal_sets import UNREACHABLE, combine_seals
 from support.harness.ceremonies import STATIC
 from support.harness.hold import start_hold
 from support.harness.raft_node import Body, running_raft_node
@@ -16,6 +18,7 @@ from support.harness.raft_node import Body, running_raft_node
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
 from strongroom_cluster.snapshots import staging
 from strongroom_cluster.write_tracker import RequestWrites
+from strongroom_node.core.ceremonies.bodies import RekeyBody
 from strongroom_node.ha.snapshots import restorer as restoring
 from strongroom_node.sdk.errors import (
     BadRequest,
@@ -396,7 +399,7 @@ async def test_auto_unsealed_node_serves_a_force_restored_state(tmp_path, seal):
         assert not [writes for writes in list_live_request_writes() if not any(writes is other for other in before)]
 
 
-async def test_snapshot_of_another_cluster_needs_no_force_if_the_seal_unwraps_its_root_key(tmp_path):
+async def test_snapshot_of_another_cluster_needs_force_even_if_the_seal_unwraps_its_root_key(tmp_path):
     kms = FakeKMS("key")
     async with running_raft_node(tmp_path / "n0", seal=kms.seal()) as node:
         await node.put("k", "saved")
@@ -406,7 +409,22 @@ async def test_snapshot_of_another_cluster_needs_no_force_if_the_seal_unwraps_it
         with pytest.raises(BadRequest, match="cannot unwrap the snapshot's root key"):
             await node.request("update", SNAPSHOT, upload=Body(archive))
     async with running_raft_node(tmp_path / "n2", seal=kms.seal()) as node:
-        await restore_foreign_snapshot(node, archive, token, path=SNAPSHOT)
+        with pytest.raises(BadRequest, match="use snapshot-force"):
+            await node.request("update", SNAPSHOT, upload=Body(archive))
+        await restore_foreign_snapshot(node, archive, token)
+        assert await node.get("k") == "saved"
+
+
+async def test_own_snapshot_from_before_a_rekey_needs_no_force_and_one_of_several_seals(tmp_path):
+    main = FakeKMS("main")
+    async with running_raft_node(tmp_path, seal=combine_seals(main, FakeKMS("other"))) as node:
+        await node.put("k", "saved")
+        archive = await save_snapshot(node)
+        await node.put("k", "later")
+        main.failure = UNREACHABLE
+        nonce = (await node.core.seal_manager.rekey.start(RekeyBody(skip_seals=["main"])))["nonce"]
+        await node.core.seal_manager.rekey.submit_share(base64.b64decode(node.share), nonce)
+        await restore_foreign_snapshot(node, archive, node.token, path=SNAPSHOT)
         assert await node.get("k") == "saved"
 
 
