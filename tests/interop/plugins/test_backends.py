@@ -125,6 +125,8 @@ def test_plugin_response_keeps_its_raw_body_warnings_headers_and_wrapping(server
     assert (read("status").status, read("status").data) == (202, {"a": 1})
     assert (read("warning").data, read("warning").body["warnings"]) == (None, ["take care"])
     assert [read("headers").headers.get(name) for name in ("X-Allowed", "X-Other")] == ["yes", None]
+    challenge = read("challenge")
+    assert [challenge.status, *map(challenge.headers.get, ("X-Allowed", "X-Other"))] == [401, "yes", None]
     assert read("print").data == {"printed": True}
     if server.product == "vault":  # it loses the namespace of this callback
         assert "no namespace" in read("wrapped").errors

@@ -179,6 +179,9 @@ func (b *backend) buildResult(ctx context.Context, r request, d fields) (respons
 		return &logical.Response{Warnings: []string{"take care"}}, nil
 	case "headers":
 		return &logical.Response{Headers: map[string][]string{"X-Allowed": {"yes"}, "X-Other": {"no"}}}, nil
+	case "challenge":
+		headers := map[string][]string{"X-Allowed": {"yes"}, "X-Other": {"no"}}
+		return &logical.Response{Headers: headers}, logical.CodedError(401, "log in")
 	case "print":
 		fmt.Println(strings.Repeat("more than a pipe holds\n", 10000))
 		return &logical.Response{Data: object{"printed": true}}, nil
