@@ -163,6 +163,6 @@ async def test_proxy_evicts_an_expired_version(server):
     paths = ["secret/data/expiring", "secret/data/expiring?version=1"]
     for path in paths:
         await server.cache(path)
-    wait_for(lambda: "path=secret/data/expiring" in server.process.log.partition("evicting response")[2], seconds=120)
+    wait_for(lambda: f"evicting response from cache: path={paths[0]}" in server.process.log, seconds=120)
     for path in paths:
         assert await server.read_through_proxy_and_directly(path) == [(404, None)] * 2
