@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 from support.takeover.estates import ESTATES, LEGACY_ESTATES
-from support.takeover.servers import SOURCES, Source, settle
+from support.takeover.servers import SOURCES, UPGRADED_SOURCE, Source, settle
 
 RUNS = [
     pytest.param(
@@ -13,15 +13,32 @@ RUNS = [
         id=f"{source}-{successor}",
         marks=[pytest.mark.slow] * (source != SOURCES[0]) + [pytest.mark.reference] * (successor == "reference"),
     )
-    for source in SOURCES
+    for source in (*SOURCES, UPGRADED_SOURCE)
     for successor in ("strongroom", "reference")
 ]
+
+
+def get_run(item):
+    return getattr(item, "callspec", None) and item.callspec.params.get("server")
+
+
+def pytest_collection_modifyitems(items):
+    """Run only the legacy tests on the upgraded source, and those in `test_legacy_*` on no other."""
+
+    def is_selected(item):
+        if (run := get_run(item)) not in [parameters.values[0] for parameters in RUNS]:
+            return True
+        name = item.path.name
+        return name.startswith("test_legacy") if run[0] == UPGRADED_SOURCE else not name.startswith("test_legacy_")
+
+    items[:] = filter(is_selected, items)
 
 
 @pytest.fixture(scope="session", params=RUNS)
 def server(request, tmp_path_factory):
     name, successor = request.param
-    used = {(str(item.path), fixture) for item in request.session.items for fixture in item.fixturenames}
+    items = [item for item in request.session.items if get_run(item) == request.param]
+    used = {(str(item.path), fixture) for item in items for fixture in item.fixturenames}
     with ExitStack() as stack:
         source = Source(name, tmp_path_factory.mktemp(name), stack)
         builders = {

@@ -179,6 +179,8 @@ def test_old_ca_issues_and_its_crl_keeps_an_old_revocation(server, old_certifica
     issued.verify_directly_issued_by(ca)
     assert set(issued.subject) == set(load(leased).subject)
     assert server.status("POST", "legacy-pki/issue/web", common_name="www.example.org") == 400
+    if server.is_reference:  # after an upgrade, Vault may not have built the CRL yet
+        server.get("legacy-pki/crl/rotate")
     assert list_revoked() == {load(revoked).serial_number}
     server.post("sys/leases/revoke", lease_id=leased["lease_id"], sync=True)
     server.get("legacy-pki/crl/rotate")

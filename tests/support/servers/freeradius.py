@@ -31,7 +31,7 @@ listen {{
 client here {{
   ipaddr = 127.0.0.1
   secret = "{secret}"
-  require_message_authenticator = yes
+  require_message_authenticator = {requires_signature}
 }}
 modules {{
   files {{
@@ -77,12 +77,18 @@ class RADIUSServer:
 
 
 @contextmanager
-def running_freeradius() -> Iterator[RADIUSServer]:
+def running_freeradius(*, requires_signature: bool = True) -> Iterator[RADIUSServer]:
     """Run the server until the block exits. Skip the test if it is unavailable."""
     server = package("freeradius")
     with tempfile.TemporaryDirectory(prefix="freeradius-") as folder:
         home, port = Path(folder), free_port()
-        text = CONFIGURATION.format(home=home, libraries=server.path("/usr/lib/freeradius"), port=port, secret=SECRET)
+        text = CONFIGURATION.format(
+            home=home,
+            libraries=server.path("/usr/lib/freeradius"),
+            port=port,
+            secret=SECRET,
+            requires_signature="yes" if requires_signature else "no",
+        )
         (home / "radiusd.conf").write_text(text)
         (home / "dictionary").write_text(f"$INCLUDE {server.path('/usr/share/freeradius/dictionary')}\n")
         (home / "people").write_text(PEOPLE)

@@ -6,7 +6,7 @@ ESTATES = {}
 """By file and name: the function, the products that it needs, and whether it needs the root namespace."""
 
 LEGACY_ESTATES = set()
-"""The estates that Vault 1.1.3 builds if the source is `vault_file`, so that they have old records."""
+"""The estates that Vault 1.1.3 builds if the source is `vault_file` or `vault_upgraded`, so that they have old records."""
 
 
 def estate(build=None, *, products=("vault", "openbao"), root_only=False, legacy=False):

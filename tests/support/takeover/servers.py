@@ -24,6 +24,11 @@ from support.servers.transit_server import running_transit_server
 SOURCES = ("vault_raft", "vault_postgresql", "vault_file", "openbao_raft", "openbao_namespace")
 """Vault 2.0.1 with Shamir; with a transit seal; 1.19 after 1.1.3; OpenBao with a static seal; inside a namespace."""
 
+UPGRADED_SOURCE = "vault_upgraded"
+"""Vault 1.1.3, then 1.19, then 2.0.1. Only the tests of legacy records use it."""
+
+_UPGRADES = {"vault_file": ("vault-1.19",), UPGRADED_SOURCE: ("vault-1.19", "vault")}
+
 STATIC_SEAL = f'seal "static" {{\ncurrent_key_id = "one"\ncurrent_key = "{"11" * 32}"\n}}'
 TIMEOUT_SECONDS = 300
 
@@ -106,7 +111,7 @@ class API:
 
 
 class Source(API):
-    """The old server. `stack` owns its processes. `vault_file` runs Vault 1.1.3 until `upgrade`."""
+    """The old server. `stack` owns its processes. Some run Vault 1.1.3 until `upgrade`."""
 
     def __init__(self, name, directory: Path, stack: ExitStack, storage="", seal=""):
         self.port = free_port()
@@ -115,7 +120,7 @@ class Source(API):
         self.environment = clean_environment(directory, self.enter(create_offline_environment()))
         self.program = Path(sys.executable).with_name("bao")
         if self.product == "vault":
-            self.program = find_program("vault-1.1" if name == "vault_file" else "vault", "vault")
+            self.program = find_program("vault-1.1" if name in _UPGRADES else "vault", "vault")
         self.seal, self.storage, self.settings = seal, storage, ""
         self._tls_port, self._ca = free_port(), trustme.CA()
         self._ca.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(directory / "tls.pem")
@@ -127,7 +132,7 @@ class Source(API):
             self.settings = "unsafe_allow_api_audit_creation = true"
         elif name == "vault_postgresql":
             self._use_postgresql_and_transit()
-        elif name == "vault_file":
+        elif name in _UPGRADES:
             self.storage = f'storage "file" {{ path = "{directory}/files" }}'
         self._start("old", self.program, self.storage, self.settings)
         self.keys, self.token = self._initialize()
@@ -146,10 +151,10 @@ class Source(API):
         return other
 
     def upgrade(self):
-        """Replace Vault 1.1.3 by 1.19. Other sources stay as they are."""
-        if self.name == "vault_file":
+        """Replace Vault 1.1.3 by its successors. Other sources stay as they are."""
+        for package in _UPGRADES.get(self.name, ()):
             stop(self._process)
-            self.program = find_program("vault-1.19", "vault")
+            self.program = find_program(package, "vault")
             self._start("old", self.program)
             self._unseal(self.keys)
 
