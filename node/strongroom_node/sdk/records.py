@@ -231,7 +231,7 @@ class Records(Generic[T]):
         path. A singleton is not listed, and cannot be deleted unless `delete` is given. `response_fields` is as in
         `Path`, and `hints` tell the web UI how to display the record's path.
 
-        With `build_record`, a `write` replaces only the handler, and must also return no data.
+        With `describe` or `build_record`, `read` or `write` replaces only the handler. Such a write returns no data.
 
         `sys/settings` reports the output of `describe` as operator configuration, unless `setting` is False.
 
@@ -251,7 +251,7 @@ class Records(Generic[T]):
         record_path = Path(  # type: ignore[misc]  # `renamed_parameters` has replaced the deprecated hints
             pattern,
             fields=fields,
-            read=read if describe is None else partial(self._read, describe),
+            read=read if read or describe is None else partial(self._read, describe),
             update=update,
             delete=delete or (self.delete if is_collection else None),
             exists=self.exists if has_create else None,

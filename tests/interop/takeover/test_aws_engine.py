@@ -69,7 +69,7 @@ def account(source):
 
 
 def test_roles_issue_credentials_and_the_static_key_is_unchanged(server, account):
-    assert_same_reads(server, account.reads, ignored={"id", "name"})
+    assert_same_reads(server, account.reads)
     assert server.list_omitted("aws/") == {}
     for name in account.leases:
         assert server.post(f"aws/creds/{name}")["data"]["secret_key"]

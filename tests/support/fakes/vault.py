@@ -71,7 +71,7 @@ def _build_handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
                 self.close_connection = True
                 return
             body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
-            path = unquote(self.path).removeprefix("/v1/")
+            path = unquote(self.path).removeprefix(f"http://{self.headers['Host']}").removeprefix("/v1/")
             request = FakeRequest(self.command, path, dict(self.headers.items()), body)
             vault.requests.append(request)
             response = vault.faults.pop(0) if vault.faults else vault.respond(request)

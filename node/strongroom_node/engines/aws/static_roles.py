@@ -49,6 +49,8 @@ class StaticIAMRole(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     secret_key: str = ""
     previous_key_id: str = msgspec.field(name="previous_key", default="")
     changed_at: float = 0.0
+    user_id: str = ""
+    """The user's unique ID in AWS. Roles of earlier releases lack it."""
 
     def __repr__(self) -> str:
         """Omit the secret key."""
@@ -87,12 +89,13 @@ async def _write_role(engine: AWSSecretsEngine, request: Request) -> Response | 
     """Create a role and its first key, or update the role's rotation settings."""
     name = STATIC_ROLES.key(request)
     role = build_role(STATIC_ROLES.get(engine.view, name), request)
+    user_id = role.user_id
     if not role.access_key:
         engine.system.get_health_tracker().require_reachable()
-        await _call_iam(engine, "GetUser", role.username)
+        user_id = (await _call_iam(engine, "GetUser", role.username)).findtext(".//{*}UserId", "")
     with engine.view.transaction() as tx:
         before = STATIC_ROLES.get(tx, name)
-        role = build_role(before, request)
+        role = msgspec.structs.replace(build_role(before, request), user_id=user_id)
         if any(other.username == role.username for key, other in STATIC_ROLES.all(tx).items() if key != name):
             raise BadRequest(f"user {role.username} is already managed by another static role")
         STATIC_ROLES.put(tx, name, before, role)
@@ -110,6 +113,11 @@ async def _write_role(engine: AWSSecretsEngine, request: Request) -> Response | 
             await _delete_record(engine, name)
             raise
     return Response(data={"name": name, **_describe(role)})
+
+
+async def _read_role(engine: AWSSecretsEngine, request: Request) -> Response | None:
+    role = STATIC_ROLES.find(engine, request)
+    return None if role is None else Response(data={"name": STATIC_ROLES.key(request), **_describe(role)})
 
 
 async def _delete_record(engine: AWSSecretsEngine, name: str) -> None:
@@ -212,7 +220,8 @@ async def _read_static_credentials(engine: AWSSecretsEngine, request: Request) -
 
 
 def _describe(role: StaticIAMRole) -> dict[str, Any]:
-    return with_whole_seconds({name: getattr(role, name) for name in ("username", "rotation_period", "keys")})
+    settings = {name: getattr(role, name) for name in ("username", "rotation_period", "keys")}
+    return with_whole_seconds({"id": role.user_id, **settings})
 
 
 TASK: Final = TaskType("rotate", _rotate_key_if_due)
@@ -235,6 +244,8 @@ PATHS = (
         write=_write_role,
         delete=_delete_role_and_keys,
         describe=_describe,
+        read=_read_role,
+        response_fields={"id": Text("Unique ID of the IAM user.")},
         help="Manage static roles, whose access keys are rotated.",
         list_help="List static roles.",
         columns=("username", "rotation_period"),

@@ -37,7 +37,9 @@ async def read_credentials(node):
 
 async def test_access_key_stays_valid_until_the_second_rotation(node, moto):
     response = await write_role(node)
-    assert response.data == {"name": "app", "username": "app", "rotation_period": 3600, "keys": 2}
+    user_id = moto.call("iam", "GetUser", UserName="app").findtext(".//{*}UserId")
+    assert response.data == {"name": "app", "id": user_id, "username": "app", "rotation_period": 3600, "keys": 2}
+    assert (await node.request("read", "aws/static-roles/app")).data == response.data
     first = await read_credentials(node)
     assert first["expiration"] == "2023-11-14T23:13:20Z"
     assert list_access_keys(moto, "app") == [first["access_key"]]

@@ -83,7 +83,7 @@ def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
 def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSONFields) -> None:
     key_record = mount.get(f"static-creds/{name}")
     key = JSONFields(None) if key_record is None else item.read_json(key_record)
-    fields.ignore("name", "id")
+    fields.ignore("name")
     data = {"name": name, "username": fields.text("username"), "rotation_period": fields.seconds("rotation_period")}
     request = build_request(static_roles.PATHS, "static-roles/{name}", data)
     role = static_roles.build_role(None, request)
@@ -94,6 +94,7 @@ def _convert_static_role(mount: SourceMount, item: Item, name: str, fields: JSON
     due_at = key.time("expiration") or now + role.rotation_period
     role = replace(
         role,
+        user_id=fields.text("id"),
         access_key=key.text("access_key"),
         secret_key=key.text("secret_key"),
         changed_at=min(due_at - role.rotation_period, now),  # time of the last rotation
