@@ -161,3 +161,7 @@ full-tenant: $(READY) ## Count the work and memory of requests in a tenant that 
 .PHONY: full-auto-join
 full-auto-join: $(READY) ## Form clusters through a real Kubernetes API server, with and without `initialize` (needs micromamba)
 	@$(BIN)/pytest -m interop -rs $(ARGS) tests/interop/test_auto_join.py
+
+.PHONY: full-takeover-legacy
+full-takeover-legacy: $(READY) ## Take over a Vault 1.1.3 after its upgrade to 2.0.1, and try every credential on both servers
+	@$(BIN)/pytest -m interop -rs $(ARGS) -k vault_upgraded tests/interop/takeover/legacy

@@ -231,10 +231,8 @@ class Records(Generic[T]):
         path. A singleton is not listed, and cannot be deleted unless `delete` is given. `response_fields` is as in
         `Path`, and `hints` tell the web UI how to display the record's path.
 
-        With `describe` or `build_record`, `read` or `write` replaces only the handler. Such a write returns no data.
-
         `sys/settings` reports the output of `describe` as operator configuration, unless `setting` is False.
-
+        With `describe` or `build_record`, `read` or `write` replaces only the handler. Such a write returns no data.
         With `watchable`, clients can watch both paths through `sys/watch`. The records must then be in the engine's own
         view, and the responses must depend only on the records.
 
