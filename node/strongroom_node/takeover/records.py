@@ -79,7 +79,7 @@ class SourceStore:
     def __init__(self, directory: ScratchDirectory, report: Report) -> None:
         self._directory = directory
         self._store = directory.create_store()
-        self._report = report
+        self.report = report
         self._processed_count = 0
         self._greatest_key = b""
         self.outcomes = bytearray()
@@ -129,7 +129,7 @@ class SourceStore:
             return self.keyring.decrypt(record.key.encode(errors="surrogateescape"), record.raw_value)
         except FormatInvalid as error:
             self.set_outcome(record.number, Outcome.OMITTED)
-            self._report.add_omission(record.key, str(error))
+            self.report.add_omission(record.key, str(error))
             raise
 
     def set_outcome(self, number: int, outcome: Outcome) -> None:

@@ -13,7 +13,7 @@ from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_mic
 
 @dataclass(frozen=True, slots=True)
 class SourceInfo:
-    """The source cluster. `version` is empty before Vault 1.9, and `raft_index` is 0 without a snapshot."""
+    """The source cluster. `version` is empty before Vault 1.9, and `raft_index` is 0 for a storage other than Raft."""
 
     product: str
     version: str

@@ -13,6 +13,7 @@ from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import SourceInfo, escape_path
 from strongroom_node.takeover.source_config import load_source_config, read_storage
 from strongroom_node.takeover.source_seal import create_source_seal
+from strongroom_node.takeover.sources.raft import RaftDirectoryReader
 from strongroom_node.takeover.sources.snapshot import SnapshotReader
 from strongroom_node.verification.offline import ShareReader
 
@@ -44,6 +45,10 @@ def copy_source(
     if config_paths:
         config = load_source_config(config_paths, environ, needs_storage=not snapshot_path)
         seal = create_source_seal(config, runner)
+        if not snapshot_path and config.storage is not None and config.storage.type == "raft":
+            directory = RaftDirectoryReader(config.storage.path, store.report)
+            keys = _copy_records(store, directory.iter_records(), seal, read_share, on_progress)
+            return _identify_source(store, directory.index), keys
         if not snapshot_path:
             keys = _copy_records(store, read_storage(config, environ, runner), seal, read_share, on_progress)
             return _identify_source(store, 0), keys

@@ -36,8 +36,8 @@ def read_storage(config: ServerConfig, environ: Mapping[str, str], runner: Runne
     storage = config.storage
     if storage is None or storage.type not in READERS:
         raise TakeoverFailed(
-            f"the old storage must be one of {', '.join(READERS)}. For raft, use -from-snapshot; copy any other "
-            'storage to PostgreSQL with "vault operator migrate"'
+            f"the old storage must be one of {', '.join(READERS)} or raft: copy any other storage to raft with "
+            '"vault operator migrate"'
         )
     if missing := describe_missing_credentials(storage):
         raise TakeoverFailed(f"the old storage: {missing}")

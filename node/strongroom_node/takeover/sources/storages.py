@@ -12,6 +12,8 @@ from typing import Any, Final
 from strongroom_cluster.mysql import connection as mysql
 from strongroom_cluster.postgresql import connection as postgresql
 from strongroom_cluster.postgresql.address import parse_connection_url
+from strongroom_node.ha.object_stores.address import require_cloud_support
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.storages.mysql import build_address
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.fields import JSONFields
@@ -114,9 +116,20 @@ def _read_mysql(settings: Mapping[str, Any], _environ: Mapping[str, str], runner
         connection.terminate()
 
 
+def _read_s3(settings: Mapping[str, Any], environ: Mapping[str, str], runner: Runner) -> RecordStream:
+    try:
+        require_cloud_support()
+    except BadRequest as error:
+        raise TakeoverFailed(f"the old storage: {error}") from error
+    from strongroom_node.takeover.sources.s3 import read_s3  # noqa: PLC0415 - optional dependency
+
+    return read_s3(settings, environ, runner)
+
+
 READERS: Final[dict[str, StorageReader]] = {
     "consul": read_consul,
     "file": _read_file_storage,
     "mysql": _read_mysql,
     "postgresql": _read_postgresql,
+    "s3": _read_s3,
 }
