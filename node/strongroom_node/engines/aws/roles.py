@@ -19,7 +19,7 @@ FEDERATION_TOKEN: Final = "federation_token"
 SESSION_TOKEN: Final = "session_token"
 _SESSION_TYPES: Final = (ASSUMED_ROLE, FEDERATION_TOKEN, SESSION_TOKEN)
 
-_TYPES_BY_PARAMETER: Final = {
+TYPES_BY_PARAMETER: Final = {
     "role_arns": (ASSUMED_ROLE,),
     "policy_arns": (IAM_USER, ASSUMED_ROLE, FEDERATION_TOKEN),
     "policy_document": (IAM_USER, ASSUMED_ROLE, FEDERATION_TOKEN),
@@ -58,7 +58,7 @@ def build_role(existing_role: Role | None, request: Request) -> Role:
     )
     if request.get("policy_document"):
         role = msgspec.structs.replace(role, policy_document=compact_policy(role.policy_document))
-    for name, allowed_types in _TYPES_BY_PARAMETER.items():
+    for name, allowed_types in TYPES_BY_PARAMETER.items():
         if getattr(role, name) and credential_type not in allowed_types:
             raise BadRequest(
                 f"{name} is valid only for credential_type {' and '.join(allowed_types)}, not {credential_type}"

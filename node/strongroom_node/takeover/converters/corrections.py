@@ -2,9 +2,11 @@
 
 import re
 import shlex
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import Any, Final, Literal, TypeVar
+
+import msgspec
 
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.path import Path
@@ -14,7 +16,7 @@ from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.items import Item
 
-T = TypeVar("T")
+T = TypeVar("T", bound=msgspec.Struct)
 
 UpdateMode = Literal["merge", "patch", "replace"]
 """How Vault changes one field of a record: with a write, with a patch, or only with a write of all its fields."""
@@ -27,13 +29,13 @@ class Corrections:
 
     def __init__(self, section: SourceMount | SourceNamespace, item: Item, mode: UpdateMode = "merge") -> None:
         self._section = section
-        self._item = item
+        self.item = item
         self._mode = mode
 
     def format_command(self, verb: str, *arguments: str, path: str = "") -> str:
         """Format a command for the source cluster. `path` is relative to the section, and defaults to the item's."""
         program = "bao" if self._section.conversion.source.product == "OpenBao" else "vault"
-        return shlex.join((program, verb, self._section.path + (path or self._item.path), *arguments))
+        return shlex.join((program, verb, self._section.path + (path or self.item.path), *arguments))
 
     def describe(self, field: str, problem: str = _INVALID, value: str = "VALUE", *, path: str = "") -> str:
         """Describe the problem of a field, and the command that sets the field to `value`."""
@@ -60,24 +62,54 @@ class Corrections:
         try:
             validate()
         except RequestError:
-            self._item.report_change(self.describe(field, f"{_INVALID}, so {consequence}"))
+            self.item.report_change(self.describe(field, f"{_INVALID}, so {consequence}"))
 
     def cap(self, field: str, value: float, limit_field: str, limit: float) -> float:
         """Return a TTL as Vault applies it: no longer than its limit, unless that is 0."""
         if 0 < limit < value:
-            self._item.report_change(f"its {field} is lowered to its {limit_field}, which already capped it")
+            self.item.report_change(f"its {field} is lowered to its {limit_field}, which already capped it")
             return limit
         return value
 
-    def validate(self, values: Mapping[str, Any], build: Callable[[Mapping[str, Any]], T]) -> T:
-        """Return `build(values)`. If that raises RequestError, omit the item because of the responsible field."""
-        try:
+    def validate(
+        self, values: Mapping[str, Any], build: Callable[[Mapping[str, Any]], T], *, tolerated: Collection[str] = ()
+    ) -> T:
+        """Return `build(values)`. If that raises RequestError, omit the item because of the responsible field.
+
+        A `tolerated` field is reported and carried unchanged instead. Name only a field that is validated again when it
+        is used, and whose failure then cannot leave a credential unrevoked.
+        """
+        with suppress(RequestError):
             return build(values)
+        accepted = {name: value for name, value in values.items() if name not in tolerated}
+        try:
+            record = build(accepted)
         except RequestError as error:
-            raise self.build_omission(_find_rejected_field(values, build, str(error))) from error
+            raise self.build_omission(find_rejected_field(accepted, build, str(error))) from error
+        rejected = {}
+        for name in tolerated:
+            try:
+                record = build(accepted | {name: values[name]})
+            except RequestError:
+                rejected[name] = values[name]
+                self.item.report_change(self.describe(name, f"{_INVALID}, so what uses it may fail"))
+            else:
+                accepted[name] = values[name]
+        return msgspec.structs.replace(record, **rejected)
+
+    def validate_struct(self, record: T, check: Callable[[T], T], *, tolerated: Collection[str] = ()) -> T:
+        """Return `check(record)`, like `validate`. Its fields must have the names of the API."""
+        values = msgspec.structs.asdict(record)
+        return self.validate(values, lambda subset: check(type(record)(**subset)), tolerated=tolerated)
 
     def apply_request(
-        self, paths: Iterable[Path], pattern: str, values: Mapping[str, Any], build: Callable[[Request], T]
+        self,
+        paths: Iterable[Path],
+        pattern: str,
+        values: Mapping[str, Any],
+        build: Callable[[Request], T],
+        *,
+        tolerated: Collection[str] = (),
     ) -> T:
         """Build a record from a write request with these values, like `validate`."""
         for name, value in values.items():
@@ -85,10 +117,10 @@ class Corrections:
                 build_request(paths, pattern, {name: value})
             except Omitted as error:
                 raise self.build_omission(name, "is not supported") from error
-        return self.validate(values, lambda subset: build(build_request(paths, pattern, subset)))
+        return self.validate(values, lambda subset: build(build_request(paths, pattern, subset)), tolerated=tolerated)
 
 
-def _find_rejected_field(values: Mapping[str, Any], build: Callable[[Mapping[str, Any]], object], message: str) -> str:
+def find_rejected_field(values: Mapping[str, Any], build: Callable[[Mapping[str, Any]], object], message: str) -> str:
     """Return the field that causes an error, whose message may quote a value and so cannot be reported.
 
     The best evidence is that `build` succeeds without the field, then that the message names it, and then that the
@@ -102,6 +134,8 @@ def _find_rejected_field(values: Mapping[str, Any], build: Callable[[Mapping[str
             build({other: value for other, value in values.items() if other != name})
         except RequestError as error:
             return True, position, str(error) == message
+        except TypeError:  # a struct requires the field
+            return True, position, True
         return False, position, False
 
     return min((name for name in values if name != "name"), key=rank)

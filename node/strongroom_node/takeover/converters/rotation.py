@@ -1,30 +1,47 @@
 """Rotation settings and rotation tasks, for engines and auth methods that rotate a credential."""
 
+import re
+from typing import Final
+
 from strongroom_node.sdk.rotation import root_schedule
 from strongroom_node.sdk.rotation.password_schedule import RotatedRecord, RotationTimes
 from strongroom_node.sdk.rotation.root_schedule import RootSchedule
 from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.go_json import NANOSECONDS_PER_SECOND
 from strongroom_node.takeover.items import Item
 
+_TIME_ZONE_PREFIX: Final = re.compile(r"(?:CRON_)?TZ=\S+\s+")
 
-def read_rotation_times(fields: JSONFields, now: float, *, is_required: bool = False) -> RotationTimes:
+
+def read_rotation_times(
+    corrections: Corrections, fields: JSONFields, now: float, *, is_required: bool = False
+) -> RotationTimes:
     """Read and validate `rotation_period`, or `rotation_schedule` with `rotation_window`."""
-    period = _read_duration(fields, "rotation_period")
-    window = _read_duration(fields, "rotation_window")
-    schedule = fields.text("rotation_schedule")
-    times = RotationTimes(0.0, schedule, window) if schedule else RotationTimes(period)
-    with omit_on_error("its rotation_period is too short, or its rotation_schedule is not five cron fields"):
+    times = _read_times(fields)
+    if zone := _TIME_ZONE_PREFIX.match(times.schedule):
+        corrections.item.report_change("the time zone of its rotation_schedule is dropped: the schedule is in UTC")
+        times = RotationTimes(0.0, times.schedule[zone.end() :], times.window)
+    with corrections.omit_on_error("rotation_schedule" if times.schedule else "rotation_period"):
         times.validate(now, is_required=is_required)
     return times
+
+
+def _read_times(fields: JSONFields) -> RotationTimes:
+    period = _read_duration(fields, "rotation_period")
+    window = _read_duration(fields, "rotation_window")
+    schedule = fields.text("rotation_schedule").replace("?", "*")  # Vault's parser accepts both
+    return RotationTimes(0.0, schedule, window) if schedule else RotationTimes(period)
 
 
 def read_root_schedule(fields: JSONFields, now: float) -> RootSchedule:
     """Read the fields of automated root rotation, which Vault embeds in a configuration."""
     fields.ignore("last_vault_rotation", "next_vault_rotation", "rotation_id")  # the state of Vault's rotation manager
-    times = read_rotation_times(fields, now)
+    times = _read_times(fields)
+    with omit_on_error(f"its {'rotation_schedule' if times.schedule else 'rotation_period'} is not valid here"):
+        times.validate(now)
     if 0 < times.period < root_schedule.PERIOD_SECONDS_MIN:
         raise Omitted(f"its rotation_period is below {root_schedule.PERIOD_SECONDS_MIN} seconds")
     return RootSchedule(

@@ -3,12 +3,14 @@
 The devices keep their salts, so that a value has the same HMAC in the old and the new logs.
 """
 
+from collections.abc import Mapping
+from typing import Final
+
 from msgspec.structs import replace
 
 from strongroom_node.audit.devices.file import PathNotAllowed
-from strongroom_node.audit.devices.registry import create_sink
+from strongroom_node.audit.devices.registry import BUILTIN, OPTIONS, check_options
 from strongroom_node.audit.hashing import SALT_BYTES_MAX
-from strongroom_node.audit.options import parse_entry_format
 from strongroom_node.audit.table import (
     DEVICES_MAX,
     AuditDevice,
@@ -17,11 +19,20 @@ from strongroom_node.audit.table import (
     require_device_can_be_added,
 )
 from strongroom_node.config.options import ServerOptions
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.server.plan import build_audit_restrictions
 from strongroom_node.takeover.context import SourceNamespace
+from strongroom_node.takeover.converters.corrections import find_rejected_field
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.compression import decompress
+from strongroom_node.takeover.items import Item
+
+_OPTIONS_WITH_DEFAULTS: Final = (
+    *("elide_list_responses", "format", "hmac_accessor", "log_raw", "prefix", "skip_test"),
+    *("facility", "mode", "tag", "write_timeout"),
+)
+"""A device with the default of one of these restricts more than a missing device, and discloses no more."""
 
 
 def convert_audit_devices(namespace: SourceNamespace) -> None:
@@ -51,7 +62,7 @@ def _convert_device(namespace: SourceNamespace, fields: JSONFields) -> None:
         )
         if record := namespace.get(f"audit/{fields.text('uuid')}/salt"):  # Vault creates it on first use
             device = replace(device, salt=item.read(record))
-        _check_device(namespace, device)
+        device = replace(device, options=_select_options(namespace, item, device))
         with omit_on_error(f"its path conflicts with another device, or there are more than {DEVICES_MAX}"):
             require_device_can_be_added(device.path, table.all())
         is_declared = any(stanza.path == device.path for stanza in namespace.conversion.config.audit_devices)
@@ -61,23 +72,40 @@ def _convert_device(namespace: SourceNamespace, fields: JSONFields) -> None:
         namespace.conversion.run(table.add(device))
 
 
-def _check_device(namespace: SourceNamespace, device: AuditDevice) -> None:
-    """Raise Omitted unless the new configuration allows a device.
+def _select_options(namespace: SourceNamespace, item: Item, device: AuditDevice) -> dict[str, str]:
+    """Return the options that are valid here. Raises Omitted unless the new configuration allows the device.
 
-    The error message never includes an option's value, because the value may be a password.
+    No message includes an option's value, because the value may be a password.
     """
+    options = dict(device.options)
+    if options.get("socket_type", "")[-1:] in {"4", "6"}:
+        options["socket_type"] = options["socket_type"][:-1]
+        item.report_change("its socket_type no longer selects an IP version")
     restrictions = build_audit_restrictions(namespace.conversion.config, ServerOptions())
-    device, directories = restrictions.resolve_device(device)
+    device, directories = restrictions.resolve_device(replace(device, options=options))
     if not 0 < len(device.salt) <= SALT_BYTES_MAX:
         raise Omitted("its salt has an unsupported size")
     if device.options.get("prefix") and not restrictions.allows_prefix:
         raise Omitted("it has a prefix: set allow_audit_log_prefixing in the new configuration")
-    with omit_on_error("its format is not json, or one of its flags is not valid"):
-        parse_entry_format(device.options)
-    with omit_on_error("its type or one of its options is not supported"):
+    if device.type not in BUILTIN:
+        raise Omitted("its type is not supported")
+
+    def check(candidate: Mapping[str, str]) -> None:
+        check_options(device.type, candidate, directories)
+
+    required = {name: value for name, value in device.options.items() if name not in _OPTIONS_WITH_DEFAULTS}
+    try:
+        check(required)
+    except PathNotAllowed:
+        raise Omitted("its file_path must be absolute, and below audit_file_dirs of the new configuration") from None
+    except BadRequest as error:
+        name = find_rejected_field(dict.fromkeys(OPTIONS[device.type], "") | required, check, str(error))
+        command = f"vault audit enable -path=NEW {device.type} {name}=VALUE"
+        raise Omitted(f"its option {name} is not valid here; replace the device with: {command}") from None
+    for name in sorted(options.keys() & _OPTIONS_WITH_DEFAULTS):
         try:
-            create_sink(device.type, device.options, directories)
-        except PathNotAllowed:
-            raise Omitted(
-                "its file_path must be absolute, and below audit_file_dirs of the new configuration"
-            ) from None
+            check(required | {name: options[name]})
+        except BadRequest:
+            del options[name]
+            item.report_change(f"its option {name} is not valid here, so the default applies")
+    return options

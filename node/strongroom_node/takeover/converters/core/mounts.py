@@ -200,8 +200,9 @@ def _require_supported(mount: SourceMount, fields: JSONFields) -> None:
     fields.ignore("mount_state")  # Vault leaves it at "unmounting" permanently when it moves an auth method
     if fields.boolean("tainted"):
         raise Omitted("it was being disabled or moved")
-    with omit_on_error("its path or its options are invalid"):
+    with omit_on_error("its path is invalid"):
         path = normalize_mount_path(fields.text("path"), is_auth=entry.is_auth)
+    with omit_on_error("its options are invalid: correct them with vault secrets tune"):
         mount.namespace.components.plugins.check_mountable(entry)
     if path != entry.path or (not entry.is_auth and path.startswith(PROTECTED_PATHS)):
         raise Omitted("its path is invalid")

@@ -6,7 +6,8 @@ from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.rules import Policy, PolicySettings
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.converters.core.added_routes import AddedRoute, list_added_routes, list_gained_paths
-from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.converters.corrections import Corrections
+from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
@@ -24,7 +25,7 @@ def convert_policies(namespace: SourceNamespace) -> None:
             fields = item.read_json(record)
             settings = PolicySettings(fields.time("Expiration"), fields.boolean("CASRequired"))
             version = max(1, fields.integer("DataVersion"))
-            policy = _read_policy(item, record.name, fields)
+            policy = _read_policy(namespace, item, record.name, fields)
             _report_changed_rules(item, policy, policies.bytes_max, added_routes)
             policies.put_in_transaction(item.tx, record.name, policy.text, settings, version)
         if not item.is_converted:
@@ -33,7 +34,7 @@ def convert_policies(namespace: SourceNamespace) -> None:
                 item.report_change("the policy is omitted, so tokens that have it are denied all access")
 
 
-def _read_policy(item: Item, name: str, fields: JSONFields) -> Policy:
+def _read_policy(namespace: SourceNamespace, item: Item, name: str, fields: JSONFields) -> Policy:
     fields.ignore("Version", "Templated")
     item.report_write_time(fields.time("Modified"))
     if name != name.lower():
@@ -42,7 +43,7 @@ def _read_policy(item: Item, name: str, fields: JSONFields) -> Policy:
         if fields.boolean(setting):
             item.report_change("a template grants nothing if its value contains /, + or *")
     text = fields.text("Raw")
-    with omit_on_error("its text cannot be parsed"):
+    with Corrections(namespace, item).omit_on_error("policy", "text cannot be parsed"):
         return parse_policy(name, text)
 
 
@@ -69,7 +70,7 @@ def convert_password_policies(namespace: SourceNamespace) -> None:
     for record in namespace.scan("sys/password_policy/"):
         with namespace.item(f"sys/policies/password/{record.name}", "password_policies") as item:
             fields = item.read_json(record)
-            with omit_on_error("its text cannot be parsed, or exceeds a limit"):
+            with Corrections(namespace, item).omit_on_error("policy"):
                 namespace.components.policies.put_password_policy_in_transaction(
                     item.tx, record.name, fields.text("policy"), fields.text("entropy_source")
                 )

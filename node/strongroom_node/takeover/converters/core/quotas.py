@@ -4,8 +4,10 @@ from strongroom_node.quotas.bucket import RateLimit
 from strongroom_node.quotas.store import EXEMPT_PATHS, QuotaConfig
 from strongroom_node.system.quotas import QUOTAS_MAX, normalize_quota_path, supports_role_quotas
 from strongroom_node.takeover.context import SourceNamespace
-from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.converters.corrections import Corrections
+from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
 
 
 def convert_quotas(namespace: SourceNamespace) -> None:
@@ -18,24 +20,22 @@ def convert_quotas(namespace: SourceNamespace) -> None:
     quotas = namespace.components.quotas
     if record := namespace.get("sys/quotas/config"):
         with namespace.item("sys/quotas/config") as item:
-            config = _read_config(item.read_json(record))
+            config = _read_config(item, item.read_json(record))
         if item.is_converted:
             namespace.conversion.run(quotas.configure(config))
     namespace.discard("sys/quotas/default_rate_limit_exempt_paths_toggle")
     for record in namespace.scan("sys/quotas/rate-limit/"):
         with namespace.item(record.key, "quotas") as item:
-            rule = _read_rule(namespace, record.name, item.read_json(record))
+            rule = _read_rule(namespace, item, record.name, item.read_json(record))
             if namespace.report.items["quotas"] >= QUOTAS_MAX:
                 raise Omitted(f"there are more than {QUOTAS_MAX} quotas")
         if item.is_converted:
             namespace.conversion.run(quotas.put(rule))
 
 
-def _read_config(fields: JSONFields) -> QuotaConfig:
-    exempt_paths = fields.texts("rate_limit_exempt_paths")
-    absolute_paths = fields.texts("absolute_rate_limit_exempt_paths")
-    if any(path.startswith("!") for path in (*exempt_paths, *absolute_paths)):
-        raise Omitted("exceptions (!) among the exempt paths are not supported")
+def _read_config(item: Item, fields: JSONFields) -> QuotaConfig:
+    exempt_paths = _read_exempt_paths(item, fields, "rate_limit_exempt_paths")
+    absolute_paths = _read_exempt_paths(item, fields, "absolute_rate_limit_exempt_paths")
     return QuotaConfig(
         enable_rate_limit_audit_logging=fields.boolean("enable_rate_limit_audit_logging"),
         enable_rate_limit_response_headers=fields.boolean("enable_rate_limit_response_headers"),
@@ -44,19 +44,33 @@ def _read_config(fields: JSONFields) -> QuotaConfig:
     )
 
 
-def _read_rule(namespace: SourceNamespace, name: str, fields: JSONFields) -> RateLimit:
+def _read_exempt_paths(item: Item, fields: JSONFields, name: str) -> tuple[str, ...]:
+    """Read exempt paths. Exceptions (`!`) are not supported, so a path that overlaps one is no longer exempt."""
+    paths = fields.texts(name)
+    exceptions = tuple(path[1:].rstrip("*") for path in paths if path.startswith("!"))
+    if exceptions:
+        item.report_change(f"the exceptions (!) in its {name} are dropped, with the paths that they overlap")
+    return tuple(
+        path
+        for path in paths
+        if not path.startswith(("!", *exceptions)) and not any(text.startswith(path.rstrip("*")) for text in exceptions)
+    )
+
+
+def _read_rule(namespace: SourceNamespace, item: Item, name: str, fields: JSONFields) -> RateLimit:
+    corrections = Corrections(namespace, item, "replace")
     fields.ignore("id", "name", "type")
     fields.ignore_if_default("group_by", "ip")
     namespace_path = fields.text("namespace_path")
     prefix = "" if namespace_path == "root" else namespace_path
-    with omit_on_error("its namespace or mount is missing or omitted"):
+    with corrections.omit_on_error("path", "is not in a mount that is carried"):
         path = normalize_quota_path(
             namespace.components, prefix + fields.text("mount_path") + fields.text("path_suffix")
         )
     if fields.text("role") and not supports_role_quotas(namespace.components, path):
-        raise Omitted("quotas for the roles of this auth method are not supported")
+        raise corrections.build_omission("role", "is not supported for this auth method", "")
     if fields.number("rate") <= 0:
-        raise Omitted("its rate is not valid")
+        raise corrections.build_omission("rate")
     is_inheritable = fields.boolean("inheritable")
     return RateLimit(
         name=name,

@@ -1,5 +1,6 @@
 """The cluster's settings: its name and ID, CORS, headers, key rotation and autopilot."""
 
+import shlex
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -72,8 +73,9 @@ def _read_audited_headers(fields: JSONFields) -> dict[str, Any]:
 def _read_ui_headers(fields: JSONFields) -> dict[str, Any]:
     source_headers = fields.object("headers")
     headers = {name: list(source_headers.texts(name)) for name in source_headers.list_names()}
-    with omit_on_error("a header is invalid"):
-        for name, values in headers.items():
+    for name, values in headers.items():
+        command = shlex.join(("vault", "write", f"sys/config/ui/headers/{name}", "values=VALUE"))
+        with omit_on_error(f"its header {name} is not valid here; correct it with: {command}"):
             validate_ui_header(name, values)
     return headers
 

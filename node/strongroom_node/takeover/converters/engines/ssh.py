@@ -3,6 +3,8 @@
 import hashlib
 from typing import Final
 
+from msgspec.structs import replace
+
 from strongroom_node.engines.ssh.ca import import_key_pair
 from strongroom_node.engines.ssh.engine import ROLES, ZERO_ADDRESS_ROLES, OTPRole, SigningRole
 from strongroom_node.engines.ssh.issuer_store import (
@@ -18,6 +20,7 @@ from strongroom_node.engines.ssh.issuers import validate_issuer_name
 from strongroom_node.engines.ssh.otp import OTP_SECRET_TYPE, OTPRecord, build_otp_path, put_otp
 from strongroom_node.engines.ssh.roles import PORT_DEFAULT, validate_otp_role, validate_signing_role
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.structs import read_struct
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -40,7 +43,9 @@ def convert(mount: SourceMount) -> None:
             put_default_issuer(item.tx, _build_issuer(*(_read_ca_key(mount, item, key) for key in _CA_KEY_PATHS)))
     for record in mount.scan("roles/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
-            ROLES.put(item.tx, record.name, None, _read_role(item, item.read_json(record)))
+            ROLES.put(
+                item.tx, record.name, None, _read_role(Corrections(mount, item, "replace"), item.read_json(record))
+            )
     if zero_address := mount.get("config/zeroaddress"):
         with mount.item("config/zeroaddress") as item:
             names = item.read_json(zero_address).texts("roles")
@@ -57,7 +62,7 @@ def _read_ca_key(mount: SourceMount, item: Item, key: str) -> str:
 
 
 def _build_issuer(private_text: str, public_text: str, name: str = "", issuer_id: str = "") -> StoredCA:
-    with omit_on_error("its key type is not supported, or its public and private keys do not match"):
+    with omit_on_error("its key pair is not supported: issue a new one"):
         private_key = import_key_pair(private_text, public_text)
     return build_stored_ca(private_key, public_text, name=name, inherited_id=issuer_id)
 
@@ -73,26 +78,30 @@ def _convert_issuers(mount: SourceMount) -> None:
             fields = item.read_json(record)
             fields.ignore("id", "version")
             item.path = f"issuer/{fields.text('name') or record.name}"
-            with omit_on_error("the mount has too many issuers, or the name is invalid"):
+            with omit_on_error("the mount has too many issuers"):
                 check_issuer_limit(item.tx)
+            with Corrections(mount, item).omit_on_error("issuer_name"):
                 name = validate_issuer_name(item.tx, fields.text("name"))
             stored = _build_issuer(fields.text("private_key"), fields.text("public_key"), name, record.name)
             (put_default_issuer if record.name == default_id else put_issuer)(item.tx, stored)
 
 
-def _read_role(item: Item, fields: JSONFields) -> SigningRole | OTPRole:
+def _read_role(corrections: Corrections, fields: JSONFields) -> SigningRole | OTPRole:
+    item = corrections.item
     key_type = fields.text("key_type")
     if key_type not in {"ca", "otp"}:
-        raise Omitted("only the key types ca and otp are supported")
+        raise corrections.build_omission("key_type", "is neither ca nor otp")
     fields.ignore("role_version", *_DYNAMIC_KEY_FIELDS)
     for name in _UNSUPPORTED_TEMPLATE_FLAGS:
         if fields.boolean(name):
             item.report_change(f"{name} has no effect: such template values are rejected")
-    with omit_on_error("its settings are invalid"):
-        if key_type == "ca":
-            return validate_signing_role(_read_signing_role(item, fields))
-        fields.ignore("algorithm_signer", "not_before_duration", "issuer_ref")  # upgrades set them for every role
-        return validate_otp_role(read_struct(fields, OTPRole, port=fields.integer("port") or PORT_DEFAULT))
+    if key_type == "ca":
+        role = _read_signing_role(item, fields)
+        role = replace(role, ttl=int(corrections.cap("ttl", role.ttl, "max_ttl", role.max_ttl)))
+        return corrections.validate_struct(role, validate_signing_role)
+    fields.ignore("algorithm_signer", "not_before_duration", "issuer_ref")  # upgrades set them for every role
+    otp_role = read_struct(fields, OTPRole, port=fields.integer("port") or PORT_DEFAULT)
+    return corrections.validate_struct(otp_role, validate_otp_role, tolerated=("port",))
 
 
 def _read_signing_role(item: Item, fields: JSONFields) -> SigningRole:

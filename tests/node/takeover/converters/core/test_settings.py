@@ -3,7 +3,6 @@
 import pytest
 from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
 
-from strongroom_node.quotas.store import EXEMPT_PATHS
 from strongroom_node.takeover.errors import TakeoverFailed
 
 pytestmark = pytest.mark.integration
@@ -27,11 +26,15 @@ def test_audit_device_that_the_configuration_does_not_allow_is_reported_as_omitt
     storage.put("audit/disabled/salt", b"s")
     report = plan(storage, tmp_path, f'audit_file_dirs = ["{tmp_path}/logs"]')
     reasons = {path.removeprefix("sys/audit"): reason for path, reason in list_reasons(report).items()}
-    assert list(reasons) == ["", "/http/", "/outside/", "/prefix/", "/salt/", "/xml/"]
+    assert list(reasons) == ["", "/http/", "/outside/", "/prefix/", "/salt/"]
+    assert reasons["/http/"].endswith("vault audit enable -path=NEW http uri=VALUE")
     assert "audit_file_dirs" in reasons["/outside/"]
     assert "allow_audit_log_prefixing" in reasons["/prefix/"]
     assert "hunter2" not in str(report)
-    assert (report["items"]["audit_devices"], list(list_reasons(report, "changed"))) == (1, ["sys/audit/allowed/"])
+    assert (report["items"]["audit_devices"], list(list_reasons(report, "changed"))) == (
+        2,
+        ["sys/audit/allowed/", "sys/audit/xml/"],
+    )
     assert not (tmp_path / "logs").exists()
 
 
@@ -50,7 +53,7 @@ async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
     }
     for name, fields in quotas.items():
         storage.put(f"sys/quotas/rate-limit/{name}", {"rate": 100} | fields)
-    storage.put("sys/quotas/config", {"rate_limit_exempt_paths": ["kv/", "!kv/a"]})
+    storage.put("sys/quotas/config", {"rate_limit_exempt_paths": ["kv/", "!kv/a", "kv/a/b", "sys/health"]})
     storage.put("sys/config/cors", {"enabled": 0, "allowed_origins": ["*"]})
     storage.put("sys/uiconfig", {"headers": {"X-A": ["a\r\nX-B: b"]}})
     storage.put("sys/password_policy/broken", {"policy": "length = 1"})
@@ -59,13 +62,12 @@ async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
         store = node.core.components.quotas
         rules = {rule.name: (rule.path, rule.inheritable) for rule in map(store.get_rule, store.list_names())}
         assert rules == {"old": ("", True), "team": ("team/", True), "nested": ("team/kv/a", False)}
-        assert store.get_config().rate_limit_exempt_paths == EXEMPT_PATHS
+        assert store.get_config().rate_limit_exempt_paths == ("sys/health",)
         assert (await node.request("read", "sys/config/cors")).data == {"enabled": False}
     assert list(list_reasons(node.report)) == [
         "other/",
         "sys/config/ui/headers",
         "sys/policies/password/broken",
-        "sys/quotas/config",
         *(f"sys/quotas/rate-limit/{name}" for name in ("grouped", "omitted", "role")),
         "sys/workflows/manage/w",
     ]

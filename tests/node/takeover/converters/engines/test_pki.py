@@ -214,7 +214,7 @@ async def test_unsupported_pki_items_are_reported_as_omitted_and_are_not_replace
 def test_mount_is_omitted_if_it_would_lose_a_revocation_or_its_urls_default_issuer_or_crl_number(tmp_path):
     storage, root = SourceStorage(), CA("root")
     mount_pki(storage, root, "revocation/").put("revoked/02", {"certificate_bytes": "AAAA"})
-    mount_pki(storage, root, "urls/").put("urls", {"ocsp_servers": ["http://ü.example.com"]})
+    mount_pki(storage, root, "urls/").put("urls", {"ocsp_servers": 1})
     mount_pki(storage, root, "issuer/").put("config/issuer/retired", {"revoked": True, "certificate": "?"})
     mount_pki(storage, root, "default/").put("config/issuers", {"default": 1})
     mount_pki(storage, root, "number/").put("crls/config", b"{")

@@ -1,5 +1,6 @@
 """The Azure engine: roles, their persistent applications, and the leases of service principals and passwords."""
 
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -12,10 +13,11 @@ from strongroom_node.sdk.cloud.azure.client import find_environment
 from strongroom_node.sdk.cloud.azure.mount import ROOT_PASSWORD_TTL_SECONDS
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
 from strongroom_node.takeover.converters.azure_rotation import apply_root_rotation
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.engines.external.wal import omit_wal_entries
 from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
-from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
@@ -27,7 +29,7 @@ def convert(mount: SourceMount) -> None:
     """Convert the configuration and the roles."""
     if record := mount.get("config"):
         with mount.item("config", is_essential=True) as item:  # without it, the node's credentials are used
-            config = _read_config(item, item.read_json(record), mount.conversion.now)
+            config = _read_config(mount, item, item.read_json(record))
             CONFIG.put(item.tx, "", None, config)
             schedule_root_rotation(mount, item, config.schedule)
     for record in mount.scan("roles/"):
@@ -36,7 +38,8 @@ def convert(mount: SourceMount) -> None:
     omit_wal_entries(mount, "AppID", "SpID")
 
 
-def _read_config(item: Item, fields: JSONFields, now: float) -> Config:
+def _read_config(mount: SourceMount, item: Item, fields: JSONFields) -> Config:
+    now = mount.conversion.now
     fields.ignore("identity_token_ttl")  # it has no effect without identity_token_audience
     config = Config(
         subscription_id=fields.text("subscription_id"),
@@ -47,16 +50,16 @@ def _read_config(item: Item, fields: JSONFields, now: float) -> Config:
         root_password_ttl=fields.seconds("root_password_ttl") or ROOT_PASSWORD_TTL_SECONDS,
         schedule=read_root_schedule(fields, now),
     )
-    with omit_on_error("its environment is not supported"):
+    with Corrections(mount, item).omit_on_error("environment", "is not supported"):
         find_environment(config.environment)
     return apply_root_rotation(item, fields, config, now)
 
 
-def _require_tenant(mount: SourceMount) -> str:
+def _require_tenant(mount: SourceMount, item: Item) -> str:
     """Return the tenant of the mount's applications. Revocation treats "not found" as success only in this tenant."""
     config = CONFIG.get(mount.view)
     if config is None or not config.tenant_id:
-        raise Omitted("its tenant is unknown: write tenant_id to the mount's configuration")
+        raise Corrections(mount, item).build_omission("tenant_id", "is not in the mount's configuration", path="config")
     return config.tenant_id
 
 
@@ -64,7 +67,6 @@ def _convert_role(mount: SourceMount, item: Item, name: str, fields: JSONFields)
     is_persistent = fields.boolean("persist_app")
     object_id = fields.text("application_object_id")
     data = {
-        "name": name,
         **{field: fields.raw(field) for field in ("azure_roles", "azure_groups")},
         **{field: fields.seconds(field) for field in ("ttl", "max_ttl", "explicit_max_ttl")},
         "application_object_id": "" if is_persistent else object_id,
@@ -73,12 +75,13 @@ def _convert_role(mount: SourceMount, item: Item, name: str, fields: JSONFields)
         "sign_in_audience": fields.text("sign_in_audience"),
         "tags": fields.texts("tags"),
     }
-    request = build_request(roles.PATHS, "roles/{name}", data)
-    key = ROLES.key(request)
-    role = replace(role_fields.update_role(Role(), request), client_id=fields.text("application_id"))
+    key = ROLES.key(build_request(roles.PATHS, "roles/{name}", {"name": name}))
+    build = partial(role_fields.update_role, Role())
+    role = Corrections(mount, item).apply_request(roles.PATHS, "roles/{name}", data, build)
+    role = replace(role, client_id=fields.text("application_id"))
     if is_persistent:
         object_id = fields.text("managed_application_object_id") or object_id
-        application = _read_application(fields, object_id, _require_tenant(mount), 0.0)
+        application = _read_application(fields, object_id, _require_tenant(mount, item), 0.0)
         application = _match_assignments(replace(application, role=key, client_id=role.client_id), role)
         APPLICATIONS.put(item.tx, application.name, None, application)
         role = replace(role, application_object_id=object_id, application_name=application.name)
@@ -115,14 +118,14 @@ def _match_assignments(application: Application, role: Role) -> Application:
     return replace(application, imported_assignments=dict(zip(derived_ids, application.assignment_ids, strict=True)))
 
 
-def convert_lease(mount: SourceMount, _item: Item, lease: SourceLease) -> ConvertedLease:
+def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> ConvertedLease:
     """Convert the lease of a service principal, or of a password of an existing application."""
     fields = lease.internal
     object_id = fields.text("app_object_id")
     expires_at = fields.time("key_end_date")
     converted = AzureLease(
         role=fields.text("role").lower(),
-        tenant_id=_require_tenant(mount),
+        tenant_id=_require_tenant(mount, item),
         created_at=lease.issue_time,
         max_ttl=expires_at - lease.issue_time if expires_at else _LEGACY_PASSWORD_TTL_SECONDS,
         password_name=fields.text("key_id") or object_id,

@@ -1,5 +1,6 @@
 """Convert a Consul secrets engine mount and its leases from Vault's storage."""
 
+from functools import partial
 from typing import Any, Final
 from uuid import UUID
 
@@ -7,8 +8,9 @@ from strongroom_node.engines.consul import config, credentials, roles
 from strongroom_node.engines.consul.engine import ACCESS_CONFIG
 from strongroom_node.engines.consul.roles import ROLES, Role
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.requests import build_request
-from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
@@ -18,21 +20,21 @@ def convert(mount: SourceMount) -> None:
     if record := mount.get("config/access"):
         with mount.item("config/access", is_essential=True) as item:
             fields = item.read_json(record)
-            request = build_request(config.PATHS, "config/access", {name: fields.text(name) for name in config.FIELDS})
-            with omit_on_error("its address, scheme or token is invalid"):
-                ACCESS_CONFIG.put(item.tx, "", None, config.parse_config(request))
+            data = {name: fields.text(name) for name in config.FIELDS}
+            corrections = Corrections(mount, item, "replace")
+            access = corrections.apply_request(config.PATHS, "config/access", data, config.parse_config)
+            ACCESS_CONFIG.put(item.tx, "", None, access)
     for record in mount.scan("policy/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
-            data = _read_role_fields(item.read_json(record))
-            request = build_request(roles.PATHS, "roles/{name}", {"name": record.name, **data})
-            ROLES.put(item.tx, ROLES.key(request), None, roles.build_role(None, request))
+            corrections = Corrections(mount, item, "replace")
+            values = _read_role_fields(corrections, item.read_json(record))
+            role = corrections.apply_request(roles.PATHS, "roles/{name}", values, partial(roles.build_role, None))
+            ROLES.put(item.tx, ROLES.key(build_request(roles.PATHS, "roles/{name}", {"name": record.name})), None, role)
 
 
-def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
+def _read_role_fields(corrections: Corrections, fields: JSONFields) -> dict[str, Any]:
     if fields.text("token_type") == "management":  # if converted, the role would issue unrestricted tokens
-        raise Omitted(
-            "its token_type requires the legacy ACL system, removed in Consul 1.11: recreate it with consul_policies"
-        )
+        raise corrections.build_omission("token_type", "requires the ACL system that Consul 1.11 removed", "client")
     return {
         **{name: fields.text(name) for name in ("policy", "token_type", "consul_namespace", "partition")},
         **{name: fields.texts(name) for name in ("policies", "consul_roles", "service_identities", "node_identities")},

@@ -25,7 +25,6 @@ from strongroom_node.engines.database.records import (
     build_user_key,
 )
 from strongroom_node.engines.database.statements import parse_statements
-from strongroom_node.engines.database.usernames import generate_username
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.request import Request
@@ -122,8 +121,8 @@ def _convert_connection(
     schedule_rotation(mount, item, root.ROTATION_TASK.name, name, compute_due_time(item, config, now), name)
 
 
-def _read_engine_settings(fields: JSONFields, now: float) -> dict[str, Any]:
-    times = read_rotation_times(fields, now)
+def _read_engine_settings(mount: SourceMount, item: Item, fields: JSONFields) -> dict[str, Any]:
+    times = read_rotation_times(Corrections(mount, item), fields, mount.conversion.now)
     return {
         "plugin_name": fields.text("plugin_name"),
         "allowed_roles": fields.texts("allowed_roles"),
@@ -140,7 +139,7 @@ def _read_engine_settings(fields: JSONFields, now: float) -> dict[str, Any]:
 
 def _read_external_connection(mount: SourceMount, item: Item, fields: JSONFields, version: str) -> Config:
     fields.ignore("plugin_version", "running_plugin_version")
-    config = Config(external_version=version, **_read_engine_settings(fields, mount.conversion.now))
+    config = Config(external_version=version, **_read_engine_settings(mount, item, fields))
     details = fields.object("connection_details").read_all()
     corrections = Corrections(mount, item)
     if details.get("self_managed"):
@@ -155,23 +154,17 @@ def _read_connection(mount: SourceMount, item: Item, fields: JSONFields) -> Conf
     if (version := fields.text("plugin_version")) and "+builtin" not in version:
         raise Omitted("its external plugin is not in the catalog")
     data = _read_details(item, fields.object("connection_details"), plugin_name)
-    data |= _read_engine_settings(fields, mount.conversion.now)
-    # These two fields cannot keep a user from being revoked, and omitting the connection would.
-    template = str(data.pop("username_template") or "")
-    statements = data.pop("root_rotation_statements")
+    data |= _read_engine_settings(mount, item, fields)
+    data["username_template"] = str(data["username_template"] or "")
     del data["plugin_name"]
     corrections = Corrections(mount, item)
     plugin = registry.load_plugin(plugin_name)
     with corrections.omit_on_error("connection_url", "is malformed, or has an unsupported option such as sslrootcert"):
         if plugin.parse_url is not None and (reason := plugin.parse_url(data["connection_url"]).unsupported):
             raise BadRequest(reason)
-    config = corrections.apply_request(
-        connections.PATHS, "config/{name}", data, partial(_build_connection, plugin_name)
-    )
-    generate = partial(generate_username, template, plugin, "display", "role", 0.0)
-    corrections.report_if_invalid("username_template", "creating users may fail", generate)
-    corrections.report_if_invalid("root_rotation_statements", "rotation fails", partial(_parse, config, statements))
-    return replace(config, username_template=template, root_rotation_statements=statements)
+    build = partial(_build_connection, plugin_name)
+    tolerated = ("username_template", "root_rotation_statements")
+    return corrections.apply_request(connections.PATHS, "config/{name}", data, build, tolerated=tolerated)
 
 
 def _build_connection(plugin_name: str, request: Request) -> Config:
@@ -266,8 +259,8 @@ def _convert_static_role(
     config = _find_connection(mount, item, fields.text("db_name"))
     fields.ignore("name")
     account.ignore("schedule", "revoke_user_on_delete")  # the parsed `rotation_schedule`, and a field without effect
-    times = read_rotation_times(account, now, is_required=True)
     corrections = Corrections(mount, item)
+    times = read_rotation_times(corrections, account, now, is_required=True)
     role = StaticRole(
         db_name=fields.text("db_name"),
         username=passwords.current_account.username,

@@ -29,6 +29,7 @@ from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.records import Records
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.engines.external.wal import omit_wal_entries
 from strongroom_node.takeover.converters.rotation import read_root_schedule, schedule_root_rotation
 from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
@@ -42,24 +43,24 @@ def convert(mount: SourceMount) -> None:
     """Convert the configuration and the accounts. Our storage prefixes are the same as Vault's."""
     if record := mount.get("config"):
         with mount.item("config", is_essential=True) as item:  # without it, the node's credentials are used
-            config = _read_config(item.read_json(record), mount.conversion.now)
+            config = _read_config(Corrections(mount, item), item.read_json(record), mount.conversion.now)
             CONFIG.put(item.tx, "", None, config)
             schedule_root_rotation(mount, item, config.schedule)
     for records in (ROLESETS, STATIC_ACCOUNTS):
         for record in mount.scan(records.prefix):
             with mount.item(records.prefix + record.name, "roles") as item:
-                _convert_managed_account(item, records, validate_name(record.name), item.read_json(record))
+                _convert_managed_account(mount, item, records, validate_name(record.name), item.read_json(record))
     for record in mount.scan(IMPERSONATED_ACCOUNTS.prefix):
         with mount.item(IMPERSONATED_ACCOUNTS.prefix + record.name, "roles") as item:
-            account = _read_impersonated_account(item.read_json(record))
+            account = _read_impersonated_account(item, item.read_json(record))
             IMPERSONATED_ACCOUNTS.put(item.tx, validate_name(record.name), None, account)
     omit_wal_entries(mount, "RoleSet", "StaticAccount")
 
 
-def _read_config(fields: JSONFields, now: float) -> Config:
+def _read_config(corrections: Corrections, fields: JSONFields, now: float) -> Config:
     fields.ignore("ServiceAccountEmail", "identity_token_ttl")  # they have no effect without identity_token_audience
     key_file = fields.text("CredentialsRaw")
-    with omit_on_error("its credentials are not the key file of a service account"):
+    with corrections.omit_on_error("credentials", "field is not the key file of a service account"):
         key = parse_key_file(key_file) if key_file else None
     return Config(
         credentials=key,
@@ -76,16 +77,20 @@ def _read_account_name(fields: JSONFields) -> AccountName:
     return AccountName(fields.text("Project"), email)
 
 
-def _read_impersonated_account(fields: JSONFields) -> ImpersonatedAccount:
+def _read_impersonated_account(item: Item, fields: JSONFields) -> ImpersonatedAccount:
     fields.ignore("Name")
     name = _read_account_name(fields)
     ttl = min(float(fields.integer("Ttl")), impersonation.TTL_SECONDS_MAX)
+    if ttl < fields.integer("Ttl"):
+        item.report_change("its ttl is lowered to the longest that Google allows")
     return ImpersonatedAccount(
         project=name.project, email=name.email, token_scopes=fields.texts("TokenScopes"), ttl=ttl
     )
 
 
-def _convert_managed_account(item: Item, records: Records[ManagedAccount], name: str, fields: JSONFields) -> None:
+def _convert_managed_account(
+    mount: SourceMount, item: Item, records: Records[ManagedAccount], name: str, fields: JSONFields
+) -> None:
     """Store a roleset or static account, and update the inventory of its service account.
 
     The inventory is the record of the IAM bindings and keys that must be deleted with the roleset or static account.
@@ -93,7 +98,10 @@ def _convert_managed_account(item: Item, records: Records[ManagedAccount], name:
     fields.ignore("Name", "RawBindings")
     is_roleset = records is ROLESETS
     account = _read_managed_account(fields, _read_account_name(fields.object("AccountId") if is_roleset else fields))
-    with omit_on_error("its bindings reference a resource that is not supported"):
+    corrections = Corrections(mount, item)
+    if len(account.bindings) > RESOURCES_MAX:
+        raise corrections.build_omission("bindings", f"field has more than {RESOURCES_MAX} resources")
+    with corrections.omit_on_error("bindings", "field has a resource that is not supported"):
         grants = canonicalize_bindings(account.bindings)
     records.put(item.tx, name, None, account)
     previous_inventory = INVENTORIES.get(item.tx, account.email)
@@ -111,8 +119,6 @@ def _convert_managed_account(item: Item, records: Records[ManagedAccount], name:
 
 def _read_managed_account(fields: JSONFields, name: AccountName) -> ManagedAccount:
     bindings = merge_bindings((fields.raw("Bindings") or {}).items())  # the roles are the keys of an object
-    if len(bindings) > RESOURCES_MAX:
-        raise Omitted(f"its bindings reference more than {RESOURCES_MAX} resources")
     secret_type = fields.choice("SecretType", (ACCESS_TOKEN, SERVICE_ACCOUNT_KEY))
     account = ManagedAccount(secret_type=secret_type, project=name.project, email=name.email, bindings=bindings)
     if secret_type == SERVICE_ACCOUNT_KEY:

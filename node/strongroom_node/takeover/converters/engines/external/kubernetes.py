@@ -1,5 +1,6 @@
 """The Kubernetes engine."""
 
+from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -14,6 +15,7 @@ from strongroom_node.engines.kubernetes.objects import (
 )
 from strongroom_node.sdk.reservations import Reservation
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.engines.external.wal import omit_wal_entries
 from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.errors import Omitted, omit_on_error
@@ -34,27 +36,32 @@ def convert(mount: SourceMount) -> None:
             fields = item.read_json(record)
             data: dict[str, Any] = {name: fields.text(name) or None for name in _CONFIG_STRING_FIELDS}
             data["disable_local_ca_jwt"] = fields.boolean("disable_local_ca_jwt")
-            with omit_on_error("its kubernetes_host or service_account_jwt is invalid"):
-                CONFIG.put(item.tx, "", None, config.update_config(None, build_request(config.PATHS, "config", data)))
+            build = partial(config.update_config, None)
+            CONFIG.put(item.tx, "", None, Corrections(mount, item).apply_request(config.PATHS, "config", data, build))
     for record in mount.scan("roles/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
-            data = _read_role_fields(item.read_json(record))
-            request = build_request(roles.PATHS, "roles/{name}", {"name": record.name, **data})
-            role = roles.update_role(None, request, mount.conversion.now)
-            with omit_on_error("its generated_role_rules are invalid"):
-                rules = parse_rules(role.generated_role_rules) if role.generated_role_rules else ()
-            ROLES.put(item.tx, ROLES.key(request), None, replace(role, rules=rules))
+            role = _read_role(Corrections(mount, item), item.read_json(record), mount.conversion.now)
+            ROLES.put(item.tx, ROLES.key(build_request(roles.PATHS, "roles/{name}", {"name": record.name})), None, role)
     omit_wal_entries(mount, "Name")
 
 
-def _read_role_fields(fields: JSONFields) -> dict[str, Any]:
+def _read_role(corrections: Corrections, fields: JSONFields, now: float) -> Role:
     fields.ignore("name")
-    return {
+    data: dict[str, Any] = {
         **{name: fields.text(name) for name in _ROLE_STRING_FIELDS},
         **{name: fields.texts(name) for name in ("allowed_kubernetes_namespaces", "token_default_audiences")},
         **{name: fields.seconds(name) for name in ("token_default_ttl", "token_max_ttl")},
         **{name: fields.text_map(name) for name in ("extra_labels", "extra_annotations")},
     }
+    namespaces = data["allowed_kubernetes_namespaces"]
+    valid_namespaces = tuple(name for name in namespaces if name == "*" or is_valid_namespace_name(name.lower()))
+    if valid_namespaces != namespaces:  # Vault compares whole names, so a pattern such as `team-*` matched nothing
+        corrections.item.report_change("its allowed_kubernetes_namespaces that no namespace can match are dropped")
+        data["allowed_kubernetes_namespaces"] = valid_namespaces
+    build = partial(roles.update_role, None, now=now)
+    role = corrections.apply_request(roles.PATHS, "roles/{name}", data, build, tolerated=("name_template",))
+    with corrections.omit_on_error("generated_role_rules"):
+        return replace(role, rules=parse_rules(role.generated_role_rules) if role.generated_role_rules else ())
 
 
 def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> ConvertedLease:

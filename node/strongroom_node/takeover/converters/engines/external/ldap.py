@@ -1,6 +1,7 @@
 """The LDAP engine, also mounted as `openldap`: dynamic roles, static roles, and library sets with their check-outs."""
 
 import hashlib
+from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -33,12 +34,12 @@ from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sdk.reservations import Reservation
 from strongroom_node.sdk.rotation.passwords import Account, Passwords
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.engines.external.wal import (
     STATIC_ROTATION_WAL_KIND,
     InterruptedRotations,
     read_static_passwords,
 )
-from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.converters.rotation import compute_due_time, read_rotation_times, schedule_rotation
 from strongroom_node.takeover.errors import FormatInvalid, Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -71,7 +72,7 @@ def convert(mount: SourceMount) -> None:
             _convert_config(mount, item, item.read_json(record))
     for record in mount.scan("role/"):
         with mount.item(f"role/{record.name}", "roles") as item:
-            role = _read_role(item.read_json(record), record.name, mount.conversion.now)
+            role = _read_role(Corrections(mount, item), item.read_json(record), record.name, mount.conversion.now)
             ROLES.put(item.tx, _validate_name(record.name), None, role)
     wal = InterruptedRotations(mount, STATIC_ROTATION_WAL_KIND, "role_name")
     for record in mount.scan("static-role/"):
@@ -93,9 +94,13 @@ def _convert_config(mount: SourceMount, item: Item, fields: JSONFields) -> None:
     now = mount.conversion.now
     settings = fields.object("LDAP")
     settings.ignore(*_LOGIN_SETTINGS)
-    times = read_rotation_times(fields, now)
+    corrections = Corrections(mount, item)
+    times = read_rotation_times(corrections, fields, now)
     policy = fields.text("password_policy")
     length = fields.integer("length")
+    if length and not policy and length not in config.PASSWORD_LENGTHS:
+        length = min(max(length, config.PASSWORD_LENGTHS[0]), config.PASSWORD_LENGTHS[-1])
+        item.report_change(f"its length of new passwords is set to the limit of {length}")
     data = {name: settings.raw(name) for name in _SETTINGS} | {
         "client_tls_cert": settings.text("ClientTLSCert"),
         "client_tls_key": settings.text("ClientTLSKey"),
@@ -108,8 +113,7 @@ def _convert_config(mount: SourceMount, item: Item, fields: JSONFields) -> None:
         "rotation_schedule": times.schedule,
         "rotation_window": times.window,
     }
-    with omit_on_error("its url, TLS settings, bind account, schema or password length are invalid"):
-        converted = config.update_config(None, build_request(config.PATHS, "config", data), now)
+    converted = corrections.apply_request(config.PATHS, "config", data, partial(config.update_config, None, now=now))
     rotated_at = settings.time("last_bind_password_rotation")
     previous_password = settings.text("last_bind_password")
     converted = replace(
@@ -121,7 +125,7 @@ def _convert_config(mount: SourceMount, item: Item, fields: JSONFields) -> None:
     schedule_rotation(mount, item, root.ROTATE.name, root.TASK_NAME, compute_due_time(item, converted, now))
 
 
-def _read_role(fields: JSONFields, name: str, now: float) -> Role:
+def _read_role(corrections: Corrections, fields: JSONFields, name: str, now: float) -> Role:
     fields.ignore("name")
     role = Role(
         creation_ldif=fields.text("creation_ldif"),
@@ -131,10 +135,16 @@ def _read_role(fields: JSONFields, name: str, now: float) -> Role:
         default_ttl=fields.seconds("default_ttl"),
         max_ttl=fields.seconds("max_ttl"),
     )
-    with omit_on_error("its username_template or one of its LDIF templates is invalid"):
-        username = generate_username(role, name, "token", now)
-        render_account_ldifs(role, build_template_values(username, "password", name, "token", (now, now)))
-    return role
+    with corrections.omit_on_error("username_template"):
+        values = build_template_values(
+            generate_username(role, name, "token", now), "password", name, "token", (now, now)
+        )
+
+    def check_templates(candidate: Role) -> Role:
+        render_account_ldifs(candidate, values)
+        return candidate
+
+    return corrections.validate_struct(role, check_templates)
 
 
 def _guess_account_dn(mount: SourceMount, username: str) -> str:
@@ -149,7 +159,7 @@ def _convert_static_role(
     now = mount.conversion.now
     account = fields.object("static_account")
     passwords = read_static_passwords(item, name, account, wal, now)
-    times = read_rotation_times(account, now, is_required=True)
+    times = read_rotation_times(Corrections(mount, item), account, now, is_required=True)
     dn = account.text("dn")
     role = StaticRole(
         username=passwords.current_account.username,
@@ -180,8 +190,9 @@ def _convert_library_set(mount: SourceMount, item: Item, name: str, fields: JSON
         "max_ttl": fields.seconds("max_ttl"),
         "disable_check_in_enforcement": fields.boolean("disable_check_in_enforcement"),
     }
-    request = build_request(library.PATHS, "library/{name+}", data)
-    LIBRARY_SETS.put(item.tx, _validate_name(name), None, library.update_set(None, request))
+    build = partial(library.update_set, None)
+    library_set = Corrections(mount, item).apply_request(library.PATHS, "library/{name+}", data, build)
+    LIBRARY_SETS.put(item.tx, _validate_name(name), None, library_set)
     for username in usernames:
         account = _read_library_account(mount, item, name, username)
         with omit_on_error(_SHARED_ACCOUNT_REASON):

@@ -1,5 +1,6 @@
 """The RabbitMQ engine."""
 
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -7,8 +8,9 @@ import msgspec
 from strongroom_node.engines.rabbitmq import config, credentials
 from strongroom_node.engines.rabbitmq.engine import CONNECTION, LEASE, ROLES, RabbitMQLeaseConfig
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.requests import build_request
-from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.items import Item
 
 _CONNECTION_FIELDS: Final = ("connection_uri", "username", "password", "password_policy", "username_template")
@@ -20,8 +22,9 @@ def convert(mount: SourceMount) -> None:
         with mount.item("config/connection", is_essential=True) as item:
             fields = item.read_json(record)
             data = {name: fields.text(name) for name in _CONNECTION_FIELDS}
-            with omit_on_error("its connection_uri or username_template is invalid"):
-                connection = config.parse_connection(build_request(config.PATHS, "config/connection", data))
+            connection = Corrections(mount, item, "replace").apply_request(
+                config.PATHS, "config/connection", data, config.parse_connection, tolerated=("username_template",)
+            )
             CONNECTION.put(item.tx, "", None, connection)
     if record := mount.get("config/lease"):
         with mount.item("config/lease", is_essential=True) as item:
@@ -34,9 +37,12 @@ def convert(mount: SourceMount) -> None:
         with mount.item(f"roles/{record.name}", "roles") as item:
             fields = item.read_json(record)
             data = {name: msgspec.json.encode(fields.raw(name) or {}).decode() for name in ("vhosts", "vhost_topics")}
-            data |= {"name": record.name, "tags": fields.text("tags")}
-            request = build_request(config.PATHS, "roles/{name}", data)
-            ROLES.put(item.tx, ROLES.key(request), None, config.build_role(None, request))
+            data["tags"] = fields.text("tags")
+            corrections = Corrections(mount, item, "replace")
+            role = corrections.apply_request(config.PATHS, "roles/{name}", data, partial(config.build_role, None))
+            ROLES.put(
+                item.tx, ROLES.key(build_request(config.PATHS, "roles/{name}", {"name": record.name})), None, role
+            )
 
 
 def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> ConvertedLease:

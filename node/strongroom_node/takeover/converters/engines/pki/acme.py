@@ -1,5 +1,6 @@
 """The ACME settings, accounts and external account bindings (EABs) of a PKI mount."""
 
+from functools import partial
 from typing import Final, cast
 
 import msgspec
@@ -22,6 +23,7 @@ from strongroom_node.engines.pki.acme.service import NONCE_KEY_BYTES, NONCE_KEY_
 from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, PKIEngine
 from strongroom_node.engines.pki.x509.serials import format_serial_key, parse_serial
 from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.structs import read_struct
 from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
@@ -38,7 +40,7 @@ def convert_acme(mount: SourceMount) -> None:
     """Convert all ACME data except orders and authorizations. If the settings cannot be converted, ACME is disabled."""
     if config := mount.get("config/acme"):
         with mount.item("config/acme") as item:
-            CONFIG.put(item.tx, "", None, _read_config(mount, item.read_json(config)))
+            CONFIG.put(item.tx, "", None, _read_config(mount, item, item.read_json(config)))
             item.tx.put(NONCE_KEY_PATH, random_bytes(NONCE_KEY_BYTES))
     for record in mount.scan("acme/eab/"):
         with mount.item(f"eab/{record.name}", "acme_bindings") as item:
@@ -66,7 +68,7 @@ def convert_acme(mount: SourceMount) -> None:
     mount.discard("acme/account-thumbprints/", "acme/validations/")
 
 
-def _read_config(mount: SourceMount, fields: JSONFields) -> Config:
+def _read_config(mount: SourceMount, item: Item, fields: JSONFields) -> Config:
     config = read_struct(
         fields,
         Config,
@@ -74,8 +76,11 @@ def _read_config(mount: SourceMount, fields: JSONFields) -> Config:
         eab_policy=fields.text("eab_policy_name"),
         max_ttl=int(fields.seconds("max_ttl")),
     )
-    with omit_on_error("its default role or the cluster path is missing, or an address is invalid"):
-        return validate_config(cast("PKIEngine", mount.engine), config)
+    # The default role and the cluster's path can be deleted after the configuration is written.
+    has_role = config.default_directory_policy.startswith("role:")
+    tolerated = ("enabled", "default_directory_policy") if has_role else ("enabled",)
+    check = partial(validate_config, cast("PKIEngine", mount.engine))
+    return Corrections(mount, item).validate_struct(config, check, tolerated=tolerated)
 
 
 def _read_acme_directory(fields: JSONFields) -> str:

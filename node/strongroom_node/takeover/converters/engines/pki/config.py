@@ -1,6 +1,9 @@
 """The URL, CRL and auto-tidy settings of a PKI mount."""
 
+from contextlib import suppress
+from string import punctuation
 from typing import Any, Final
+from urllib.parse import quote, urlsplit
 
 import msgspec
 
@@ -11,9 +14,10 @@ from strongroom_node.engines.pki.records import CertificateURLs, ClusterURLs, CR
 from strongroom_node.engines.pki.url_templates import URL_LIST_NAMES
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.structs import read_struct
-from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.items import Item
 
 _CRL_DURATIONS: Final = ("expiry", "ocsp_expiry", "auto_rebuild_grace_period", "delta_rebuild_interval")
 
@@ -25,25 +29,36 @@ def convert_config(mount: SourceMount) -> None:
     """
     if record := mount.get("urls"):
         with mount.item("config/urls", is_essential=True) as item:
-            URLS.put(item.tx, "", None, read_urls(item.read_json(record)))
+            URLS.put(item.tx, "", None, read_urls(item, item.read_json(record)))
     if record := mount.get("config/cluster"):
         with mount.item("config/cluster") as item:
             CLUSTER_CONFIG.put(item.tx, "", None, _read_cluster(item.read_json(record)))
     if record := mount.get("config/crl"):
         with mount.item("config/crl") as item:
-            CRL_CONFIG.put(item.tx, "", None, _read_crl_config(item.read_json(record)))
+            CRL_CONFIG.put(item.tx, "", None, _read_crl_config(Corrections(mount, item), item.read_json(record)))
     if record := mount.get("config/auto-tidy"):
         with mount.item("config/auto-tidy") as item:
             AUTO_TIDY.put(item.tx, "", None, _read_auto_tidy(item.read_json(record)))
     mount.discard("config/auto-tidy-last-run")
 
 
-def read_urls(fields: JSONFields) -> CertificateURLs:
+def read_urls(item: Item, fields: JSONFields) -> CertificateURLs:
     """Read a mount's or issuer's URLs. They are kept verbatim, even without a scheme, to match old certificates."""
     urls = read_struct(fields, CertificateURLs)
-    if not all(url.isascii() for name in URL_LIST_NAMES for url in getattr(urls, name)):
-        raise Omitted("a URL is not ASCII, so no certificate can contain it")
-    return urls
+    encoded = {name: tuple(map(_encode_url, getattr(urls, name))) for name in URL_LIST_NAMES}
+    for name in URL_LIST_NAMES:
+        if encoded[name] != getattr(urls, name):
+            item.report_change(f"its {name} are encoded as ASCII, which a certificate requires")
+    return msgspec.structs.replace(urls, **encoded)
+
+
+def _encode_url(url: str) -> str:
+    if url.isascii():
+        return url
+    with suppress(ValueError):
+        host = urlsplit(url).netloc
+        url = url.replace(host, host.encode("idna").decode(), 1)
+    return quote(url, safe=punctuation)
 
 
 def _read_cluster(fields: JSONFields) -> ClusterURLs:
@@ -55,7 +70,7 @@ def _read_cluster(fields: JSONFields) -> ClusterURLs:
     )
 
 
-def _read_crl_config(fields: JSONFields) -> CRLConfig:
+def _read_crl_config(corrections: Corrections, fields: JSONFields) -> CRLConfig:
     fields.ignore("version")
     config = read_struct(
         fields,
@@ -63,8 +78,10 @@ def _read_crl_config(fields: JSONFields) -> CRLConfig:
         max_crl_entries=fields.integer("max_crl_entries") or DEFAULT_CRL_CONFIG.max_crl_entries,
         **{name: fields.text(name) or getattr(DEFAULT_CRL_CONFIG, name) for name in _CRL_DURATIONS},
     )
-    with omit_on_error("its durations are invalid"):
-        return validate_crl_config(config)
+    if fields.text("expiry") and fields.seconds("expiry") < 1:
+        corrections.item.report_change("its expiry is set to the default, because each CRL expired at once")
+        config = msgspec.structs.replace(config, expiry=DEFAULT_CRL_CONFIG.expiry)
+    return corrections.validate_struct(config, validate_crl_config)
 
 
 def _read_auto_tidy(fields: JSONFields) -> AutoTidyConfig:

@@ -38,6 +38,7 @@ from strongroom_node.engines.pki.x509.keypair import (
     pin_external_key,
 )
 from strongroom_node.sdk.crypto.certificates import load_public_key, parse_pem_blocks
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.takeover.context import SourceMount
 from strongroom_node.takeover.converters.engines.pki.config import read_urls
 from strongroom_node.takeover.errors import Omitted, omit_on_error
@@ -99,8 +100,11 @@ def _convert_keys_or_issuers(
             fields.ignore_if_default("id", record.name)
             if record.name != default and len(names.keys() | {default} - {""}) >= ISSUERS_MAX:
                 raise Omitted(f"a mount can have at most {ISSUERS_MAX} {kind}s")
-            with omit_on_error("its name is invalid"):
+            try:
                 name = check_name(NameDirectory(names=names), path, fields.text("name"))
+            except BadRequest:
+                name = ""
+                item.report_change("its name is not valid here and is dropped: refer to it by its ID")
             convert_entry(item, record.name, fields)
         if item.is_converted:
             names[record.name] = name
@@ -157,7 +161,7 @@ def _convert_issuer(source_chains: dict[str, set[bytes]], item: Item, issuer_id:
         ),
         leaf_not_after_behavior=fields.choice("not_after_behavior", _LEAF_BEHAVIORS),
         revocation_signature_algorithm=_ALGORITHMS[fields.integer("revocation_signature_algorithm")],
-        urls=read_urls(fields.object("aia_uris")) if fields.has("aia_uris") else None,
+        urls=read_urls(item, fields.object("aia_uris")) if fields.has("aia_uris") else None,
         revoked_at=revoked_at,
     )
     put_issuer(item.tx, issuer_id, issuer)

@@ -2,13 +2,16 @@
 
 from ipaddress import ip_address, ip_network
 
+from msgspec.structs import replace
+
 from strongroom_node.engines.pki.engine import ROLES
 from strongroom_node.engines.pki.paths.roles import validate_role
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.takeover.context import SourceMount
+from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.converters.structs import is_true_or_absent, read_struct
-from strongroom_node.takeover.errors import Omitted, omit_on_error
+from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import JSONFields
 
 
@@ -19,8 +22,10 @@ def convert_roles(mount: SourceMount) -> None:
             role = _read_role(item.read_json(record))
             if not is_name(record.name):
                 raise Omitted("its name is invalid")
-            with omit_on_error("its key size, times, OIDs or lists are invalid"):
-                ROLES.put(item.tx, record.name, None, validate_role(role))
+            corrections = Corrections(mount, item, "patch")
+            role = replace(role, ttl=int(corrections.cap("ttl", role.ttl, "max_ttl", role.max_ttl)))
+            role = corrections.validate_struct(role, validate_role, tolerated=("not_after",))
+            ROLES.put(item.tx, record.name, None, role)
     for record in mount.scan("cel/role/"):
         mount.omit(f"cel/roles/{record.name}", "CEL roles are not supported", record)
 

@@ -57,9 +57,11 @@ async def test_unsupported_connections_and_roles_are_omitted_and_legacy_fields_a
         assert sorted(node.core.components.router.find("db/").engine.view.list_page("user/pg/")) == ["of-pg", "old"]
         assert reasons.keys() == {
             *(f"db/config/{name}" for name in ("mssql", "iam", "file", "unknown", "external")),
-            *("db/roles/rsa", "db/roles/unclosed", "db/static-roles/own", "db/static-roles/zone"),
+            *("db/roles/rsa", "db/roles/unclosed", "db/static-roles/own"),
         }
         assert "mssql-database-plugin" in reasons["db/config/mssql"]
+        assert (await node.request("read", "db/static-roles/zone")).data["rotation_schedule"] == "0 3 * * *"
+        assert "time zone" in list_reasons(node.report, "changed")["db/static-roles/zone"]
         assert reasons["db/config/iam"].endswith("vault write db/config/iam auth_type=VALUE")
         assert reasons["db/config/file"].endswith("vault write db/config/file connection_url=VALUE")
         assert reasons["db/roles/unclosed"].endswith("vault write db/roles/unclosed revocation_statements=VALUE")
