@@ -43,7 +43,9 @@ def assert_converted(server):
 
 def run_plan(source):
     command = [BINARY, "operator", "takeover", "-format=json", "-config=plan.hcl", "-from-config=old.hcl"]
-    (source.directory / "plan.hcl").write_text('storage "file" { path = "plan" }\nlistener "tcp" { tls_disable = true }')
+    (source.directory / "plan.hcl").write_text(
+        'storage "file" { path = "plan" }\nlistener "tcp" { tls_disable = true }'
+    )
     options = {"env": source.environment, "cwd": source.directory, "capture_output": True, "text": True}
     return subprocess.run(command, input="\n".join(source.keys[:2]), check=False, **options)
 
@@ -71,6 +73,8 @@ def test_s3_storage_is_read_with_a_key_that_cannot_write(tmp_path, stack):
     source = start_source(tmp_path, stack, f'storage "s3" {{\n{settings}\n{keys}\n}}')
     source.freeze()
     config = (tmp_path / "old.hcl").read_text().replace(f'"{ACCESS_KEY}"', f'"{READER_ACCESS_KEY}"')
+    config = config.replace(s3.address, s3.tls_address)
+    source.environment["AWS_CA_BUNDLE"] = str(s3.ca_file)
     (tmp_path / "old.hcl").write_text(config.replace(SECRET_KEY, "wrong-secret"))
     error = run_plan(source).stderr
     assert ("credentials are wrong" in error, "wrong-secret" in error) == (True, False), error

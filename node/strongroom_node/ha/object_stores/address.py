@@ -10,7 +10,8 @@ from strongroom_node.ha.object_stores.store import ObjectStore
 from strongroom_node.sdk.errors import BadRequest
 
 
-def _require_cloud_support() -> None:
+def require_cloud_support() -> None:
+    """Raise BadRequest unless the library for S3, Azure and Google Cloud Storage is installed."""
     if find_spec("obstore") is None:
         raise BadRequest('object storage needs the optional dependency group "backup": install strongroom[backup]')
 
@@ -29,7 +30,7 @@ def open_object_store(address: str) -> ObjectStore:
         return DirectoryObjectStore(directory)
     if scheme not in {"s3", "az", "gs"}:
         raise BadRequest("the address must be a directory, or start with s3://, az:// or gs://")
-    _require_cloud_support()
+    require_cloud_support()
     from strongroom_node.ha.object_stores import clients  # noqa: PLC0415 - optional dependency
 
     bucket, _, prefix = location.partition("/")
@@ -38,7 +39,7 @@ def open_object_store(address: str) -> ObjectStore:
 
 def open_bucket(bucket: Bucket, prefix: str) -> ObjectStore:
     """Open a configured bucket without sending a request. Blocks while the library loads. Raises BadRequest."""
-    _require_cloud_support()
+    require_cloud_support()
     from strongroom_node.ha.object_stores import clients  # noqa: PLC0415 - optional dependency
 
     return clients.open_bucket(bucket, prefix)

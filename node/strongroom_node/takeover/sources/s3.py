@@ -8,6 +8,7 @@ import hashlib
 import re
 from asyncio import Runner
 from collections.abc import Generator, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from obstore import exceptions
@@ -19,7 +20,7 @@ from strongroom_node.takeover.sources.snapshot import RECORD_BYTES_MAX
 
 if TYPE_CHECKING:
     from obstore import ObjectMeta
-    from obstore.store import S3Config
+    from obstore.store import ClientConfig, S3Config
 
 _CONCURRENT_READS_MAX: Final = 64
 _BATCH_BYTES_MAX: Final = 16 << 20
@@ -63,11 +64,14 @@ def read_s3(
     """Yield the records, and then check that none has changed since it was listed. Raises TakeoverFailed."""
     config = build_client_config(settings, environ)
     prefix = str(settings.get("path") or "").strip("/")
+    options: ClientConfig = {**CLIENT_OPTIONS, "allow_http": True}  # only an endpoint with http:// uses it
+    if ca_file := environ.get("AWS_CA_BUNDLE"):
+        options["root_certificate"] = Path(ca_file).read_bytes()
     try:
         client = S3Store(
             prefix=prefix or None,
             config=config,
-            client_options={**CLIENT_OPTIONS, "allow_http": True},
+            client_options=options,
             retry_config=RETRY_CONFIG,
         )
         first_listing = hashlib.sha256()
