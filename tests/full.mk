@@ -61,7 +61,7 @@ full-faults: $(READY) ## Test killed processes, full disks and corrupt journals
 
 .PHONY: full-image
 full-image: $(READY) ## Build the image and run the pods of Vault's chart and injector in it: CHART=directory (needs root, buildah, debootstrap, helm)
-	@STRONGROOM_CHART="$(abspath $(CHART))" $(BIN)/pytest -m slow -rP $(ARGS) tests/deploy/test_image.py tests/deploy/test_injector.py
+	@STRONGROOM_CHART="$(abspath $(CHART))" $(BIN)/pytest -m slow -rP $(ARGS) tests/deploy/test_image.py tests/deploy/test_injector.py tests/deploy/test_helm_takeover.py
 
 .PHONY: full-import
 full-import: $(READY) ## Import 500 secrets from OpenBao, with three interruptions and concurrent writes
