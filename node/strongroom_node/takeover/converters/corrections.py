@@ -4,7 +4,7 @@ import re
 import shlex
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal, TypeVar, cast
 
 import msgspec
 
@@ -16,7 +16,8 @@ from strongroom_node.takeover.converters.requests import build_request
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.items import Item
 
-T = TypeVar("T", bound=msgspec.Struct)
+T = TypeVar("T")
+Struct = TypeVar("Struct", bound=msgspec.Struct)
 
 UpdateMode = Literal["merge", "patch", "replace"]
 """How Vault changes one field of a record: with a write, with a patch, or only with a write of all its fields."""
@@ -55,7 +56,7 @@ class Corrections:
 
     def report_change(self, reason: str) -> None:
         """Report an adjustment of the item."""
-        self._item.report_change(reason)
+        self.item.report_change(reason)
 
     def report_if_invalid(self, field: str, consequence: str, validate: Callable[[], object]) -> None:
         """Report a field that `validate` rejects, and that is carried anyway because it fails only when it is used."""
@@ -76,8 +77,8 @@ class Corrections:
     ) -> T:
         """Return `build(values)`. If that raises RequestError, omit the item because of the responsible field.
 
-        A `tolerated` field is reported and carried unchanged instead. Name only a field that is validated again when it
-        is used, and whose failure then cannot leave a credential unrevoked.
+        A `tolerated` field of a struct is reported and carried unchanged instead. Name only a field that is validated
+        again when it is used, and whose failure then cannot leave a credential unrevoked.
         """
         with suppress(RequestError):
             return build(values)
@@ -95,9 +96,11 @@ class Corrections:
                 self.item.report_change(self.describe(name, f"{_INVALID}, so what uses it may fail"))
             else:
                 accepted[name] = values[name]
-        return msgspec.structs.replace(record, **rejected)
+        return cast("T", msgspec.structs.replace(cast("msgspec.Struct", record), **rejected))
 
-    def validate_struct(self, record: T, check: Callable[[T], T], *, tolerated: Collection[str] = ()) -> T:
+    def validate_struct(
+        self, record: Struct, check: Callable[[Struct], Struct], *, tolerated: Collection[str] = ()
+    ) -> Struct:
         """Return `check(record)`, like `validate`. Its fields must have the names of the API."""
         values = msgspec.structs.asdict(record)
         return self.validate(values, lambda subset: check(type(record)(**subset)), tolerated=tolerated)
