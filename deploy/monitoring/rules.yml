@@ -59,6 +59,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "no backup was saved in the last 36 hours", runbook: runbooks/StrongroomBackupMissing.md}
+      - alert: StrongroomArchiveBehind
+        expr: max by (job, snapshot_config_name) (vault_autosnapshots_archive_lag) > 240
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "the log archive of the schedule {{ $labels.snapshot_config_name }} is {{ $value | humanizeDuration }} behind", runbook: runbooks/StrongroomArchiveBehind.md}
       - alert: StrongroomBackupUnverified
         # Every node reports the same replicated times. An hour is the timeout of a verification.
         expr: |-

@@ -127,6 +127,17 @@ tests:
             exp_annotations: {summary: "the latest snapshot of the schedule daily has not passed verification", runbook: runbooks/StrongroomBackupUnverified.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_autosnapshots_archive_lag{job="strongroom", instance="one:8200", snapshot_config_name="daily"}', values: '0+60x10'}
+      - {series: 'vault_autosnapshots_archive_lag{job="strongroom", instance="one:8200", snapshot_config_name="hourly"}', values: '4x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: StrongroomArchiveBehind, exp_alerts: []}
+      - eval_time: 7m
+        alertname: StrongroomArchiveBehind
+        exp_alerts:
+          - exp_labels: {job: strongroom, snapshot_config_name: daily, severity: warning}
+            exp_annotations: {summary: "the log archive of the schedule daily is 7m 0s behind", runbook: runbooks/StrongroomArchiveBehind.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_core_on_hold{job="strongroom", instance="one:8200"}', values: '1x70 0x10'}
     alert_rule_test:
       - {eval_time: 59m, alertname: StrongroomOnHold, exp_alerts: []}

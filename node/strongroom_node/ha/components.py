@@ -18,6 +18,7 @@ from strongroom_node.ha.forwarder import ForwarderHooks, ForwardFunction, Reques
 from strongroom_node.ha.join.admission import ClusterSealInfo
 from strongroom_node.ha.leader_history import LeaderHistory
 from strongroom_node.ha.log import ForwarderLog
+from strongroom_node.ha.log_archive.service import LogArchiveService
 from strongroom_node.ha.node_records import NodeRecordStore, build_own_record
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker
 from strongroom_node.ha.root_key_distribution import RootKeyDistributor
@@ -111,6 +112,7 @@ class ClusterComponents(ABC):
         self.auto_snapshots = AutoSnapshots(
             store.barrier, self.snapshots, auto_verifier, destinations, hooks.get_snapshot_observer, now
         )
+        self.log_archives = LogArchiveService(store.barrier, store.log, store.history, self.auto_snapshots, now)
         self._certificate = NodeCertificate(self.ca_store, node_info.node_id, store.connect, now)
         self._own_record = build_own_record(node_info.api_address, node_info.cluster_address, node_info.version)
         store.barrier.add_format_blockers(self._list_older_nodes)

@@ -7,7 +7,7 @@ from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedRes
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.drill import DrillCluster
 from strongroom_node.ha.forwarder import ForwarderHooks, RequestForwarder
-from strongroom_node.ha.snapshots.services import SnapshotServices
+from strongroom_node.ha.snapshot_services import SnapshotServices
 from strongroom_node.runtime.join import ClusterJoiner
 from strongroom_node.telemetry.metrics import Metrics
 

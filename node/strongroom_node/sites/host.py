@@ -8,7 +8,7 @@ from typing import Any, Protocol
 
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.forwarder import RequestForwarder
-from strongroom_node.ha.snapshots.services import SnapshotServices
+from strongroom_node.ha.snapshot_services import SnapshotServices
 
 BackgroundLoop = Callable[[], Coroutine[Any, Any, None]]
 

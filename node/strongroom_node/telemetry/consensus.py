@@ -6,6 +6,7 @@ from typing import Final
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.stats import ObservationRing
 from strongroom_node.ha.cluster import RaftCluster
+from strongroom_node.ha.log_archive.service import LogArchiveService
 from strongroom_node.ha.snapshots.automated import AutoSnapshots
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import CallbackCounter, DelegatingSummary, Labels
@@ -75,6 +76,7 @@ def _collect_readings(cluster: RaftCluster, store: RaftStore, is_active: bool) -
         yield from _collect_member_readings(cluster, store)
     if not store.barrier.is_sealed:
         yield from collect_snapshot_metrics(cluster.auto_snapshots)
+    yield from collect_archive_metrics(cluster.log_archives)
 
 
 def _collect_member_readings(cluster: RaftCluster, store: RaftStore) -> Iterable[MetricReading]:
@@ -111,6 +113,14 @@ def collect_snapshot_metrics(schedules: AutoSnapshots) -> Iterable[MetricReading
             yield MetricReading("autosnapshots.percent.maxspace.used", 100 * size / schedule.local_max_space, labels)
         yield MetricReading("autosnapshots.snapshots.in.storage", count, labels)
         yield MetricReading("autosnapshots.total.snapshot.size", size, labels)
+
+
+def collect_archive_metrics(archives: LogArchiveService) -> Iterable[MetricReading]:
+    """Yield the lag and the last gap of each log archive. Only the active node has any."""
+    for name, status, lag_seconds in archives.iter_lags():
+        labels = (("snapshot_config_name", name),)
+        yield MetricReading("autosnapshots.archive.lag", lag_seconds, labels)
+        yield MetricReading("autosnapshots.archive.last.gap.time", int(status.gap_time), labels)
 
 
 def _get_latest_value(ring: ObservationRing) -> float:

@@ -38,6 +38,18 @@ DECLARED: Final = (
     MetricDeclaration("autopilot.healthy", "gauge", "1 if every member is healthy, on the active node"),
     MetricDeclaration("autopilot.node.healthy", "gauge", "1 if a member is healthy, on the active node", ("node_id",)),
     MetricDeclaration(
+        "autosnapshots.archive.lag",
+        "gauge",
+        "Age in seconds of the oldest write that is not in the log archive, on the active node",
+        (_SNAPSHOT_CONFIG_LABEL,),
+    ),
+    MetricDeclaration(
+        "autosnapshots.archive.last.gap.time",
+        "gauge",
+        "Unix time at which the log archive last had a gap, or 0, on the active node",
+        (_SNAPSHOT_CONFIG_LABEL,),
+    ),
+    MetricDeclaration(
         "autosnapshots.consecutive.errors",
         "gauge",
         "Automatic snapshots that failed since the last one was saved",

@@ -6,7 +6,7 @@ from strongroom_cluster.command import decode_write
 from strongroom_cluster.history import ApplyTimes, LogHistory
 from strongroom_cluster.shipping.local_keys import SITE_PREFIX
 from strongroom_cluster.traces import REQUEST_TAG_PREFIX
-from strongroom_node.ha.log_archive.progress import PROGRESS_PREFIX
+from strongroom_node.ha.snapshots.layout import PROGRESS_PREFIX
 from strongroom_storage.entry import NAMESPACE_PREFIX
 
 DEFERRED_BYTES_MAX: Final = 8 << 20

@@ -1,6 +1,6 @@
 """Find the keys of a log archive: the latest key set that the caller can unlock and that decrypts the plan."""
 
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 
@@ -33,9 +33,10 @@ class ArchiveKeys:
 async def unlock_archive(store: ObjectStore, plan: RecoveryPlan, unwrap: RootKeyUnwrapper) -> ArchiveKeys:
     """Return the latest keys that decrypt the plan's segments, or else those that decrypt most of them.
 
-    Raises the SealError of the latest key set if `unwrap` opens none, or ArchiveError if none is intact.
+    Raises the SealError of the latest key set if `unwrap` opens none, or ArchiveError if the needed one is corrupt.
     """
-    probes = await _read_probes(store, plan)
+    needed_probes = await _read_probes(store, plan, (plan.anchor, *plan.segments[-1:]))
+    probes = needed_probes + await _read_probes(store, plan, plan.later_segments[-1:])
     unlocker = _KeySetUnlocker(store, plan.log_prefix, unwrap)
     best: tuple[list[bool], ArchiveKeys] | None = None
     async with aclosing(unlocker.iter_keys()) as candidates:
@@ -49,13 +50,18 @@ async def unlock_archive(store: ObjectStore, plan: RecoveryPlan, unwrap: RootKey
     if best is None:
         missing = ArchiveError(f"{store.url}/{plan.log_prefix}{KEY_SETS} has no key set, which the log needs")
         raise next(iter(unlocker.errors), missing)
+    corruption = next((error for error in unlocker.errors if isinstance(error, ArchiveError)), None)
+    if corruption is not None and not all(best[0][: len(needed_probes)]):
+        raise corruption
     return best[1]
 
 
-async def _read_probes(store: ObjectStore, plan: RecoveryPlan) -> list[tuple[SegmentName, bytes]]:
-    """Read the segments that show whether a keyring fits, the most important first."""
+async def _read_probes(
+    store: ObjectStore, plan: RecoveryPlan, names: Iterable[SegmentName | None]
+) -> list[tuple[SegmentName, bytes]]:
+    """Read segments that show whether a keyring fits."""
     probes = []
-    for name in dict.fromkeys(filter(None, (plan.anchor, *plan.segments[-1:], *plan.later_segments[-1:]))):
+    for name in dict.fromkeys(filter(None, names)):
         with suppress(ObjectUnusable):  # the reader reports it, with the last reachable time
             probes.append((name, await read_object(store, plan.log_prefix + name.path, SEGMENT_BYTES_MAX)))
     return probes

@@ -8,12 +8,10 @@ import msgspec
 from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.history import LogHistory
 from strongroom_node.ha.log_archive.names import SegmentName
+from strongroom_node.ha.snapshots.layout import PROGRESS_PREFIX
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import Keyring, KeyTerm
 from strongroom_storage.entry import FLAGS_OFFSET, read_record_index
-
-PROGRESS_PREFIX: Final = "core/raft/log-archive/"
-"""A restore discards these records, so that the restored state starts a new timeline."""
 
 _KEY_CHECK_MESSAGE: Final = b"strongroom log archive key check"
 

@@ -5,8 +5,9 @@ import os
 import re
 import stat
 import time
-from collections.abc import AsyncGenerator, AsyncIterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncGenerator, AsyncIterable, Generator, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+from itertools import islice
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -26,6 +27,9 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.files import open_subdirectory
 
 _CHUNK_BYTES: Final = 1 << 20
+LIST_PAGE_OBJECTS: Final = 5000
+"""The objects that a listing reads at a time: more than an hour of a log archive, in about 30 ms."""
+
 _DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _OUTAGE_ERRNOS: Final = frozenset({errno.EIO, errno.ESTALE, errno.ETIMEDOUT, errno.EMFILE, errno.ENFILE})
 _DRAFT_NAME: Final = re.compile(r"\.[0-9a-f]{16}\.incomplete")
@@ -74,12 +78,19 @@ class DirectoryObjectStore:
     ) -> AsyncGenerator[StoredObject]:
         """Yield the regular files below a directory; see `ObjectStore`."""
         require_valid_prefix(prefix)
-        with self._translate_errors("list", prefix):
-            objects = await self._io_thread.run(
-                lambda: tuple(self._walk(prefix, start_after, is_recursive=is_recursive))
-            )
-        for stored in objects:
-            yield stored
+
+        def read_page(after: str) -> tuple[StoredObject, ...]:
+            with closing(self._walk(prefix, after, is_recursive=is_recursive)) as objects:
+                return tuple(islice(objects, LIST_PAGE_OBJECTS))
+
+        while True:
+            with self._translate_errors("list", prefix):
+                page = await self._io_thread.run(read_page, start_after)
+            for stored in page:
+                yield stored
+            if len(page) < LIST_PAGE_OBJECTS:
+                return
+            start_after = page[-1].name
 
     async def delete(self, name: str) -> None:
         """Delete a file if it exists."""
@@ -133,15 +144,20 @@ class DirectoryObjectStore:
         path, _, file_name = name.rpartition("/")
         with suppress(FileNotFoundError), self._open_directory(path) as directory:
             os.unlink(file_name, dir_fd=directory)
+        parent_path, _, directory_name = path.rpartition("/")
+        if directory_name:  # a log archive would leave an empty directory for each hour
+            with suppress(OSError), self._open_directory(parent_path) as parent:
+                os.rmdir(directory_name, dir_fd=parent)
 
-    def _walk(self, prefix: str, start_after: str, *, is_recursive: bool) -> Iterator[StoredObject]:
+    def _walk(self, prefix: str, start_after: str, *, is_recursive: bool) -> Generator[StoredObject]:
         with suppress(FileNotFoundError), self._open_directory(prefix) as directory, os.scandir(directory) as entries:
-            for entry in sorted(entries, key=lambda entry: entry.name):
+            for entry in sorted(entries, key=lambda entry: entry.name + "/" * entry.is_dir(follow_symlinks=False)):
                 name = prefix + entry.name
                 if not is_valid_name(name):
                     continue
                 if is_recursive and entry.is_dir(follow_symlinks=False):
-                    yield from self._walk(name + "/", start_after, is_recursive=True)
+                    if start_after < name + "0":  # the character after the slash: no name below is greater
+                        yield from self._walk(name + "/", start_after, is_recursive=True)
                 elif name > start_after and entry.is_file(follow_symlinks=False):
                     with suppress(FileNotFoundError):
                         yield StoredObject(name, entry.stat(follow_symlinks=False).st_size)

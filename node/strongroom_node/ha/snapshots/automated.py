@@ -3,7 +3,7 @@
 import asyncio
 import re
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
@@ -24,7 +24,7 @@ from strongroom_node.ha.snapshots.schedule import (
     compute_next_start,
     list_inapplicable_fields,
 )
-from strongroom_node.ha.snapshots.stream import SnapshotStreamer
+from strongroom_node.ha.snapshots.stream import ArchiveStream, SnapshotStreamer
 from strongroom_node.ha.snapshots.verdict import GOOD, FailureReason, Verdict, VerificationFailed
 from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
 from strongroom_node.sdk.errors import BadRequest, RequestError
@@ -96,6 +96,8 @@ class AutoSnapshots:
         self._requested_names: set[str] = set()
         self._listeners: list[Callable[[str], None]] = []
         self._changed = asyncio.Event()
+        self.add_to_archive: list[Callable[[str, str, ArchiveStream], Awaitable[None]]] = []
+        """Receive the schedule, object name and stream of a snapshot with `archive_log`, and may fail the attempt."""
         self.usage: dict[str, tuple[int, int]] = {}
         """Each schedule's snapshot count and total bytes, as of this node's last snapshot."""
 
@@ -329,6 +331,10 @@ class AutoSnapshots:
         try:
             with closing(self._snapshots.open_stream()) as chunks:
                 url = await target.save(chunks, started_at, record_attempt)
+            if isinstance(target, Destination) and target.schedule.archive_log:
+                for add_to_archive in self.add_to_archive:
+                    await add_to_archive(name, url.removeprefix(f"{target.store.url}/"), chunks)
+                self._requested_names.discard(name)  # the archive has the snapshot that it was waiting for
         finally:
             self._attempts.pop(name, None)
         _log.info("automatic snapshot saved", schedule=name, path=url.removeprefix("file://"), bytes=chunks.size)

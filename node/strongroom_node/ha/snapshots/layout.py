@@ -20,6 +20,9 @@ from strongroom_node.ha.object_stores.store import ObjectStore, StoredObject
 SERIES_KEY: Final = "core/raft/snapshot-series"
 """The record with the ID of this cluster's series. Whatever creates a copy of the cluster must omit it."""
 
+PROGRESS_PREFIX: Final = "core/raft/log-archive/"
+"""The records with the progress of each schedule's log archive."""
+
 _SNAPSHOTS: Final = "snapshots/"
 _TIME_FORMAT: Final = "%Y%m%dT%H%M%SZ"
 _TIME_AND_INDEX: Final = r"[^/]+-(?P<time>\d{8}T\d{6}Z)-(?P<index>\d{1,20})"

@@ -27,7 +27,7 @@ from strongroom_cluster.snapshots.staging import (
 from strongroom_node.ha.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY_MARKER_PREFIX
 from strongroom_node.ha.io_thread import IOThread
 from strongroom_node.ha.join.admission import ClusterSealInfo
-from strongroom_node.ha.snapshots.layout import SERIES_KEY
+from strongroom_node.ha.snapshots.layout import PROGRESS_PREFIX, SERIES_KEY
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestTooLarge, Unavailable
 from strongroom_node.sdk.request import Upload
 from strongroom_storage.backend import Get
@@ -344,6 +344,8 @@ class SnapshotRestorer:
         local_prefixes: tuple[bytes, ...] = ((_PREFIX + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)
         # With the archive's series, this cluster would delete the backups of the cluster that created the snapshot.
         local_prefixes += (SERIES_KEY.encode(),)
+        # Without its progress, the log archive starts a new timeline.
+        local_prefixes += (PROGRESS_PREFIX.encode(),)
         # The missing markers tell webhooks and secret sync that history was discarded.
         local_prefixes += (CONTINUITY_MARKER_PREFIX.encode(),)
         overrides[CONTINUITY_ENABLED_KEY] = b"1"

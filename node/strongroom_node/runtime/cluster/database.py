@@ -33,7 +33,7 @@ from strongroom_node.registration.lock import ConsulLock
 from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
 from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
-from strongroom_node.telemetry.consensus import collect_snapshot_metrics
+from strongroom_node.telemetry.consensus import collect_archive_metrics, collect_snapshot_metrics
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import CallbackCounter, DelegatingSummary
 from strongroom_storage.errors import StorageError
@@ -201,6 +201,7 @@ class DatabaseBackend(ClusterComponents):
             "readiness": self._readiness.run,
             "disk probe": self._disk_probe.run,
             "disk handover": self._disk_handover.run,
+            "log retention": self.log_archives.retain_log,
         }
 
     def get_loops_while_active(self) -> Mapping[str, Loop]:
@@ -208,6 +209,7 @@ class DatabaseBackend(ClusterComponents):
         return {
             _PRUNE_NODE_RECORDS_LOOP: self._prune_node_records,
             "snapshots": self.auto_snapshots.run,
+            "log archive": self.log_archives.run,
             "format": self._upgrade_format_when_supported,
         }
 
@@ -374,5 +376,6 @@ class DatabaseBackend(ClusterComponents):
                 MetricReading("raft.apply.waiting", self.store.group_commit.queued_count),
                 MetricReading(f"{self.store.settings.dialect.name}.log.bytes", self.log.log_bytes),
                 *(() if self.store.barrier.is_sealed else collect_snapshot_metrics(self.auto_snapshots)),
+                *collect_archive_metrics(self.log_archives),
             ]
         )

@@ -68,11 +68,20 @@ class RaftBackend(RaftCluster):
 
     def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return the loops that stay in contact with the other nodes and check whether reads can be served."""
-        return {"cluster": self.run_maintenance, "readiness": self._readiness.run, "disk probe": self._disk_probe.run}
+        return {
+            "cluster": self.run_maintenance,
+            "readiness": self._readiness.run,
+            "disk probe": self._disk_probe.run,
+            "log retention": self.log_archives.retain_log,
+        }
 
     def get_loops_while_active(self) -> Mapping[str, Loop]:
-        """Return the loops that run autopilot and take automated snapshots."""
-        return {"autopilot": self.autopilot.run, "snapshots": self.auto_snapshots.run}
+        """Return the loops that run autopilot, take automated snapshots and archive the log."""
+        return {
+            "autopilot": self.autopilot.run,
+            "snapshots": self.auto_snapshots.run,
+            "log archive": self.log_archives.run,
+        }
 
     def list_peers(self) -> Mapping[str, Peer]:
         """Return every other node by its id, whether or not it is reachable."""

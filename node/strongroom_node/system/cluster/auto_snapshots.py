@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
+from strongroom_node.ha.log_archive.archiver import ArchiveStatus
 from strongroom_node.ha.snapshots.automated import AutoSnapshots
 from strongroom_node.ha.snapshots.opener import PAUSED_MESSAGE
 from strongroom_node.ha.snapshots.schedule import compute_next_start
@@ -76,8 +77,23 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
             "verified_time": _format_time(status.verified_at),
             "verified_result": status.verified_result,
             "verified_error": status.verified_error,
+            **_describe_archive(require_snapshot_support(engine).log_archives.get_status(name)),
         }
     )
+
+
+def _describe_archive(status: ArchiveStatus) -> dict[str, int | str]:
+    """Describe a log archive. Its times are exact, so that they are valid targets of a recovery."""
+    times = {
+        "archived_time": status.archived_time,
+        "recoverable_from": status.recoverable_from,
+        "last_gap_time": status.gap_time,
+    }
+    return {
+        "archived_index": status.archived_index,
+        **{name: format_micros(seconds_to_micros(time)) if time else "" for name, time in times.items()},
+        "last_archive_error": status.error,
+    }
 
 
 def _format_time(timestamp: float) -> str:

@@ -66,3 +66,16 @@ class TestDirectoryObjectStore(ObjectStoreSuite):
 def test_invalid_address_is_rejected(address, message):
     with pytest.raises(BadRequest, match=message):
         open_object_store(address)
+
+
+async def test_listing_in_pages_is_in_name_order_and_an_emptied_directory_is_removed(tmp_path, monkeypatch):
+    monkeypatch.setattr("strongroom_node.ha.object_stores.directory.LIST_PAGE_OBJECTS", 2)
+    names = ["a-b", "a/1", "a/2", "a/3", "a0", "b/c/1"]
+    with closing(open_object_store(str(tmp_path))) as store:
+        for name in names:
+            await store.create(name, b"")
+        assert [stored.name async for stored in store.list()] == names
+        assert [stored.name async for stored in store.list(start_after="a/2")] == names[3:]
+        await store.delete("a/1")
+        await store.delete("b/c/1")
+    assert [(tmp_path / name).exists() for name in ("a/2", "b/c")] == [True, False]

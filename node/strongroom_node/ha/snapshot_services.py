@@ -2,6 +2,7 @@
 
 from typing import Protocol
 
+from strongroom_node.ha.log_archive.service import LogArchiveService
 from strongroom_node.ha.snapshots.automated import AutoSnapshots
 from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.ha.snapshots.stream import SnapshotStreamer
@@ -19,6 +20,11 @@ class SnapshotServices(Protocol):
     @property
     def auto_snapshots(self) -> AutoSnapshots:
         """Return the scheduler of automated snapshots."""
+        ...
+
+    @property
+    def log_archives(self) -> LogArchiveService:
+        """Return the archivers of the log."""
         ...
 
     @property
