@@ -66,6 +66,8 @@ def _read_config(item: Item, fields: JSONFields, corrections: Corrections) -> Co
         item.report_change("the provider's RSA keys need 2048 bits, and its redirects are not followed")
     if settings.oidc_discovery_url:
         item.report_change("logins fail if the discovery document points to another host that is internal or not https")
+    if settings.oidc_client_id:
+        item.report_change("a client's redirect URI must have the same case as in its role's allowed_redirect_uris")
     if settings.oidc_response_mode == "form_post":
         item.report_change("the web UI cannot log in with its oidc_response_mode")
     return settings

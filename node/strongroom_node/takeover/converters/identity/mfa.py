@@ -43,6 +43,8 @@ def convert_mfa(namespace: SourceNamespace) -> None:
             if owner is None:
                 raise Obsolete
             method = _read_method(namespace, item, fields)
+            if method.name and owner.path:
+                item.report_change("clients must send its ID or its name, no longer prefixed with its namespace's path")
             item.tx.for_view(owner.components.identity.mfa.view).put(
                 records.METHOD_PREFIX + method.id, records.encode(method)
             )

@@ -81,6 +81,7 @@ async def test_kubernetes_configuration_without_an_issuer_accepts_any_until_it_i
 
 APPROLE = {"role_id": "a", "hmac_key": "key", "bind_secret_id": True}
 LDAP = {"url": "ldap://127.0.0.1"}
+OIDC = {"oidc_discovery_url": "https://127.0.0.1:1", "oidc_client_id": "a", "oidc_client_secret": "hunter2"}
 CHANGES = [
     ("approle", "role/a", APPROLE | {"token_bound_cidrs": ["10.0.0.1"]}, "role/a", "restrict the login"),
     ("aws", "role/a", {"auth_type": "iam", "bound_iam_principal_arn_list": [f"{IAM}:root"] * 65}, "login", "POST"),
@@ -88,6 +89,7 @@ CHANGES = [
     ("gcp", "role/a", {"role_type": "iam", "bound_service_accounts": ["a"]}, "login", "aud claim"),
     ("github", "config", {"organization": "a", "base_url": "https://127.0.0.1:1"}, "config", "redirects"),
     ("jwt", "config", {"oidc_discovery_url": "https://127.0.0.1:1"}, "config", "discovery document"),
+    ("oidc", "config", OIDC, "config", "same case"),
     ("kubernetes", "config", {"host": "https://127.0.0.1:1"}, "login", "not renewed"),
     ("ldap", "config", LDAP | {"upndomain": "example.org"}, "config", "renames the alias"),
     ("ldap", "config", LDAP, "config", "several values"),

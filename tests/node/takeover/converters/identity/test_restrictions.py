@@ -209,3 +209,15 @@ async def test_disabled_entity_stays_disabled_and_an_mfa_enforcement_keeps_its_g
         assert (await node.request("read", "identity/entity/name/ann")).data["disabled"]
         assert node.core.components.identity.mfa.get_enforcement("admins").identity_group_ids == (make_id(2),)
     assert list_reasons(node.report) == {}
+
+
+def test_plan_names_an_mfa_method_with_a_namespaced_name_and_the_field_of_an_invalid_one(tmp_path):
+    storage = SourceStorage()
+    team = storage.namespace("team")
+    for number, period in ((1, 30), (2, 7200)):
+        totp = {1: "totp", 2: f"phone{number}", 3: make_id(number), 6: {1: "issuer", 2: period, 4: 6, 6: 20}}
+        team.put(f"sys/login-mfa/method/{make_id(number)}", encode_protobuf(totp))
+    report = plan(storage, tmp_path)
+    assert "namespace's path" in list_reasons(report, "changed")[f"team/identity/mfa/method/{make_id(1)}"]
+    command = f"vault write team/identity/mfa/method/totp/{make_id(2)} period=VALUE"
+    assert list_reasons(report)[f"team/identity/mfa/method/{make_id(2)}"].endswith(command)
