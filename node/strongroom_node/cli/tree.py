@@ -152,6 +152,7 @@ _OPERATOR = CommandGroup(
         "drill": _create_leaf("drill:DRILL", "Rehearses a failover and measures the impact on clients"),
         "generate-root": _create_leaf("generate_root:GENERATE_ROOT", "Generates a new root token"),
         "import": _create_leaf("vault_import:IMPORT", "Copies data and configuration from Vault or OpenBao"),
+        "handback": _create_leaf("handback:HANDBACK", "Converts a snapshot into the storage of Vault or OpenBao"),
         "init": _create_leaf("init:INIT", "Initializes a server"),
         "key-status": _create_leaf("keys:KEY_STATUS", "Shows the status of the active encryption key"),
         "members": _create_leaf("members:MEMBERS", "Lists the nodes of the cluster"),

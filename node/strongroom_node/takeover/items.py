@@ -21,15 +21,14 @@ Fields = TypeVar("Fields", JSONFields, ProtobufFields)
 _REPORTED_FIELDS_MAX: Final = 8
 
 
-class Section:
-    """The source records below a prefix, with the API path and the target view that correspond to them."""
+class RecordRange:
+    """The source records below a prefix, with the API path that corresponds to them."""
 
-    def __init__(self, store: SourceStore, report: Report, prefix: str, path: str, view: StorageView) -> None:
+    def __init__(self, store: SourceStore, report: Report, prefix: str, path: str) -> None:
         self.store = store
         self.report = report
         self.prefix = prefix
         self.path = path
-        self.view = view
 
     def get(self, key: str) -> Record | None:
         """Return a record regardless of its outcome, or None. This does not claim the record."""
@@ -44,14 +43,6 @@ class Section:
     def scan(self, prefix: str = "", *, include_processed: bool = False) -> Iterator[Record]:
         """Yield the pending records at any depth below a prefix, in key order."""
         return self.store.scan(self.prefix + prefix, include_processed=include_processed)
-
-    def item(self, path: str, kind: str = "", *, is_essential: bool = False) -> "Item":
-        """Start the atomic conversion of one item, such as a role. Use the result in a `with` block.
-
-        `path` is the item's API path relative to this section. `kind` is the category in which the report counts the
-        item, such as "roles". If an essential item is omitted, so is its whole mount.
-        """
-        return Item(self, path, kind, is_essential=is_essential)
 
     def discard(self, *targets: str | Record) -> None:
         """Mark pending records as obsolete. A string is a key, or a prefix if it ends with a slash."""
@@ -80,6 +71,22 @@ class Section:
                 yield from self.scan(target)
             elif (record := self.get(target) if isinstance(target, str) else target) and not record.outcome:
                 yield record
+
+
+class Section(RecordRange):
+    """A range of source records, with the target view that they are converted into."""
+
+    def __init__(self, store: SourceStore, report: Report, prefix: str, path: str, view: StorageView) -> None:
+        super().__init__(store, report, prefix, path)
+        self.view = view
+
+    def item(self, path: str, kind: str = "", *, is_essential: bool = False) -> "Item":
+        """Start the atomic conversion of one item, such as a role. Use the result in a `with` block.
+
+        `path` is the item's API path relative to this section. `kind` is the category in which the report counts the
+        item, such as "roles". If an essential item is omitted, so is its whole mount.
+        """
+        return Item(self, path, kind, is_essential=is_essential)
 
 
 class Item:

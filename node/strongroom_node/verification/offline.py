@@ -53,7 +53,7 @@ def verify_file(
     """
     process_memory.disable_core_dumps()
     with redirect_stdout(sys.stderr):  # seals and engines log to standard output, which is reserved for the result
-        seals = _create_configured_seals(config_paths, environ) if config_paths else None
+        seals = create_configured_seals(config_paths, environ) if config_paths else None
         try:
             directory = tempfile.TemporaryDirectory(prefix="strongroom-verify-", dir=environ.get("TMPDIR") or None)
         except OSError as error:
@@ -63,9 +63,9 @@ def verify_file(
             options = VerificationOptions(
                 scratch=Path(directory.name) / "store",
                 free_bytes_min=FREE_BYTES_MIN,
-                unwrap=partial(_unwrap_with_recovery_keys, read_share)
+                unwrap=partial(unwrap_with_recovery_keys, read_share)
                 if use_recovery_keys
-                else partial(_unwrap_root_key, seals, read_share),
+                else partial(unwrap_root_key, seals, read_share),
                 boot=boot,
                 archive_bytes=os.fstat(archive.fileno()).st_size,
                 on_progress=on_progress,
@@ -73,7 +73,8 @@ def verify_file(
             return msgspec.structs.asdict(verify_snapshot(archive, options))
 
 
-def _create_configured_seals(paths: Sequence[str], environ: Mapping[str, str]) -> tuple[Seal, Seal | None]:
+def create_configured_seals(paths: Sequence[str], environ: Mapping[str, str]) -> tuple[Seal, Seal | None]:
+    """Create the configured seal, and the disabled one of a migration. Raises ValueError."""
     try:
         seal, old_seal = create_seals(load_seal_stanzas(paths, environ), Metrics(), defer_errors=True)
         require_initialized_seal(seal)
@@ -82,7 +83,7 @@ def _create_configured_seals(paths: Sequence[str], environ: Mapping[str, str]) -
     return seal, old_seal
 
 
-def _unwrap_root_key(
+def unwrap_root_key(
     seals: tuple[Seal, Seal | None] | None, read_share: ShareReader, stored_key: StoredRootKey
 ) -> bytes:
     """Unwrap the root key as a starting server would, including with the disabled seal of a migration."""
@@ -107,7 +108,8 @@ def _unwrap_root_key(
         return asyncio.run(unwrap())
 
 
-def _unwrap_with_recovery_keys(read_share: ShareReader, stored_key: StoredRootKey) -> bytes:
+def unwrap_with_recovery_keys(read_share: ShareReader, stored_key: StoredRootKey) -> bytes:
+    """Decrypt the root key without the seal, as `recovery_unseal` allows. Raises VerificationFailed."""
     stored = StoredKeys(stored_key.barrier.get_plain)
     if not stored.has_recovery_unseal:
         advice = ": use -unseal-keys" if stored.is_shamir else _NO_RECOVERY_UNSEAL_ADVICE

@@ -36,10 +36,10 @@ def describe_report(report: dict[str, Any]) -> Iterator[str]:
     yield from _describe_section("Omitted", report["omitted"])
 
 
-def describe_plan(result: Any, duration: str) -> Iterator[str]:
-    """Yield the disk space and the `-omit` flags that a planned takeover needs. `result` is a `TakeoverResult`."""
+def describe_plan(result: Any, duration: str, noun: str = "takeover") -> Iterator[str]:
+    """Yield the disk space and the `-omit` flags that a planned takeover or handback needs."""
     yield ""
-    yield f"Planning took {duration} and wrote nothing. The takeover takes about as long, plus write time. It needs:"
+    yield f"Planning took {duration} and wrote nothing. The {noun} takes about as long, plus write time. It needs:"
     for purpose, space in (("temporary files", result.scratch_space), ("the new storage", result.storage_space)):
         line = f"  {format_bytes(space.needed_bytes)} for {purpose}"
         if space.path:
@@ -66,6 +66,18 @@ def describe_success(result: Any, duration: str) -> Iterator[str]:
     yield "  2. Join the other nodes, and test with real clients. Until activation, no external system is changed."
     yield "  3. Unless this is a rehearsal, stop the old cluster permanently, and run:"
     yield "     strongroom write -f sys/takeover/activate"
+
+
+def describe_handback(result: Any, duration: str) -> Iterator[str]:
+    """Yield the operator's next steps after a handback. `result` is a `HandbackResult`."""
+    product = result.report["target"]
+    kind = "recovery" if result.has_recovery_keys else "unseal"
+    yield ""
+    yield f"Success! The storage was written in {duration}. Next:"
+    yield f"  1. Stop Strongroom permanently. {product} revokes leases and rotates credentials once it is unsealed."
+    yield f'  2. Move the "file" storage to Raft with {product}\'s operator migrate, and start it without a seal stanza.'
+    yield f"  3. Unseal it with {result.shares.threshold} of the current {kind} keys."
+    yield "  4. Clients must log in again. So must you: no token has returned, not even a root token."
 
 
 def _describe_section(title: str, entries: list[dict[str, str]]) -> Iterator[str]:

@@ -1,0 +1,1 @@
+"""Converters of what every namespace has: mounts, policies, settings and leases."""

@@ -1,0 +1,29 @@
+"""The converters that a handback runs. A mount whose type is not listed is omitted. Names are relative to here."""
+
+from importlib import import_module
+from typing import Any, Final
+
+ENGINES: Final[dict[str, str]] = {
+    "kv": "engines.kv",
+}
+"""The module with the `CONVERTER` of each secrets engine."""
+
+AUTH_METHODS: Final[dict[str, str]] = {}
+"""The module with the `CONVERTER` of each auth method."""
+
+STEPS: Final = (
+    "core.mounts:load_mounts",
+    "core.mounts:convert_mounts",
+    "core.mounts:write_mount_tables",
+)
+"""The conversion steps, which are functions that take a `HandbackNamespace`.
+
+Each step runs for all namespaces, parents first, before the next step starts. A mount can be omitted until
+`write_mount_tables`.
+"""
+
+
+def load_attribute(name: str) -> Any:
+    """Import and return the object named by `module:attribute`."""
+    module, _, attribute = name.partition(":")
+    return getattr(import_module(f"{__package__}.{module}"), attribute)
