@@ -75,7 +75,7 @@ def describe_handback(result: Any, duration: str) -> Iterator[str]:
     yield ""
     yield f"Success! The storage was written in {duration}. Next:"
     yield f"  1. Stop Strongroom permanently. {product} revokes leases and rotates credentials once it is unsealed."
-    yield f'  2. Move the "file" storage to Raft with {product}\'s operator migrate, and start it without a seal stanza.'
+    yield f'  2. Move the "file" storage to Raft with operator migrate, and start {product} without a seal stanza.'
     yield f"  3. Unseal it with {result.shares.threshold} of the current {kind} keys."
     yield "  4. Clients must log in again. So must you: no token has returned, not even a root token."
 

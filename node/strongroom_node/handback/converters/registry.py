@@ -13,6 +13,7 @@ AUTH_METHODS: Final[dict[str, str]] = {}
 
 STEPS: Final = (
     "core.mounts:load_mounts",
+    "core.settings:convert_settings",
     "core.mounts:convert_mounts",
     "core.mounts:write_mount_tables",
 )
