@@ -44,7 +44,7 @@ RETRY_CONFIG: Final["RetryConfig"] = {
 _STATUS: Final = re.compile(r"status code: (\d{3})")
 _ERROR_CODE: Final = re.compile(r'(?:<Code>|"(?:error|reason)": ?")([A-Za-z][A-Za-z._]{0,63})[<"]')
 _IDENTITY_LOOKUP: Final = re.compile(
-    r"token request|AssumeRoleWithWebIdentity|://[^/ ]+/(?:latest/(?:api/token|meta-data/)|v[12]/credentials)"
+    r"token request|AssumeRoleWithWebIdentity|/latest/(?:api/token|meta-data/)|/v[12]/credentials"
 )
 _THROTTLING_CODES: Final = frozenset({"SlowDown", "ServerBusy"})
 _MISSING_BUCKET_CODES: Final = frozenset({"NoSuchBucket", "ContainerNotFound"})
