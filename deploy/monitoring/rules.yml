@@ -64,6 +64,12 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "the log archive of the schedule {{ $labels.snapshot_config_name }} is {{ $value | humanizeDuration }} behind", runbook: runbooks/StrongroomArchiveBehind.md}
+      - alert: StrongroomBackupFailing
+        # A failed snapshot is retried within five minutes, so this takes at least three failures.
+        expr: max by (job, snapshot_config_name) (vault_autosnapshots_consecutive_errors) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "the schedule {{ $labels.snapshot_config_name }} cannot save or upload its snapshots", runbook: runbooks/StrongroomBackupFailing.md}
       - alert: StrongroomBackupUnverified
         # Every node reports the same replicated times. An hour is the timeout of a verification.
         expr: |-

@@ -138,6 +138,17 @@ tests:
             exp_annotations: {summary: "the log archive of the schedule daily is 7m 0s behind", runbook: runbooks/StrongroomArchiveBehind.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_autosnapshots_consecutive_errors{job="strongroom", instance="one:8200", snapshot_config_name="daily"}', values: '1+1x20 0x10'}
+      - {series: 'vault_autosnapshots_consecutive_errors{job="strongroom", instance="one:8200", snapshot_config_name="hourly"}', values: '1x5 0x25'}
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: StrongroomBackupFailing
+        exp_alerts:
+          - exp_labels: {job: strongroom, snapshot_config_name: daily, severity: warning}
+            exp_annotations: {summary: "the schedule daily cannot save or upload its snapshots", runbook: runbooks/StrongroomBackupFailing.md}
+      - {eval_time: 25m, alertname: StrongroomBackupFailing, exp_alerts: []}
+  - interval: 1m
+    input_series:
       - {series: 'vault_core_on_hold{job="strongroom", instance="one:8200"}', values: '1x70 0x10'}
     alert_rule_test:
       - {eval_time: 59m, alertname: StrongroomOnHold, exp_alerts: []}

@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from support.fakes import openid
 from support.fakes import rabbitmq as fake_rabbitmq
 from support.fakes.gcp import FakeGCP
+from support.fakes.gcs import running_gcs
 from support.fakes.github import running_github
 from support.fakes.nomad import FakeNomad
 from support.fakes.sync_clouds import running_stores_for_servers
@@ -25,6 +26,8 @@ from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster, Node, run
 from support.samples.certificates import SampleCA, subject
 from support.servers import moto
 from support.servers import slapd as directory
+from support.servers.buckets.azurite import running_azurite
+from support.servers.buckets.seaweedfs import running_s3
 from support.servers.conda import find_program
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD, DATABASE
 from support.servers.databases.mariadb import running_mariadb
@@ -232,6 +235,17 @@ def sync_target(tmp_path, sync_stores):
     (folder := tmp_path / "node").mkdir()
     with running_cluster(folder, 1, environment=sync_stores[0] | PATIENT) as cluster:
         yield Target("strongroom", cluster, cluster.leader())
+
+
+@pytest.fixture
+def buckets_variable():
+    """The fields of a bucket in each cloud."""
+    with running_s3() as s3, running_azurite() as azurite, running_gcs() as gcs:
+        yield {
+            name: value
+            for server in (s3, azurite, gcs)
+            for name, value in server.build_fields(server.create_bucket()).items()
+        }
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
 
 CONFIGURATIONS = sorted(Path(__file__).with_name("configurations").glob("*.tf"))
 
-NEED_VAULT_ENTERPRISE = {"namespaces", "secrets_sync", "snapshots"}
+NEED_VAULT_ENTERPRISE = {"namespaces", "secrets_sync", "snapshot_buckets", "snapshots"}
 
 CHANGED_ONLY_IN = {
     "vault_auth_backend": "mounts",
@@ -96,6 +96,7 @@ NOT_IMPORTED = {
         "username_template",
         "verify_connection",
     },
+    "vault_raft_snapshot_agent_config": {"aws_secret_access_key", "azure_account_key"},
     "vault_secrets_sync_aws_destination": {"access_key_id", "secret_access_key"},
     "vault_secrets_sync_azure_destination": {"client_secret"},
     "vault_secrets_sync_gcp_destination": {"credentials"},
@@ -148,7 +149,14 @@ def assert_import_restores_state(terraform, resources):
     assert not differences, "\n".join(differences)
 
 
-@pytest.mark.parametrize("configuration", CONFIGURATIONS, ids=lambda path: path.stem)
+SLOW = {"snapshot_buckets": pytest.mark.slow}  # installs and starts three servers
+
+
+@pytest.mark.parametrize(
+    "configuration",
+    [pytest.param(path, marks=SLOW.get(path.stem, ())) for path in CONFIGURATIONS],
+    ids=lambda path: path.stem,
+)
 def test_configuration_can_be_applied_changed_imported_and_destroyed(
     configuration, target, initialized_terraform, tmp_path, request
 ):

@@ -4,6 +4,7 @@ import re
 
 import pytest
 from playwright.sync_api import expect
+from support.fakes.gcs import running_gcs
 from support.harness.clients.browser import API, is_full_run
 from support.harness.clients.ui_user import User
 from support.harness.clusters.cluster import running_cluster
@@ -45,6 +46,32 @@ def test_operator_schedules_a_snapshot_sees_it_verified_and_runs_a_drill(open_ta
     user.tab.check_accessibility()
 
 
+def test_schedule_with_a_bucket_is_added_after_its_test_fails_once_and_is_edited(open_tab, cluster):
+    api = API(cluster.standbys()[0].address, cluster.token)
+    user = User(open_tab(api.address, bypass_csp=True), api)
+    user.tab.allow("status of 400", "status of 404")
+    user.tab.log_in(api.token, PAGE)
+    with running_gcs() as gcs:
+        user.click("Add a schedule")
+        user.choose("Storage", "Google Cloud Storage")
+        user.type("Bucket", "missing")
+        user.type("Endpoint", gcs.address)
+        user.click("Save schedule")
+        user.tab.expect_text("the bucket does not exist")
+        user.tab.check_accessibility()
+        user.type("Bucket", bucket := gcs.create_bucket())
+        user.click("Save schedule")
+        row = user.page.get_by_role("row").filter(has_text="daily")
+        expect(row).to_contain_text("Verified")
+        expect(row).to_contain_text(f"gs://{bucket}/snapshots/")
+    config = api.read(f"{PAGE}config/daily")
+    user.click("Edit daily")  # while the bucket is down
+    user.type("Snapshots to retain", "2")
+    user.click("Save schedule")
+    user.tab.expect_status("Saved the schedule")
+    assert api.read(f"{PAGE}config/daily") == {**config, "retain": 2}
+
+
 def test_schedule_is_edited_and_deleted_and_stopping_a_drill_removes_its_temporary_mount(open_tab, cluster):
     api = API(cluster.standbys()[0].address, cluster.token)
     schedule = {"interval": 5400, "retain": 3, "storage_type": "local", "path_prefix": "a", "local_max_space": 2**30}
@@ -57,7 +84,7 @@ def test_schedule_is_edited_and_deleted_and_stopping_a_drill_removes_its_tempora
     user.type("Snapshots to retain", "2")
     user.click("Save schedule")
     user.tab.expect_status("Saved the schedule")
-    assert api.read(f"{PAGE}config/often") == {**schedule, "retain": 2}
+    assert api.read(f"{PAGE}config/often") == {**schedule, "retain": 2, "archive_log": False, "archive_interval": 5}
     user.click("Delete often")
     user.click("Delete")
     user.tab.expect_text("No snapshots are scheduled")

@@ -10,28 +10,23 @@ import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
 import { formatSpan, pluralize } from "../../format.js";
 import { h } from "../../render.js";
+import { CheckboxField, collectStorage, loadStorage, StorageFields } from "./storage.js";
 
 export const CONFIG = "sys/storage/raft/snapshot-auto/config/";
 export const STATUS = "sys/storage/raft/snapshot-auto/status/";
 /** Stands for any name when the capabilities are looked up. */
 export const NEW_SCHEDULE = `${CONFIG}daily`;
-const DEFAULTS = { interval: 86_400, retain: 7, path_prefix: "", local_max_space: 10e9 };
+const DEFAULTS = { interval: 86_400, retain: 7, storage_type: "local", path_prefix: "" };
 
 /** Return whether a schedule's first snapshot, its next one or a verification is in progress. */
 export const isPending = ({ status }) =>
-	Boolean(status && (status.snapshot_start || (!status.consecutive_errors && !status.verified_result)));
-
-/** Format bytes exactly, in a form that the server accepts. */
-function formatSize(bytes) {
-	const units = { GB: 1e9, GiB: 2 ** 30, MB: 1e6, MiB: 2 ** 20 };
-	const unit = Object.keys(units).find((name) => bytes % units[name] === 0);
-	return unit ? `${bytes / units[unit]}${unit}` : String(bytes);
-}
+	Boolean(status && (status.snapshot_start || (!status.last_snapshot_error && !status.verified_result)));
 
 function Result({ status }) {
 	if (!status) return Muted("Your token may not read the status.");
 	const Problem = (tone, title, reason) => [Badge(tone, title), h("p", { class: "help" }, reason)];
 	if (status.consecutive_errors) return Problem("danger", "Failed", status.last_snapshot_error);
+	if (status.last_snapshot_error) return Problem("warning", "Paused", status.last_snapshot_error);
 	if (status.snapshot_start || !status.last_snapshot_end) return Badge("info", "Saving");
 	if (!status.verified_result) return Badge("info", "Verifying");
 	if (status.verified_result === "good") return Badge("ok", "Verified");
@@ -42,30 +37,31 @@ function Result({ status }) {
 function editSchedule(state, schedule) {
 	const config = schedule?.config ?? DEFAULTS;
 	const form = {
+		...loadStorage(config),
 		name: schedule?.name ?? (state.schedules.length ? "" : "daily"),
 		retain: String(config.retain),
-		directory: config.path_prefix,
-		space: formatSize(config.local_max_space),
 	};
 	const interval = createDuration({ id: "interval", label: "Interval", value: config.interval, required: true });
 	async function submit(close) {
 		const name = form.name.trim();
 		if (!schedule && state.schedules.some((other) => other.name === name))
 			throw new Error(`A schedule named ${name} already exists.`);
-		await write(CONFIG + name, {
+		const response = await write(CONFIG + name, {
 			interval: interval.value,
 			retain: Number(form.retain),
-			storage_type: "local",
-			path_prefix: form.directory.trim() || (schedule ? "" : name),
-			local_max_space: form.space.trim(),
+			archive_log: Boolean(form.archive_log),
+			...collectStorage(form, schedule?.config),
 		});
 		await state.refresh();
 		close();
-		announce(schedule ? `Saved the schedule ${name}.` : `Added the schedule ${name}. Its first snapshot starts now.`);
+		const text = schedule
+			? `Saved the schedule ${name}.`
+			: `Added the schedule ${name}. Its first snapshot starts now.`;
+		announce([text, ...(response?.warnings ?? []).map((warning) => `Warning: ${warning}.`)].join(" "));
 	}
 	const describeRetention = () =>
 		schedule && Number(form.retain) < config.retain
-			? `The next snapshot deletes up to ${pluralize(config.retain - Number(form.retain), "more file")} than before.`
+			? `The next snapshot deletes up to ${pluralize(config.retain - Number(form.retain), "more snapshot")} than before.`
 			: "Older ones are deleted.";
 	openDialog(schedule ? `Edit the schedule ${schedule.name}` : "Add a schedule", (close) =>
 		JobForm(
@@ -78,11 +74,8 @@ function editSchedule(state, schedule) {
 				required: true,
 				help: describeRetention(),
 			}),
-			TextField(form, "space", "Space limit", { required: true, help: "For all files of this schedule together." }),
-			TextField(form, "directory", "Directory", {
-				placeholder: schedule ? "" : form.name,
-				help: "Below snapshots/ in the active node's storage directory, or one of its snapshot_dirs.",
-			}),
+			StorageFields(form, schedule?.config),
+			CheckboxField(form, "archive_log", "Archive the log", "Allows recovery to seconds before a disaster."),
 		),
 	);
 }
@@ -90,7 +83,7 @@ function editSchedule(state, schedule) {
 const deleteSchedule = (state, { name }) =>
 	confirmAction({
 		title: `Delete the schedule ${name}?`,
-		text: "It saves no further snapshots. Its files stay on the nodes.",
+		text: "It saves no further snapshots. Its existing ones are not deleted.",
 		action: "Delete",
 		run: () => remove(CONFIG + name).then(state.refresh),
 	});
@@ -124,7 +117,8 @@ const Latest = ({ status }) =>
 
 export function Schedules(state) {
 	if (!state.schedules.length) {
-		const text = "A schedule saves snapshots on the active node, and verifies that each one can be restored.";
+		const text =
+			"A schedule saves snapshots in a bucket or on the active node, and verifies that each one can be restored.";
 		return Empty({ icon: "archive", title: "No snapshots are scheduled", text, action: AddButton(state) });
 	}
 	return Section(
@@ -145,6 +139,11 @@ export function Schedules(state) {
 				{ title: "Actions", class: "end", cell: (schedule) => Actions(state, schedule) },
 			],
 		}),
-		h("p", { class: "help" }, "Each file is on the node that was active at the time. Copy the files off every node."),
+		state.schedules.some(({ config }) => config?.storage_type === "local") &&
+			h(
+				"p",
+				{ class: "help" },
+				"Each local file is on the node that was active at the time. Copy the files off every node.",
+			),
 	);
 }
