@@ -25,6 +25,10 @@ full-agent: $(READY) ## The agent through failovers, kills and a full disk, and 
 full-azure: $(READY) ## Test the Azure seal, auth method and engine on three nodes, through a failover
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/engines/azure/test_cluster.py
 
+.PHONY: full-buckets
+full-buckets: $(READY) ## Upload snapshots to SeaweedFS, Azurite and a fake GCS, also through a failover (needs npm)
+	@$(BIN)/pytest -m interop -rs $(ARGS) tests/interop/test_object_stores.py tests/interop/test_snapshot_buckets.py
+
 .PHONY: full-caches
 full-caches: $(READY) ## Check that caches never change a response: a million comparisons (half an hour)
 	@STRONGROOM_ANSWERS=1000000 $(BIN)/pytest --timeout 7200 -m "slow or not slow" $(ARGS) tests/node/core/test_cache_consistency.py

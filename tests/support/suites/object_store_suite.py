@@ -24,7 +24,7 @@ async def list_names(store, prefix="", **options):
 class ObjectStoreSuite:
     async def test_object_is_created_read_listed_and_deleted(self, store):
         await store.create("a/b/one", b"first")
-        await store.create("a/b/two", stream(b"sec", b"", b"ond"))
+        await store.create("a/b/two", stream(b"se", b"", b"cond"))
         assert await read_object(store, "a/b/two", 6) == b"second"
         assert [stored async for stored in store.list("a/")] == [StoredObject("a/b/one", 5), StoredObject("a/b/two", 6)]
         for _ in range(2):
