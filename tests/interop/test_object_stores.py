@@ -1,7 +1,7 @@
 """The object stores against SeaweedFS, Azurite and a fake of Google Cloud Storage."""
 
 import pytest
-from support.fakes.gcs import running_gcs
+from support.fakes.gcp.storage import running_gcs
 from support.servers.buckets.azurite import running_azurite
 from support.servers.buckets.seaweedfs import running_s3
 from support.suites.object_store_suite import ObjectStoreSuite

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import closing
 
 import pytest
-from support.fakes.gcs import running_gcs
+from support.fakes.gcp.storage import running_gcs
 from support.harness.clusters.cluster import PATIENT, running_cluster
 from support.servers.buckets import seaweedfs
 from support.servers.buckets.azurite import running_azurite

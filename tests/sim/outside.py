@@ -11,7 +11,7 @@ from typing import Protocol
 from unittest.mock import patch
 
 import asyncpg
-from support.fakes.strict_aws import list_access_keys
+from support.fakes.aws.strict import list_access_keys
 from support.harness.node import Node
 from support.servers.databases.postgres import Postgres, running_postgres
 from support.servers.moto import Moto, running_moto

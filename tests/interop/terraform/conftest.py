@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from support.fakes import openid
 from support.fakes import rabbitmq as fake_rabbitmq
 from support.fakes.gcp import FakeGCP
-from support.fakes.gcs import running_gcs
+from support.fakes.gcp.storage import running_gcs
 from support.fakes.github import running_github
 from support.fakes.nomad import FakeNomad
 from support.fakes.sync_clouds import running_stores_for_servers

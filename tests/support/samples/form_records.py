@@ -9,13 +9,13 @@ import re
 import secrets
 from dataclasses import replace
 
+from support.fakes.aws.strict import running_strict_aws
 from support.fakes.azure.graph import GROUP_MEMBERS, OWNED_APPLICATIONS
 from support.fakes.azure.tenant import SUBSCRIPTION, TENANT
 from support.fakes.directories import FakeGoogle
 from support.fakes.gcp.discovery import PROJECT
 from support.fakes.gcp.mounts import KEY_ADMIN, PROJECT_NAME, SCOPE, format_bindings
 from support.fakes.openid import running_provider
-from support.fakes.strict_aws import running_strict_aws
 from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD
 from support.servers.managed_directory import create_managed_tree
 from support.servers.moto import running_moto

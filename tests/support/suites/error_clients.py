@@ -15,7 +15,7 @@ import pkcs11
 import pytest
 from pkcs11 import Attribute, KeyType, ObjectClass
 from pymongo.errors import OperationFailure
-from support.fakes import aws_kms
+from support.fakes.aws import kms as aws_kms
 from support.fakes.azure.tenant import SUBSCRIPTION, TENANT
 from support.fakes.cloud import CloudResponse
 from support.fakes.gcp import PROJECT

@@ -4,7 +4,7 @@ import re
 
 import pytest
 from playwright.sync_api import expect
-from support.fakes.gcs import running_gcs
+from support.fakes.gcp.storage import running_gcs
 from support.harness.clients.browser import API, is_full_run
 from support.harness.clients.ui_user import User
 from support.harness.clusters.cluster import running_cluster

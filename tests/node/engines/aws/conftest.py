@@ -3,7 +3,7 @@
 from urllib.parse import urlsplit
 
 import pytest
-from support.fakes.strict_aws import running_strict_aws
+from support.fakes.aws.strict import running_strict_aws
 from support.harness.node import running_node
 from support.servers.moto import running_moto
 

@@ -1,7 +1,7 @@
 """On hold after a takeover, no path, task or revocation of this engine changes IAM."""
 
 import pytest
-from support.fakes.strict_aws import list_access_keys
+from support.fakes.aws.strict import list_access_keys
 from support.harness.hold import activate, try_everything_on_hold, try_own_credential
 
 pytestmark = pytest.mark.integration

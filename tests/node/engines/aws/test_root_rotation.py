@@ -4,7 +4,7 @@ import asyncio
 import itertools
 
 import pytest
-from support.fakes.strict_aws import list_access_keys, run_due_task
+from support.fakes.aws.strict import list_access_keys, run_due_task
 from support.servers.moto import ANYBODY
 
 from strongroom_node.sdk.cloud.aws import rotation as aws_rotation

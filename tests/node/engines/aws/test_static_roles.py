@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.fakes.strict_aws import list_access_keys, run_due_task
+from support.fakes.aws.strict import list_access_keys, run_due_task
 
 from strongroom_node.engines.aws import static_roles
 from strongroom_node.engines.aws.static_roles import select_surplus_keys

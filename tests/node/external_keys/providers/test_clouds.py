@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.fakes import aws_kms
+from support.fakes.aws import kms as aws_kms
 from support.fakes.azure.tenant import TENANT
 from support.fakes.gcp import PROJECT
 from support.fakes.vault import running_fake

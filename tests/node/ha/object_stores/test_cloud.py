@@ -5,7 +5,7 @@ import os
 import traceback
 
 import pytest
-from support.fakes.gcs import running_gcs
+from support.fakes.gcp.storage import running_gcs
 from support.fakes.scripted_http import DISCONNECT, ScriptedServer, respond
 
 from strongroom_node.ha.object_stores import clients
