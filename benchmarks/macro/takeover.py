@@ -84,7 +84,6 @@ def iter_certificates(storage: SourceStorage, records: int, _value_bytes: int) -
     extensions = (
         x509.KeyUsage(True, False, True, False, True, False, False, False, False),
         x509.ExtendedKeyUsage([x509.ExtendedKeyUsageOID.SERVER_AUTH, x509.ExtendedKeyUsageOID.CLIENT_AUTH]),
-        x509.SubjectKeyIdentifier.from_public_key(public_key),
         x509.AuthorityKeyIdentifier.from_issuer_public_key(ca.key.public_key()),
     )
     for number in range(records):
@@ -95,7 +94,8 @@ def iter_certificates(storage: SourceStorage, records: int, _value_bytes: int) -
         builder = x509.CertificateBuilder(
             ca.certificate.subject, subject, public_key, serial, start, start + timedelta(90)
         )
-        for extension in (*extensions, x509.SubjectAlternativeName([x509.DNSName(name)])):
+        key_id = x509.SubjectKeyIdentifier(os.urandom(20))
+        for extension in (*extensions, key_id, x509.SubjectAlternativeName([x509.DNSName(name)])):
             builder = builder.add_extension(extension, critical=False)
         certificate = builder.sign(ca.key, hashes.SHA256())
         mount.put(f"certs/{serial.to_bytes(20).hex('-')}", certificate.public_bytes(serialization.Encoding.DER))

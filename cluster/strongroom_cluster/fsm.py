@@ -104,4 +104,7 @@ def list_generation_classes(keys: Iterable[bytes]) -> set[bytes]:
 
 
 def _find_generation_class(key: bytes) -> bytes:
-    return next(name for prefix, name in GENERATION_CLASSES.items() if key.startswith(prefix))
+    for prefix, name in GENERATION_CLASSES.items():  # a generator would take twice as long
+        if key.startswith(prefix):
+            return name
+    raise KeyError(key)

@@ -15,6 +15,7 @@ group/parent/<id>/<group>           the group's parent groups
 group-alias/id/<id>, group-alias/name/<accessor>/<name>
 """
 
+import re
 from hashlib import sha256
 from typing import Final
 from urllib.parse import quote
@@ -39,6 +40,7 @@ PRESENT: Final = b"1"
 """Placeholder value for keys whose existence is all that matters."""
 
 _NAME_BYTES_MAX: Final = 200
+_PLAIN_NAME: Final = re.compile(rf"[\w-][\w.-]{{0,{_NAME_BYTES_MAX - 1}}}", re.ASCII)
 _UUID_CHARACTERS: Final = 36
 _SUFFIX_CHARACTERS_MAX: Final = 32
 
@@ -49,6 +51,8 @@ def encode_name(name: str) -> str:
     A long name is hashed and given a prefix that percent-encoding never produces, so that a caller cannot choose a name
     that collides with another name's key.
     """
+    if _PLAIN_NAME.fullmatch(name):  # a fifth of the time of `quote`
+        return name.lower()
     lowercase = lowercase_name(name)
     quoted = quote(lowercase, safe="", errors="surrogatepass")
     if len(quoted) > _NAME_BYTES_MAX:

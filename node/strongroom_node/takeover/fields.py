@@ -214,19 +214,31 @@ class ProtobufFields:
 
     def data(self, number: int) -> bytes:
         """Return bytes, or the encoding of a nested message."""
-        values = self._list_delimited(number)
-        return values[-1] if values else b""
+        self._read_fields.add(number)
+        values = self._values.get(number)
+        if values is None:
+            return b""
+        if len(values) == 1 and type(value := values[0]) is bytes:  # the usual case, without a further call
+            return value
+        return self._list_delimited(number)[-1]
 
     def text(self, number: int) -> str:
         """Return a string."""
-        return self._to_text(number, self.data(number))
+        try:
+            return self.data(number).decode()
+        except UnicodeDecodeError:
+            raise self._build_type_error(number) from None
 
     def texts(self, number: int) -> tuple[str, ...]:
         """Return a repeated string."""
+        if number not in self._values:
+            return ()
         return tuple(self._to_text(number, value) for value in self._list_delimited(number))
 
     def text_map(self, number: int) -> dict[str, str]:
         """Return a map of strings."""
+        if number not in self._values:
+            return {}
         return {entry.text(1): entry.text(2) for entry in self.messages(number)}
 
     def microseconds(self, number: int) -> int:
@@ -250,6 +262,8 @@ class ProtobufFields:
 
     def messages(self, number: int) -> "list[ProtobufFields]":
         """Return a repeated message, whose fields are tracked too. A map's entries use fields 1 (key), 2 (value)."""
+        if number not in self._values:
+            return []
         if number not in self._children:
             prefix = f"{self._prefix}{number}."
             self._children[number] = [ProtobufFields(value, prefix) for value in self._list_delimited(number)]

@@ -140,7 +140,11 @@ class SourceStore:
         if not previous:
             self._processed_count += 1
             if not self._processed_count % _PROGRESS_INTERVAL_RECORDS:
-                self.on_progress(self._processed_count)
+                self.report_progress()
+
+    def report_progress(self) -> None:
+        """Report the progress now, which also lets a signal stop the run. Call this after a record with many items."""
+        self.on_progress(self._processed_count)
 
     def count_outcomes(self) -> dict[str, int]:
         """Count the records by outcome, for the report's `records`."""

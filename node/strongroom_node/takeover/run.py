@@ -1,6 +1,7 @@
 """The steps of a takeover (a migration from Vault): copy the source, convert, verify, and write the target storage."""
 
 import asyncio
+import gc
 import time
 from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import ExitStack, closing
@@ -17,6 +18,7 @@ from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.ha.snapshots.verdict import Verdict, VerificationFailed
+from strongroom_node.process.tuning import GC_THRESHOLDS
 from strongroom_node.server.seals import create_seals
 from strongroom_node.takeover.context import Conversion
 from strongroom_node.takeover.converters import registry
@@ -78,6 +80,8 @@ def take_over(options: TakeoverOptions) -> TakeoverResult:
     try:
         destination = Destination(options.config_paths, options.environ)
         with ExitStack() as stack:
+            stack.callback(gc.set_threshold, *gc.get_threshold())
+            gc.set_threshold(*GC_THRESHOLDS)  # at the default, collections take a fifth of the time for entities
             parent = options.environ.get("TMPDIR") or None
             path = Path(stack.enter_context(TemporaryDirectory(prefix="strongroom-takeover-", dir=parent)))
             scratch = stack.enter_context(closing(ScratchDirectory(path)))

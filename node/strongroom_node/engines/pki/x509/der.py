@@ -156,8 +156,9 @@ def split_elements(data: bytes, description: str, limit: int = ELEMENTS_MAX) -> 
             raise DERInvalid(f"{description} is truncated")
         if tag & 0x1F == 0x1F:
             raise DERInvalid(f"{description} has a tag that X.509 does not use")
-        elements.append(Element(tag, data[offset : offset + length], data[start : offset + length]))
-        start = offset + length
+        end = offset + length
+        elements.append(tuple.__new__(Element, (tag, data[offset:end], data[start:end])))  # skips a call in Python
+        start = end
     return elements
 
 

@@ -5,6 +5,7 @@ stay opaque, so an unusual one cannot make a CSR or a certificate unusable. Ever
 """
 
 from collections.abc import Callable, Mapping
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from cryptography import x509
@@ -12,6 +13,9 @@ from cryptography.x509.oid import ExtensionOID
 
 from strongroom_node.engines.pki.x509 import der
 
+_CACHED_EXTENSIONS_MAX: Final = 64
+_CACHED_BYTES_MAX: Final = 256
+"""Limits of a cache of under 100 KiB. Certificates of one role share their key usages, URLs and authority key ID."""
 EXTENSIONS_MAX: Final = 256
 """Maximum number of extensions in one CSR or certificate. Real ones have about ten."""
 
@@ -82,16 +86,24 @@ def parse_extensions(data: bytes) -> ParsedExtensions:
     for item in der.split_elements(
         der.decode(data, der.SEQUENCE, "the extension list"), "the extension list", EXTENSIONS_MAX
     ):
-        identifier, value, *rest = der.unpack_sequence(item, "an extension", der.OBJECT_IDENTIFIER, None)
-        oid, is_critical = der.decode_oid(identifier), False
-        if value.tag == der.BOOLEAN and rest:
-            is_critical, value = any(value.content), rest[0]
-        if value.tag != der.OCTET_STRING:
-            raise der.DERInvalid(f"extension {oid.dotted_string} is malformed")
-        if oid in extensions:
-            raise der.DERInvalid(f"extension {oid.dotted_string} appears twice")
-        extensions[oid] = Extension(oid, is_critical, value.content)
+        extension = (_parse_short_extension if len(item.der) <= _CACHED_BYTES_MAX else _parse_extension)(item)
+        if extension.oid in extensions:
+            raise der.DERInvalid(f"extension {extension.oid.dotted_string} appears twice")
+        extensions[extension.oid] = extension
     return extensions
+
+
+def _parse_extension(item: der.Element) -> Extension:
+    identifier, value, *rest = der.unpack_sequence(item, "an extension", der.OBJECT_IDENTIFIER, None)
+    oid, is_critical = der.decode_oid(identifier), False
+    if value.tag == der.BOOLEAN and rest:
+        is_critical, value = any(value.content), rest[0]
+    if value.tag != der.OCTET_STRING:
+        raise der.DERInvalid(f"extension {oid.dotted_string} is malformed")
+    return Extension(oid, is_critical, value.content)
+
+
+_parse_short_extension = lru_cache(maxsize=_CACHED_EXTENSIONS_MAX)(_parse_extension)
 
 
 def _split_extension_value(

@@ -46,6 +46,7 @@ def convert_entities(namespace: SourceNamespace) -> None:
             for entity_id, fields in buckets.unpack_bucket(mount, record).items():
                 if owner := buckets.find_record_namespace(namespace, fields.text(_NAMESPACE_ID_FIELD)):
                     _convert_entity(owner, fields, local_aliases.get(entity_id) or ProtobufFields(b""))
+        mount.store.report_progress()
     mount.discard("packer/local-aliases/buckets/", "casesensitivity")
 
 
