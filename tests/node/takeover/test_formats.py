@@ -19,7 +19,10 @@ FILES = SourceStorage().build_files()
 
 
 def test_unread_json_fields_are_reported_unless_they_have_a_go_zero_value():
-    text = b'{"ttl":0,"TTL":2000000000,"at":"0001-01-01T00:00:00Z","n":%d,"a":{"b":1,"c":{"d":""}},"e":true}' % 7**1400
+    text = (
+        b'{"ttl":0,"TTL":2000000000,"at":"0001-01-01T00:00:00Z","n":%d,"a":{"b":1,"c":{"d":"x"},"f":{"d":""}},"e":true}'
+        % 7**1400
+    )
     fields = JSONFields.decode(text)
     assert (fields.seconds("ttl", "TTL"), fields.integer("n"), fields.object("a").integer("b")) == (2, 7**1400, 1)
     fields.ignore_if_default("e", False)

@@ -28,7 +28,7 @@ class _LogEntry(msgspec.Struct, rename="pascal"):
 
 
 class RaftDirectoryReader:
-    """Reads a directory once. `index` is valid after `iter_records` has ended."""
+    """Reads a directory once. `index` is valid once `iter_records` is exhausted."""
 
     def __init__(self, directory: str, report: Report) -> None:
         if not directory:
@@ -85,7 +85,7 @@ def _strip_msgpack_header(value: bytes) -> bytes:
 
 @contextmanager
 def _open_database(path: Path) -> Iterator[BoltFile]:
-    """Open a file with bbolt's shared lock, which also keeps the old server from starting meanwhile."""
+    """Open a file with bbolt's shared lock, which also keeps the old server from starting."""
     if not path.is_file():
         raise TakeoverFailed(f"the old storage has no file {path}: use -from-snapshot, or run this on an old node")
     with path.open("rb") as file:

@@ -16,7 +16,7 @@ from support.takeover.servers import Source, retry
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 
-REFERENCE = Path(__file__).parents[3] / "docs/reference/takeover.md"
+REFERENCE = Path(__file__).parents[4] / "docs/reference/takeover.md"
 SECRETS = {"a%20b/%C3%BC": "x" * 300_000, "100%25+%23%3F%2A": "special", **{f"n/{n}": str(n) * 99 for n in range(150)}}
 
 
