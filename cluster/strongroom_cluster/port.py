@@ -113,6 +113,11 @@ class ClusterLog(OrderedLog, Protocol):
         ...
 
     @property
+    def active_term(self) -> int:
+        """Return the term in which this node is active, or 0."""
+        ...
+
+    @property
     def is_restored(self) -> bool:
         """Return whether the last replacement of the store was a snapshot restore."""
         ...

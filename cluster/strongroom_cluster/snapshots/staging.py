@@ -125,6 +125,13 @@ class StageDraft:
         with _translate_store_full():
             self.store.apply(list(changes))
 
+    def take_store(self, directory: Path) -> None:
+        """Replace the records with those of a closed store on the same file system, whose file is moved."""
+        self.store.close()
+        (self.finished_directory / "lock.mdb").unlink(missing_ok=True)
+        (directory / DATA_FILE).replace(self.finished_directory / DATA_FILE)
+        self.store = LMDBBackend(self.finished_directory)
+
     def _check_space_if_due(self) -> None:
         if self._bytes_since_check >= _SYNC_INTERVAL_BYTES:
             self._bytes_since_check = 0

@@ -146,7 +146,8 @@ class TakeoverHold:
             for name in tx.list_page(_REPORT_PREFIX):
                 tx.delete(_REPORT_PREFIX + name)
         await tx.commit()
-        await self.catch_up.erase_all()  # a recovered copy of a cluster on hold must not keep its source's key
+        if is_recovery:
+            await self.catch_up.erase_all()  # a recovered copy of a cluster on hold must not keep its source's key
         encoded = msgspec.json.encode(report)
         for number, offset in enumerate(range(0, len(encoded), _REPORT_CHUNK_BYTES)):
             with self._view.transaction() as tx:

@@ -30,7 +30,7 @@ from strongroom_node.system import (
 )
 from strongroom_node.system.audit import devices as audit
 from strongroom_node.system.audit import find as audit_find
-from strongroom_node.system.cluster import auto_snapshots, drill, raft, replication, snapshots
+from strongroom_node.system.cluster import auto_snapshots, catch_up, drill, raft, replication, snapshots
 from strongroom_node.system.cluster import ca as cluster_ca
 from strongroom_node.system.engine import SharedSystemState, SystemEngine
 from strongroom_node.system.events import subscribe as events
@@ -103,6 +103,7 @@ PATHS: tuple[Path, ...] = (
     *drill.PATHS,  # failover tests
     *cluster_ca.PATHS,
     *snapshots.PATHS,
+    *catch_up.PATHS,
     *auto_snapshots.PATHS,
 )
 

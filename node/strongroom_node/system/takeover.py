@@ -4,7 +4,7 @@ A takeover creates a cluster from a Vault or OpenBao backup. Until that cluster 
 that it does not modify external systems.
 """
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
@@ -38,14 +38,7 @@ async def read_takeover(engine: "SystemEngine", request: Request) -> Response:
     if state is None:
         raise NotFound
     report = hold.read_report()
-    warnings = []
-    if not (await engine.components.authorizers.load(request)).is_root:
-        sections = {name: report[name] for name in _SECTIONS_WITH_PATHS if name in report}
-        paths = (entry["path"] for entries in sections.values() for entry in entries)
-        if denied := await find_denied_paths(engine.components.descendants, request, paths):
-            for name, entries in sections.items():
-                report[name] = [entry for entry in entries if entry["path"] not in denied]
-            warnings.append(f"{len(denied)} path(s) are not shown, because the token's policies deny them")
+    warnings = await hide_denied_paths(engine, request, report)
     return Response(
         data={
             "state": "active" if state.activated_at else "held",
@@ -57,6 +50,18 @@ async def read_takeover(engine: "SystemEngine", request: Request) -> Response:
         },
         warnings=warnings,
     )
+
+
+async def hide_denied_paths(engine: "SystemEngine", request: Request, report: dict[str, Any]) -> list[str]:
+    """Remove the paths that the caller's policies deny from a report, and return the warnings for the caller."""
+    if (await engine.components.authorizers.load(request)).is_root:
+        return []
+    sections = {name: report[name] for name in _SECTIONS_WITH_PATHS if name in report}
+    paths = (entry["path"] for entries in sections.values() for entry in entries)
+    denied = await find_denied_paths(engine.components.descendants, request, paths)
+    for name, entries in sections.items():
+        report[name] = [entry for entry in entries if entry["path"] not in denied]
+    return [f"{len(denied)} path(s) are not shown, because the token's policies deny them"] if denied else []
 
 
 async def activate_cluster(engine: "SystemEngine", _request: Request) -> None:

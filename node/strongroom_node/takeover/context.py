@@ -4,25 +4,31 @@ An *item* is a group of source records that is converted atomically. A record is
 longer needed) or *omitted* (not converted, and reported to the operator).
 """
 
+import hashlib
+import math
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, TypeVar
+
+import msgspec
 
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.plugins import get_storage_prefix
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.namespace import ROOT_ID, Namespace
 from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item, Section
+from strongroom_node.takeover.manifest import TAG_BYTES, ReuseTerms
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import Report, SourceInfo
 from strongroom_node.takeover.scratch import JoinIndex, ScratchDirectory
 from strongroom_node.takeover.source_settings import SourceSettings
 from strongroom_node.takeover.target import TargetStore
+from strongroom_node.version import read_build_version
 
 T = TypeVar("T")
 
@@ -85,6 +91,11 @@ class MountConverter:
     convert: Callable[["SourceMount"], None]
     convert_lease: Callable[["SourceMount", Item, SourceLease], ConvertedLease] = _reject_lease
     convert_login: Callable[["SourceMount", Item, SourceLogin], dict[str, Any]] = lambda _mount, _item, _login: {}
+    reuse_inputs: tuple[str, ...] | None = None
+    """The prefixes of the mount's records on which its leases and other reusable items depend.
+
+    With None, a catch-up converts every lease again. That is needed if leases change records that they share.
+    """
 
 
 @dataclass(slots=True, kw_only=True)
@@ -105,6 +116,11 @@ class Conversion:
     def create_index(self) -> JoinIndex:
         """Create an on-disk key-value map. Each map has its own file, so share one map among namespaces and mounts."""
         return JoinIndex(self.scratch.create_store())
+
+    def compute_fingerprints(self) -> dict[str, bytes]:
+        """Return, by mount path, a digest of what the mount's reusable items depend on. Call this at the end."""
+        version = read_build_version()
+        return {path: mount.compute_fingerprint(version) for path, mount in self.namespaces[ROOT_ID].mounts.items()}
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run one of the server's asynchronous functions. Its writes are not part of any item."""
@@ -156,6 +172,26 @@ class SourceMount(Section):
     def engine(self) -> Engine:
         """Return a Strongroom engine that uses the target storage. The engine must not contact an external system."""
         return self.namespace.components.plugins.create_engine(self.entry)[1]
+
+    def allow_reuse(
+        self, item: Item, *, valid_until: float = math.inf, owner_index: int = 0, directory: str = ""
+    ) -> None:
+        """Let a catch-up reuse an item while its claimed records, this mount and the `ReuseTerms` are unchanged.
+
+        The item must neither write nor depend on a record that other items write, except the token that owns it. That
+        excludes namespaces other than root, in which each transaction updates the usage ledger.
+        """
+        if self.namespace.namespace.is_root:
+            item.reuse_terms = ReuseTerms(self.entry.path, valid_until, owner_index, directory)
+
+    def compute_fingerprint(self, version: str) -> bytes:
+        """Return a digest of the converters' version, the mount's entry and outcome, and its `reuse_inputs`."""
+        entry = msgspec.structs.replace(self.entry, created=0.0)
+        digest = hashlib.sha256(msgspec.json.encode((version, entry, self.backend_aware_uuid, bool(self.omission))))
+        for prefix in self.converter.reuse_inputs or ():
+            for record in self.scan(prefix, include_processed=True):
+                digest.update(record.raw_value[-TAG_BYTES:])
+        return digest.digest()[:16]
 
     def report_expired_lease(self) -> None:
         """Count a converted lease that is due for revocation."""

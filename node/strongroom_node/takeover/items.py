@@ -11,6 +11,7 @@ from typing import Final, Self, TypeVar
 
 from strongroom_node.takeover.errors import FormatInvalid, Obsolete, Omitted, describe_item_error, is_item_error
 from strongroom_node.takeover.fields import JSONFields, ProtobufFields
+from strongroom_node.takeover.manifest import ReuseTerms
 from strongroom_node.takeover.records import Outcome, Record, SourceStore
 from strongroom_node.takeover.report import Report
 from strongroom_storage.transaction import Transaction
@@ -104,7 +105,12 @@ class Item:
         self.outcome = Outcome.PENDING
         self.omission = ""
         """Why the item is omitted, once the block has ended."""
+        self.reuse_terms: ReuseTerms | None = None
+        """Set by `SourceMount.allow_reuse`."""
         self._section = section
+        self._change_count_before = section.report.change_count
+        self._ciphertexts: list[bytes] = []
+        self._write_time = 0.0
         self._is_essential = is_essential
         self._counts = {kind: 1} if kind else {}
         self._claimed_record_numbers: list[int] = []
@@ -123,6 +129,7 @@ class Item:
         outcomes = self._section.store.outcomes
         pending = [record.number for record in records if not outcomes[record.number]]
         self._claimed_record_numbers += pending
+        self._ciphertexts += [record.raw_value for record in records]
         if len(pending) != len(records):
             raise Omitted("one of its records is unreadable, or belongs to another item")
 
@@ -161,6 +168,7 @@ class Item:
 
     def report_write_time(self, time: float) -> None:
         """Report when the source wrote the item, in Unix seconds. The latest time shows the age of the backup."""
+        self._write_time = max(self._write_time, time)
         report = self._section.report
         report.latest_write_time = max(report.latest_write_time, time)
 
@@ -186,6 +194,7 @@ class Item:
         if error is None:
             self._set_outcome(Outcome.CONVERTED)
             self._apply_deferred_writes_and_report()
+            self._add_to_manifest()
         elif isinstance(error, Obsolete):
             self._set_outcome(Outcome.OBSOLETE)
         elif not is_item_error(error):
@@ -197,6 +206,14 @@ class Item:
             self.omission = describe_item_error(error)
             self._section.report.add_omission(self._section.path + self.path, self.omission)
         return True
+
+    def _add_to_manifest(self) -> None:
+        """List the item for reuse, if that is allowed and its only effects are one transaction and its counts."""
+        section = self._section
+        if self.reuse_terms is None or section.store.manifest is None or not self.tx.has_written:
+            return
+        if not (self._deferred_writes or self._rotations or section.report.change_count != self._change_count_before):
+            section.store.manifest.add_converted(self.reuse_terms, self._ciphertexts, self._counts, self._write_time)
 
     def _find_unread_fields(self) -> Omitted | None:
         names = {name for fields in self._tracked_fields for name in fields.iter_unread_fields()}

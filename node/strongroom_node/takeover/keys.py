@@ -5,7 +5,7 @@ The existing unseal or recovery key shares remain valid for the target.
 
 import base64
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.core.ceremonies.stored_keys import (
@@ -49,6 +49,7 @@ class SourceKeys:
     seal: SourceSeal
     share_config: ShareConfig
     combined_key: bytes = field(repr=False)
+    root_key: bytes = field(default=b"", repr=False)
 
 
 def unseal_source(store: SourceStore, seal: SourceSeal | None, read_share: ShareReader) -> SourceKeys:
@@ -73,7 +74,7 @@ def unseal_source(store: SourceStore, seal: SourceSeal | None, read_share: Share
     except FormatInvalid as error:
         cause = "the keys are wrong" if wrapped_root_key is None else "a rekey or seal migration is unfinished"
         raise TakeoverFailed(f"the keyring cannot be decrypted: {cause}, or the source is corrupt") from error
-    return keys
+    return replace(keys, root_key=root_key)
 
 
 def _read_unencrypted(store: SourceStore, key: str) -> bytes | None:

@@ -1,6 +1,7 @@
 """A copy of the records of the source (a Vault or OpenBao backup), and the outcome of converting each record."""
 
 import hashlib
+from collections import Counter
 from collections.abc import Callable, Iterator
 from enum import IntEnum
 from struct import Struct
@@ -8,6 +9,7 @@ from typing import Final
 
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.keyring import SourceKeyring
+from strongroom_node.takeover.manifest import ManifestWriter
 from strongroom_node.takeover.report import Report
 from strongroom_node.takeover.scratch import ScratchDirectory
 
@@ -83,6 +85,11 @@ class SourceStore:
         self._processed_count = 0
         self._greatest_key = b""
         self.outcomes = bytearray()
+        self.manifest: ManifestWriter | None = None
+        """Lists the items that a catch-up may reuse; None if no catch-up is possible."""
+        self.skipped_counts: Counter[Outcome] = Counter()
+        """The records that a catch-up has not copied, because their outcome is known."""
+        self.reused_mount_paths: set[str] = set()
         self.on_progress: Callable[[int], None] = lambda _processed_count: None
 
     def add(self, key: bytes, raw_value: bytes) -> None:
@@ -148,8 +155,11 @@ class SourceStore:
 
     def count_outcomes(self) -> dict[str, int]:
         """Count the records by outcome, for the report's `records`."""
-        counts = {field: self.outcomes.count(outcome) for outcome, field in _REPORT_FIELDS.items()}
-        return {"total": len(self.outcomes), **counts}
+        counts = {
+            field: self.outcomes.count(outcome) + self.skipped_counts[outcome]
+            for outcome, field in _REPORT_FIELDS.items()
+        }
+        return {"total": len(self.outcomes) + self.skipped_counts.total(), **counts}
 
 
 def _shorten_key(key: bytes) -> bytes:

@@ -33,6 +33,8 @@ class Report:
     expired_leases: Counter[str] = field(default_factory=Counter)
     next_rotation: float = 0.0
     latest_write_time: float = 0.0
+    change_count: int = 0
+    """The number of changes that were reported, including repeated ones."""
 
     def add_omission(self, path: str, reason: str) -> None:
         """Report an omission. A path has one entry, with its first reason."""
@@ -41,6 +43,7 @@ class Report:
     def add_change(self, path: str, reason: str) -> None:
         """Report an item that was converted but behaves differently than on the source."""
         self.changed[escape_path(path), escape_path(reason)] = None
+        self.change_count += 1
 
     def add_rotation(self, time: float) -> None:
         """Report when a scheduled rotation is due, in Unix seconds."""

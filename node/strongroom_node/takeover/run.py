@@ -3,20 +3,22 @@
 import asyncio
 import gc
 import time
-from collections.abc import Callable, Container, Mapping, Sequence
-from contextlib import ExitStack, closing
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 import lmdb
+import msgspec
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.hold import TakeoverHold
+from strongroom_node.ha.catch_up.ledger import CatchUpLedger, CatchUpSource
 from strongroom_node.ha.snapshots.verdict import Verdict, VerificationFailed
 from strongroom_node.process.tuning import GC_THRESHOLDS
 from strongroom_node.server.seals import create_seals
@@ -26,7 +28,8 @@ from strongroom_node.takeover.converters.core.leftovers import omit_unknown_reco
 from strongroom_node.takeover.converters.core.namespaces import convert_namespaces
 from strongroom_node.takeover.destination import Destination, DiskSpace, ProgressCallback, measure_free_bytes
 from strongroom_node.takeover.errors import TakeoverFailed, describe_item_error, is_item_error
-from strongroom_node.takeover.keys import initialize_target
+from strongroom_node.takeover.keys import SourceKeys, initialize_target
+from strongroom_node.takeover.manifest import ManifestWriter
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import Report
 from strongroom_node.takeover.scratch import FREE_BYTES_MIN, ScratchDirectory
@@ -77,15 +80,21 @@ def take_over(options: TakeoverOptions) -> TakeoverResult:
 
     Raises TakeoverFailed.
     """
-    try:
+    with translate_errors(), ExitStack() as stack:
         destination = Destination(options.config_paths, options.environ)
-        with ExitStack() as stack:
-            stack.callback(gc.set_threshold, *gc.get_threshold())
-            gc.set_threshold(*GC_THRESHOLDS)  # at the default, collections take a fifth of the time for entities
-            parent = options.environ.get("TMPDIR") or None
-            path = Path(stack.enter_context(TemporaryDirectory(prefix="strongroom-takeover-", dir=parent)))
-            scratch = stack.enter_context(closing(ScratchDirectory(path)))
-            return _run_steps(options, destination, scratch, stack.enter_context(asyncio.Runner()))
+        stack.callback(gc.set_threshold, *gc.get_threshold())
+        gc.set_threshold(*GC_THRESHOLDS)  # at the default, collections take a fifth of the time for entities
+        parent = options.environ.get("TMPDIR") or None
+        path = Path(stack.enter_context(TemporaryDirectory(prefix="strongroom-takeover-", dir=parent)))
+        scratch = stack.enter_context(closing(ScratchDirectory(path)))
+        return _run_steps(options, destination, scratch, stack.enter_context(asyncio.Runner()))
+
+
+@contextmanager
+def translate_errors() -> Iterator[None]:
+    """Raise TakeoverFailed for the errors of the configuration, the storages and the verification."""
+    try:
+        yield
     except (ClusterError, ConfigInvalid, StorageError, lmdb.Error) as error:
         raise TakeoverFailed(str(error)) from error
     except OSError as error:
@@ -127,7 +136,7 @@ def _run_steps(
             scratch=scratch,
             source_settings=source_settings,
         )
-        document = _convert(conversion)
+        document = _convert_and_prepare_catch_up(conversion, keys)
         target.finish()
     scratch.close()
     unaccepted_omissions = sorted(path for path in report.omitted if path not in options.accepted_omissions)
@@ -156,7 +165,23 @@ def _run_steps(
     return result
 
 
-def _convert(conversion: Conversion) -> dict[str, Any]:
+def _convert_and_prepare_catch_up(conversion: Conversion, keys: SourceKeys) -> dict[str, Any]:
+    """Convert the source. If it has a Raft index, by which snapshots can be ordered, store what a catch-up needs."""
+    if not conversion.source.raft_index:
+        return convert_source(conversion)
+    ledger = CatchUpLedger(conversion.target.barrier)
+    conversion.store.manifest = manifest = ManifestWriter(ledger.view, conversion.target.get_last_write)
+    document = convert_source(conversion)
+    manifest.finish(conversion.compute_fingerprints())
+    unseal_key = keys.combined_key if keys.seal.type == "shamir" else b""
+    settings = msgspec.msgpack.encode(conversion.source_settings)
+    conversion.run(
+        ledger.store_source(CatchUpSource(keys.root_key, conversion.source.raft_index, unseal_key, settings))
+    )
+    return document
+
+
+def convert_source(conversion: Conversion) -> dict[str, Any]:
     """Run all converters and return the report.
 
     The new cluster is put on hold, so that it changes no external system until it is activated.

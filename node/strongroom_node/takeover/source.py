@@ -1,13 +1,16 @@
 """Copy and unseal the Vault or OpenBao data to convert (the source), and identify the cluster that wrote it."""
 
 from asyncio import Runner
+from collections import deque
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
+from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.fields import JSONFields
+from strongroom_node.takeover.keyring import KEYRING_KEY, decrypt_keyring
 from strongroom_node.takeover.keys import SourceKeys, SourceSeal, unseal_source
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import SourceInfo, escape_path
@@ -57,6 +60,40 @@ def copy_source(
         keys = _copy_records(store, snapshot.iter_records(), seal, read_share, on_progress)
     snapshot.authenticate(keys.seal.unwrap)
     return _identify_source(store, snapshot.index), keys
+
+
+def unseal_with_stored_keys(
+    store: SourceStore, snapshot: SnapshotReader, root_key: bytes, unseal_key: bytes
+) -> SourceInfo:
+    """Unseal the copy of a later snapshot with the keys that a takeover has stored. Raises TakeoverFailed.
+
+    Without the unseal key, which a source with auto-unseal lacks, the sealed checksums are not verified.
+    """
+    record = store.get(KEYRING_KEY)
+    try:
+        store.keyring = decrypt_keyring(root_key, b"" if record is None else record.raw_value)
+    except FormatInvalid as error:
+        raise TakeoverFailed(
+            "the snapshot is from another cluster than the one that was taken over, or that cluster has a new root key"
+            " after a rekey, which needs a new takeover"
+        ) from error
+    if unseal_key:
+        snapshot.authenticate(SourceSeal("shamir", lambda blob: blob.decrypt(unseal_key)).unwrap)
+    _reject_unsupported(store)
+    return _identify_source(store, snapshot.index)
+
+
+def authenticate_snapshot(snapshot_path: str, config_paths: Sequence[str], environ: Mapping[str, str]) -> None:
+    """Verify a snapshot's checksums with the auto-unseal seal of the old server's configuration, if it has one."""
+    with Runner() as runner, Path(snapshot_path).open("rb") as file:
+        try:
+            seal = create_source_seal(load_source_config(config_paths, environ, needs_storage=False), runner)
+        except ConfigInvalid as error:
+            raise TakeoverFailed(str(error)) from error
+        if seal is not None:
+            snapshot = SnapshotReader(file)
+            deque(snapshot.iter_records(), maxlen=0)
+            snapshot.authenticate(seal.unwrap)
 
 
 def _copy_records(

@@ -35,12 +35,14 @@ class _ImmediateLog:
     def __init__(self, store: BufferedStore, index: int) -> None:
         self._store = store
         self.index = index
+        self.last_record_count = 0
 
     def admit(self) -> None:
         """Admit every transaction."""
 
     def submit(self, operations: Sequence[Operation]) -> WriteFuture:
         self.index += 1
+        self.last_record_count = len(operations)
         packed_index = INDEX.pack(self.index)
         changes: list[Change] = [(key, None if body is None else packed_index + body) for key, body in operations]
         # Advance the generation (cache version) of each class of records that is written, such as mounts or policies.
@@ -87,6 +89,10 @@ class TargetStore:
     def index(self) -> int:
         """Return the index of the last transaction."""
         return self._log.index
+
+    def get_last_write(self) -> tuple[int, int]:
+        """Return the index of the last transaction, and the number of records that it wrote or deleted."""
+        return self._log.index, self._log.last_record_count
 
     def finish(self) -> None:
         """Store the key's encryption count, and write everything to the store's file."""

@@ -24,15 +24,17 @@ _BYTES_PER_TRIM: Final = 256 << 10
 """Bytes scanned per call of `trim`. Each call releases 1/64 of the memory map, so a full pass takes 16 MiB."""
 
 
-class _ReadOnlyLog:
+class RejectingLog:
     """A write log that rejects every transaction."""
 
     is_active = False
 
     def admit(self) -> NoReturn:
+        """Raise NotActive."""
         raise NotActive("a snapshot is read-only")
 
     def submit(self, _operations: Sequence[Operation], /) -> NoReturn:
+        """Raise NotActive."""
         self.admit()
 
 
@@ -44,7 +46,7 @@ class ScratchStore:
         self._free_bytes_min = free_bytes_min
         self._require_space()
         self.backend = LMDBBackend(directory)
-        self.barrier = Barrier(self.backend, _ReadOnlyLog())
+        self.barrier = Barrier(self.backend, RejectingLog())
         self.record_count = 0
 
     def load(self, archive: BinaryIO, on_read: Callable[[int], None]) -> ArchiveContents:

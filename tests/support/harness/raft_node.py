@@ -20,8 +20,8 @@ from strongroom_node.seals.registry import create_seal
 class RaftNode:
     """One unsealed node. `failures` holds the errors that stopped it."""
 
-    def __init__(self, folder: Path, seal=None, now=time.time, node_id="n0", **config) -> None:
-        address = f"127.0.0.1:{free_port()}"
+    def __init__(self, folder: Path, seal=None, now=time.time, node_id="n0", address="", **config) -> None:
+        address = address or f"127.0.0.1:{free_port()}"
         self.failures: list[BaseException] = []
         settings = RaftSettings(node_id, "127.0.0.1", int(address.rpartition(":")[2]), address)
         store = open_raft_store(folder, settings, on_failure=self.failures.append)

@@ -59,7 +59,9 @@ class Prefix:
         """Store bytes, or any other value as JSON."""
         key = self.prefix + key
         plaintext = value if isinstance(value, bytes) else json.dumps(value).encode()
-        self.storage.records[key] = b"\0\0\0\1\2" + encrypt(self.storage.term_key, plaintext, key.encode())
+        self.storage.records[key] = (
+            len(self.storage.term_keys).to_bytes(4) + b"\2" + encrypt(self.storage.term_key, plaintext, key.encode())
+        )
 
     def mount(self, path, mount_type, **fields):
         """Add a mount, whose path starts with `auth/` for an auth method."""
@@ -91,24 +93,39 @@ class SourceStorage(Prefix):
         self.term_key, self.root_key, self.unseal_key = (os.urandom(32) for _ in range(3))
         self.shares = [share.hex() for share in split_key(self.unseal_key, ShareConfig(3, 2), os.urandom)]
         self.tables, self.records = {}, {}
+        self.term_keys = [self.term_key]
+        self.raft_index = 7
         self.use_seal("shamir", lambda plaintext: encode_protobuf({1: encrypt(self.unseal_key, plaintext)}))
 
     def use_seal(self, seal_type, wrap):
         """Write the keys. With another seal than Shamir's, `shares` are the recovery keys."""
         self.wrap = wrap
-        keyring = json.dumps({"Keys": [{"Term": 1, "Value": base64.b64encode(self.term_key).decode()}]}).encode()
+        self._put_keyring()
         config = json.dumps({"type": seal_type, "secret_shares": 3, "secret_threshold": 2}).encode()
         self.records |= {
-            "core/keyring": b"\0\0\0\1\2" + encrypt(self.root_key, keyring, b"core/keyring"),
             "core/hsm/barrier-unseal-keys": wrap(json.dumps([base64.b64encode(self.root_key).decode()]).encode()),
             "core/seal-config": config,
         }
         if seal_type != "shamir":
             self.records |= {"core/recovery-config": config, "core/recovery-key": wrap(self.unseal_key)}
 
+    def rotate_key(self):
+        """Add a key term, which encrypts all later records."""
+        self.term_key = os.urandom(32)
+        self.term_keys.append(self.term_key)
+        self._put_keyring()
+
+    def _put_keyring(self):
+        keys = [{"Term": term, "Value": base64.b64encode(key).decode()} for term, key in enumerate(self.term_keys, 1)]
+        frame = encrypt(self.root_key, json.dumps({"Keys": keys}).encode(), b"core/keyring")
+        self.records["core/keyring"] = b"\0\0\0\1\2" + frame
+
     def build_files(self):
         messages = (encode_protobuf({1: key, 2: value}) for key, value in sorted(self.records.items()))
-        files = {"meta.json": b'{"Index":7}', "state.bin": b"".join(encode_varint(len(m)) + m for m in messages)}
+        files = {
+            "meta.json": b'{"Index":%d}' % self.raft_index,
+            "state.bin": b"".join(encode_varint(len(m)) + m for m in messages),
+        }
         sums = [f"{hashlib.sha256(data).hexdigest()}  {name}\n".encode() for name, data in files.items()]
         return files | {"SHA256SUMS": b"".join(sums), "SHA256SUMS.sealed": self.wrap(b"".join(reversed(sums)))}
 

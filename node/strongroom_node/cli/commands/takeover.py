@@ -1,17 +1,18 @@
 """`operator takeover`: convert the backup of a Vault or OpenBao cluster into the storage of a new cluster."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
 from strongroom_client.decoding import decode_document
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun, import_server_module
+from strongroom_node.cli.commands.takeover_catch_up import send_snapshot
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.formats.takeover import describe_plan, describe_report, describe_success
+from strongroom_node.cli.formats.takeover import describe_catch_up, describe_plan, describe_report, describe_success
 from strongroom_node.cli.output import print_value
 
 _STEPS: Final = ("Reading", "Converting", "Decrypting", "Checking versions", "Starting mounts", "Writing")
@@ -19,28 +20,56 @@ _STEPS: Final = ("Reading", "Converting", "Decrypting", "Checking versions", "St
 
 def _run_takeover(context: Context) -> int:
     flags = context.flags
+    if flags.get_bool("catch-up"):
+        return _run_catch_up(context)
     if not flags.get_list("config") or not (flags.get_string("from-snapshot") or flags.get_list("from-config")):
         raise UsageFailed("Specify -config, and -from-snapshot or -from-config")
-    accepted_omissions = {*flags.get_list("omit"), *_read_omit_files(flags.get_list("omit-file"))}
+    accepted_omissions = _read_accepted_omissions(context)
     offline_run = OfflineRun(context, "takeover", _STEPS)
     result = _convert_backup(context, accepted_omissions, offline_run)
     duration = offline_run.format_duration()
-    is_table = context.format == "table"
-    if is_table:
-        for line in describe_report(result.report):
-            context.streams.print_line(escape_controls(line))
-    else:
-        print_value(context, result.report)
-    for path in sorted(accepted_omissions - {entry["path"] for entry in result.report["omitted"]}):
-        context.streams.print_stderr(f'Warning: -omit "{escape_controls(path)}" does not match any omitted path.')
+    _print_report(context, result.report, accepted_omissions)
     is_confirmed = flags.get_bool("yes")
     if is_confirmed and result.unaccepted_omissions:
-        paths = "".join(f"\n  {path}" for path in result.unaccepted_omissions)
-        raise CommandFailed(f"Nothing was written. These omissions must be accepted with -omit:{paths}", EXIT_FAILED)
-    print_note = context.streams.print_line if is_table else context.streams.print_stderr
-    for line in describe_success(result, duration) if is_confirmed else describe_plan(result, duration):
-        print_note(line)
+        raise _build_consent_error(result.unaccepted_omissions)
+    _print_notes(context, describe_success(result, duration) if is_confirmed else describe_plan(result, duration))
     return OK if is_confirmed else PENDING
+
+
+def _run_catch_up(context: Context) -> int:
+    accepted_omissions = _read_accepted_omissions(context)
+    data, duration = send_snapshot(context, accepted_omissions)
+    _print_report(context, data["report"], accepted_omissions)
+    if context.flags.get_bool("yes") and not data["applied"]:
+        reasons = {entry["path"]: entry["reason"] for entry in data["report"]["omitted"]}
+        raise _build_consent_error(f"{path}: {reasons[path]}" for path in data["unaccepted_omissions"])
+    _print_notes(context, describe_catch_up(data, duration))
+    return OK if data["applied"] else PENDING
+
+
+def _print_report(context: Context, report: dict[str, Any], accepted_omissions: set[str]) -> None:
+    if context.format == "table":
+        for line in describe_report(report):
+            context.streams.print_line(escape_controls(line))
+    else:
+        print_value(context, report)
+    for path in sorted(accepted_omissions - {entry["path"] for entry in report["omitted"]}):
+        context.streams.print_stderr(f'Warning: -omit "{escape_controls(path)}" does not match any omitted path.')
+
+
+def _print_notes(context: Context, lines: Iterable[str]) -> None:
+    print_note = context.streams.print_line if context.format == "table" else context.streams.print_stderr
+    for line in lines:
+        print_note(line)
+
+
+def _build_consent_error(omissions: Iterable[str]) -> CommandFailed:
+    lines = "".join(f"\n  {escape_controls(omission)}" for omission in omissions)
+    return CommandFailed(f"Nothing was written. These omissions must be accepted with -omit:{lines}", EXIT_FAILED)
+
+
+def _read_accepted_omissions(context: Context) -> set[str]:
+    return {*context.flags.get_list("omit"), *_read_omit_files(context.flags.get_list("omit-file"))}
 
 
 def _read_omit_files(paths: list[str]) -> Iterator[str]:
@@ -79,7 +108,7 @@ TAKEOVER: Final = Command(
     "[options] -config=PATH -from-snapshot=FILE",
     """Converts the backup of a Vault or OpenBao cluster into the empty storage of a new node. The unseal
 keys, secrets and credentials stay valid. Data that cannot be converted must be skipped with -omit.
-The new cluster changes no external system until it is activated. Unseal keys are prompted for,
+The new cluster changes none of the old one's credentials until it is activated. Unseal keys are prompted for,
 or read one per line from standard input.
 
 Print the plan, which writes nothing:
@@ -95,10 +124,15 @@ server before its storage is read:
 
     $ vault operator takeover -config=server.hcl -from-config=/etc/vault.d/vault.hcl
 
-Exit codes: 0 written, 2 plan printed, 1 error. After 1 or 2, the storage is still empty.""",
+Bring the new cluster, running on hold at VAULT_ADDR, up to a newer snapshot. This needs sudo, but no keys:
+
+    $ vault operator takeover -catch-up -from-snapshot=final.snap -yes
+
+Exit codes: 0 written, 2 plan printed, 1 error. After 1 or 2, the storage is unchanged.""",
     _run_takeover,
     flags=(
         FORMAT,
+        Flag("catch-up", "Update the running cluster on hold instead of an empty storage.", kind="bool"),
         Flag("config", "The configuration of the first new node. Its storage must be empty.", kind="strings"),
         Flag(
             "from-config",
@@ -110,5 +144,4 @@ Exit codes: 0 written, 2 plan printed, 1 error. After 1 or 2, the storage is sti
         Flag("omit-file", "A file with one -omit path per line. May be repeated.", kind="strings"),
         Flag("yes", "Write the result. Without this flag, the conversion runs and is discarded.", kind="bool"),
     ),
-    uses_api_client=False,
 )

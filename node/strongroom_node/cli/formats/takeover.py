@@ -63,7 +63,7 @@ def describe_success(result: Any, duration: str) -> Iterator[str]:
     yield ""
     yield f"Success! The storage was written in {duration}. Next:"
     yield f"  1. Start the server. {unseal_instruction}"
-    yield "  2. Join the other nodes, and test with real clients. Until activation, no external system is changed."
+    yield "  2. Join the other nodes, and test with real clients. Until activation, no old credential is changed."
     yield "  3. Unless this is a rehearsal, stop the old cluster permanently, and run:"
     yield "     strongroom write -f sys/takeover/activate"
 
@@ -78,6 +78,24 @@ def describe_handback(result: Any, duration: str) -> Iterator[str]:
     yield f'  2. Move the "file" storage to Raft with operator migrate, and start {product} without a seal stanza.'
     yield f"  3. Unseal it with {result.shares.threshold} of the current {kind} keys."
     yield "  4. Clients must log in again. So must you: no token has returned, not even a root token."
+
+
+def describe_catch_up(data: dict[str, Any], duration: str) -> Iterator[str]:
+    """Yield the outcome of a catch-up or of its plan, and the next step. `data` is the cluster's response."""
+    reuse = f"{data['reused_records']:,} of {data['report']['records']['total']:,} records needed no conversion"
+    leases = f"{_format_count(data['own_leases'], 'leases').replace(_NO_BREAK, ' ')} that the cluster issued on hold"
+    yield ""
+    if data["applied"]:
+        yield f"Success! The cluster caught up in {duration}, and is still on hold. {reuse}."
+        if data["own_leases"]:
+            yield f"It revoked {leases}."
+        return
+    yield f"Planning took {duration} and changed nothing. {reuse}."
+    if data["own_leases"]:
+        yield f"The catch-up will revoke {leases}."
+    if count := len(data["unaccepted_omissions"]):
+        yield f"Review the omissions, and accept the remaining ones ({count:,}) with -omit=PATH or -omit-file."
+    yield "To replace the cluster's data, add -yes."
 
 
 def _describe_section(title: str, entries: list[dict[str, str]]) -> Iterator[str]:

@@ -1,7 +1,8 @@
 """What a cluster on hold stores so that it can catch up with a newer snapshot of its source.
 
-Below `core/takeover/catch-up/`: `source` has the source's key, `writes/` the areas that clients have written to, and
-`leases/` the leases that were issued on hold. All of it is erased by the first activation, of a mount or the cluster.
+Below `core/takeover/catch-up/`: `source` has the source's keys, `writes/` the areas that clients have written to, and
+`leases/` the leases that were issued on hold; `takeover/manifest.py` defines the rest.
+All of it is erased by the first activation, of a mount or the cluster.
 """
 
 import hashlib
@@ -26,6 +27,12 @@ class CatchUpSource(msgspec.Struct, frozen=True):
 
     root_key: bytes
     raft_index: int
+    unseal_key: bytes = b""
+    """The key that authenticates a snapshot's checksums; empty if the source has auto-unseal."""
+    settings: bytes = b""
+    """What the converters need of the source's configuration, in their own encoding."""
+    token_key: str = ""
+    """The salted ID of the operator's token, if the last catch-up has kept it."""
 
     def __repr__(self) -> str:
         """Omit the key."""

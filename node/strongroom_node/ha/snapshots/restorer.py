@@ -4,8 +4,10 @@ import asyncio
 import os
 import shutil
 from collections.abc import Awaitable, Callable
+from contextlib import AbstractContextManager
+from functools import partial
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol, cast
 
 import structlog
 
@@ -16,7 +18,7 @@ from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.port import ClusterStore
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.record import STAGE_ID_BYTES
-from strongroom_cluster.shipping.local_keys import SITE_PREFIX, SITE_STATE_KEY
+from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_PREFIX, SITE_STATE_KEY
 from strongroom_cluster.snapshots.staging import (
     FREE_BYTES_MIN,
     UNPACKED_DRAFT,
@@ -31,7 +33,9 @@ from strongroom_node.ha.snapshots.layout import PROGRESS_PREFIX, SERIES_KEY
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestTooLarge, Unavailable
 from strongroom_node.sdk.request import Upload
 from strongroom_storage.backend import Get
+from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.crypto.entropy import random_bytes
+from strongroom_storage.entry import INDEX, KEYRING_KEY
 
 _log = structlog.get_logger("core.snapshot")
 
@@ -92,6 +96,23 @@ class FreezableMembership(Protocol):
     is_restore_in_progress: bool
 
 
+class RebuildJob(NamedTuple):
+    """What a caller needs to build a new state from an upload. No new record may have an index above `log_index`.
+
+    `scratch_directory` does not exist yet. `require_wanted` raises StagingRejected once the result would be useless.
+    """
+
+    upload_file: Path
+    live_directory: Path
+    scratch_directory: Path
+    log_index: int
+    require_wanted: Callable[[], None]
+
+
+BuildState = Callable[[RebuildJob], Awaitable[Path | None]]
+"""Returns the directory of a closed store below the scratch directory, or None to change nothing."""
+
+
 class SnapshotRestorer:
     """Runs one restore at a time. `active_address` returns the active node's API address, or "" if it is unknown."""
 
@@ -136,6 +157,17 @@ class SnapshotRestorer:
         the archive is not a snapshot of this cluster, RequestTooLarge, or Unavailable, whose message states whether
         nothing changed or the outcome is unknown.
         """
+        await self._receive_and_run(upload, partial(self._restore, is_forced=is_forced))
+
+    async def rebuild_state(self, upload: Upload, build: BuildState, guard: AbstractContextManager[None]) -> None:
+        """Replace the state on all nodes with one that `build` derives from an upload, under the current keyring.
+
+        This site's own records are preserved. `guard` is entered from the end of the upload until the outcome is
+        known. Raises like `restore`.
+        """
+        await self._receive_and_run(upload, partial(self._rebuild, build, guard))
+
+    async def _receive_and_run(self, upload: Upload, run: Callable[[Path], Awaitable[None]]) -> None:
         self.require_active()
         if self._is_busy:
             raise Unavailable("another snapshot is being restored; nothing was changed")
@@ -144,7 +176,7 @@ class SnapshotRestorer:
         try:
             await self._spool_upload(upload, file)
             # From here on the restore runs to completion, even if the request is cancelled.
-            self._restore_task = asyncio.ensure_future(self._restore(file, is_forced=is_forced))
+            self._restore_task = asyncio.ensure_future(run(file))
             self._restore_task.add_done_callback(self._on_restore_done)
         except BaseException:
             await self._io_thread.run(_remove_file, file)
@@ -277,11 +309,56 @@ class SnapshotRestorer:
             _log.warning("snapshot rejected", reason=str(error))
             raise BadRequest(str(error)) from error
         finally:
-            self._membership.is_restore_in_progress = self.is_replacing_state = False
-            if draft is not None:
-                await self._io_thread.run(draft.discard)
-            await self._io_thread.run(_remove_file, file)
-            self._is_busy = False
+            await self._end_replacement(file, draft)
+
+    async def _end_replacement(self, file: Path, draft: StageDraft | None) -> None:
+        self._membership.is_restore_in_progress = self.is_replacing_state = False
+        if draft is not None:
+            await self._io_thread.run(draft.discard)
+        await self._io_thread.run(_remove_file, file)
+        self._is_busy = False
+
+    async def _rebuild(self, build: BuildState, guard: AbstractContextManager[None], file: Path) -> None:
+        draft: StageDraft | None = None
+        self._membership.is_restore_in_progress = self.is_replacing_state = True
+        try:
+            with guard:
+                self._require_primary_site()
+                draft = await self._io_thread.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
+                if await self._fill_draft(draft, build, file):
+                    _log.warning("state replaced", index=await self._target.restore(draft))
+        except (ProposalRejected, StagingRejected, OSError) as error:
+            raise Unavailable(f"the data was not replaced, nothing has changed: {error}") from error
+        except ProposalOutcomeUnknown as error:
+            raise Unavailable(f"it is unknown whether the data was replaced: {error}") from error
+        finally:
+            await self._end_replacement(file, draft)
+
+    async def _fill_draft(self, draft: StageDraft, build: BuildState, file: Path) -> bool:
+        """Build the state, and finish the draft. Return False if there is nothing to install."""
+        barrier, log = self._store.barrier, self._store.log
+        log_term = log.active_term
+        await barrier.keyring.persist_counts()  # the new state's keyring continues from the stored counts
+        key_term, root_key = barrier.keyring.status().term, barrier.keys.root_key()
+
+        def require_wanted() -> None:
+            # Another active node, even a brief one, may have acknowledged writes that `guard` would have rejected.
+            if self._is_stopping or not log.is_active or log.active_term != log_term:
+                raise StagingRejected("this node is no longer the active node")
+            if barrier.keyring.status().term != key_term or not barrier.keys.is_root_key(root_key):
+                raise StagingRejected("this cluster's keys were rotated meanwhile")
+
+        live = cast("LMDBBackend", barrier.backend)
+        scratch = draft.directory.absolute() / "scratch"
+        job = RebuildJob(file, live.file.parent.absolute(), scratch, await self._reserve_index(), require_wanted)
+        if (directory := await build(job)) is None:
+            return False
+        await self._io_thread.run(draft.take_store, directory)
+        await self._io_thread.run(shutil.rmtree, scratch)
+        await self._io_thread.run(draft.put, _list_local_records(live, job.log_index))
+        await self._io_thread.run(draft.finish)
+        require_wanted()
+        return True
 
     def _require_primary_site(self) -> None:
         """Raise WriteFenced if replication demoted this cluster or blocked its writes during the upload.
@@ -353,6 +430,18 @@ class SnapshotRestorer:
         return RestoreContext(
             barrier.keys.root_key(), index, local_prefixes, overrides, self._store.log.members.format, term_keys
         )
+
+
+def _list_local_records(live: LMDBBackend, index: int) -> list[tuple[bytes, bytes]]:
+    """Return the records of this site's nodes, seal and backups, at a new index."""
+    records = {}
+    for prefix in LOCAL_PREFIXES:
+        read_batch = live.scan_records(prefix)
+        while (batch := read_batch(1)) and batch[0][0].startswith(prefix):
+            key, record = batch[0]
+            records[key] = INDEX.pack(index) + record[INDEX.size :]
+    del records[KEYRING_KEY]
+    return list(records.items())
 
 
 def _write_all(descriptor: int, data: bytes) -> None:

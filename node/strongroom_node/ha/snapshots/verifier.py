@@ -110,6 +110,11 @@ class VerifierMessage(Struct, frozen=True, kw_only=True):
     part: ExportMessage | None = None
 
 
+def build_child_environment() -> dict[str, str]:
+    """Return the environment of a child process that runs this interpreter."""
+    return {name: value for name, value in os.environ.items() if name.startswith(_INHERITED_ENV_PREFIXES)}
+
+
 def encode_line(message: VerifierTask | VerifierMessage | KeyResponse) -> bytes:
     """Encode a message as one line."""
     return msgspec.json.encode(message) + b"\n"
@@ -201,7 +206,7 @@ class SnapshotVerifier:
             stdin=archive_descriptor,
             stdout=channel.fileno(),
             stderr=subprocess.DEVNULL,  # a traceback could quote a record
-            env={name: value for name, value in os.environ.items() if name.startswith(_INHERITED_ENV_PREFIXES)},
+            env=build_child_environment(),
         )
 
     async def _unwrap_key(self, request: KeyRequest) -> KeyResponse:

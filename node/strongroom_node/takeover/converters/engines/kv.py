@@ -45,6 +45,7 @@ def convert(mount: SourceMount) -> None:
     for source_record in mount.scan():
         with mount.item(source_record.name, "secrets") as item:
             item.tx.put(UNVERSIONED_PREFIX + source_record.name, _validate_body(item.read(source_record)))
+            mount.allow_reuse(item)
 
 
 def _validate_body(body: bytes) -> bytes:
@@ -71,7 +72,8 @@ def _convert_versioned(mount: SourceMount) -> None:
         # The report lists the item under its storage key until the name of the secret has been read.
         with mount.item(f"{prefix}metadata/{metadata.name}", "secrets") as item:
             _convert_secret(mount, item, item.read_protobuf(metadata), salt)
-    if salt:
+            mount.allow_reuse(item)
+    if salt or mount.path in mount.store.reused_mount_paths:
         mount.report_change("", "the names of secrets are no longer encrypted in storage")
     # The remaining versions belong to no secret. The key policy and its archive were used to encrypt the names.
     mount.discard(*(prefix + key for key in ("versions/", "salt", "upgrading", "policy/metadata", "archive/metadata")))

@@ -38,6 +38,9 @@ def convert_leases(namespace: SourceNamespace, owners: OwnerIndex, omissions: Om
             lease = _assign_owner(namespace, item, lease, fields.text("client_token"), owners)
             if error := fields.text("revokeErr"):
                 lease = _mark_irrevocable(lease, error, now)
+            elif lease.token and lease.expire_time > now and mount.converter.reuse_inputs is not None:
+                owner_index = namespace.components.tokens.view.get_modify_index("id/" + lease.token)
+                mount.allow_reuse(item, valid_until=lease.expire_time, owner_index=owner_index)
             index.put(item.tx, lease, None)
         if mount is not None and item.is_converted and 0 < lease.expire_time <= now:
             mount.report_expired_lease()

@@ -15,12 +15,14 @@ from strongroom_node.takeover.records import Outcome, Record
 class OwnerToken(NamedTuple):
     """The conversion outcome of a token of the source cluster.
 
-    For a converted token, `key` is its new salted ID. For any other token, `record` is its source record, if known.
+    For a converted token, `key` is its new salted ID, and `log_index` that of its record.
+    For any other token, `record` is its source record, if known.
     """
 
     outcome: Outcome
     key: str = ""
     record: Record | None = None
+    log_index: int = 0
 
 
 class OwnerIndex:
@@ -49,9 +51,8 @@ class OwnerIndex:
             raise Omitted("it belongs to a token of an unrelated namespace")
         tokens = issuing_namespace.components.tokens
         key = tokens.compute_key(token)
-        is_stored = tokens.view.get_modify_index("id/" + key) != 0
-        if is_stored:
-            return OwnerToken(Outcome.CONVERTED, key)
+        if log_index := tokens.view.get_modify_index("id/" + key):
+            return OwnerToken(Outcome.CONVERTED, key, log_index=log_index)
         record_key = self._record_keys.get(token)
         record = None if record_key is None else namespace.store.get(record_key.decode(errors="surrogateescape"))
         if record is not None:

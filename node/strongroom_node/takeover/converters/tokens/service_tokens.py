@@ -4,6 +4,7 @@ A token is *converted*, *obsolete* (dropped because no client can use it) or *om
 cannot be converted). If a token is dropped, its children are dropped too.
 """
 
+import math
 from typing import Final
 
 from msgspec.structs import replace
@@ -94,6 +95,14 @@ class TokenConverter:
         if not token or not token.endswith(namespace.namespace.suffix) or tokens.is_stored(item.tx, entry.key):
             raise Omitted("its ID is not valid, or not unique")
         tokens.import_in_transaction(item.tx, entry if parent is None else replace(entry, parent=parent.key))
+        # A catch-up could not notice the cubbyhole of a custom ID, a missing parent's fate, or a new mount at the path.
+        has_known_parent = parent is not None or not fields.text("parent", "Parent")
+        directory = fields.text("cubbyhole_id") if token.startswith(("hvs.", "s.")) else ""
+        if directory and has_known_parent and entry.path.startswith(mount.entry.path):
+            valid_until = entry.expire_time or math.inf
+            mount.allow_reuse(
+                item, valid_until=valid_until, owner_index=parent.log_index if parent else 0, directory=directory
+            )
 
 
 def _peek_ids(record: Record) -> tuple[str, str]:

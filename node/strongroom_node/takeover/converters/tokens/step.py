@@ -11,7 +11,7 @@ from strongroom_node.takeover.converters.tokens.owners import OwnerIndex
 from strongroom_node.takeover.converters.tokens.roles import convert_roles
 from strongroom_node.takeover.converters.tokens.service_tokens import TokenConverter
 
-_INDEXES: Final = ("sys/token/accessor/", "sys/token/parent/", "sys/token/salt", "sys/expire/token/")
+INDEX_PREFIXES: Final = ("sys/token/accessor/", "sys/token/parent/", "sys/expire/token/")
 
 
 def convert_tokens(root: SourceNamespace) -> None:
@@ -30,5 +30,5 @@ def convert_tokens(root: SourceNamespace) -> None:
         TokenConverter(namespace, owners, cubbyholes, omissions).convert_all()
         convert_leases(namespace, owners, omissions)
         cubbyholes.convert(namespace)
-        namespace.discard(*_INDEXES)
+        namespace.discard(*INDEX_PREFIXES, "sys/token/salt")
         omissions.report()

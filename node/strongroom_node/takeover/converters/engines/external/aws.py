@@ -125,4 +125,4 @@ def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> Conve
     return ConvertedLease(users.USER_SECRET_TYPE.name, {"username": username, users.CREATED_AT_KEY: lease.issue_time})
 
 
-CONVERTER: Final = MountConverter(convert, convert_lease)
+CONVERTER: Final = MountConverter(convert, convert_lease, reuse_inputs=())

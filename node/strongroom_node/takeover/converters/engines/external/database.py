@@ -323,4 +323,4 @@ def _list_hosts(plugin_name: str, url: str, host: str, port: int) -> tuple[str, 
     return tuple(f"{name}:{number}" for name, number in address.hosts)
 
 
-CONVERTER: Final = MountConverter(convert, convert_lease)
+CONVERTER: Final = MountConverter(convert, convert_lease, reuse_inputs=("config/", "role/"))

@@ -50,4 +50,4 @@ def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> Conve
     return ConvertedLease(credentials.TOKEN.name, {"accessor_id": str(UUID(lease.internal.text("accessor_id")))})
 
 
-CONVERTER: Final = MountConverter(convert, convert_lease)
+CONVERTER: Final = MountConverter(convert, convert_lease, reuse_inputs=())

@@ -52,4 +52,4 @@ def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> Conve
     return ConvertedLease(credentials.USER.name, {"username": username})
 
 
-CONVERTER: Final = MountConverter(convert, convert_lease)
+CONVERTER: Final = MountConverter(convert, convert_lease, reuse_inputs=())

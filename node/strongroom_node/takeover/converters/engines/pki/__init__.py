@@ -28,4 +28,6 @@ def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> Conve
     return ConvertedLease(LEASE.name, {"serial_number": lease.internal.text("serial_number")})
 
 
-CONVERTER: Final = MountConverter(convert, convert_lease=convert_lease)
+CONVERTER: Final = MountConverter(
+    convert, convert_lease=convert_lease, reuse_inputs=("config/issuer", "config/key", "config/ca_bundle")
+)

@@ -72,6 +72,7 @@ def convert_certificates(mount: SourceMount) -> None:
         with mount.item(f"cert/{record.name}", "certificates") as item, omit_on_error("it is not a valid certificate"):
             certificate = ParsedCertificate(item.read(record))
             _put_certificate(item.tx, certificate, issuers.find_signer(certificate))
+            mount.allow_reuse(item)
     has_missing_issuers = False
     for record in mount.scan("revoked/"):
         with mount.item(f"cert/{record.name}", "revocations", is_essential=True) as item:
