@@ -33,6 +33,7 @@ PROGRAMS = {
     "stalls": "benchmarks.macro.stalls",
     "storages": "benchmarks.macro.storages",
     "storm": "benchmarks.macro.storm",
+    "catch-up": "benchmarks.macro.catch_up",
     "takeover": "benchmarks.macro.takeover",
     "templates": "benchmarks.micro.templates",
     "workers": "benchmarks.macro.workers",

@@ -133,8 +133,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     tokens = deps.create_token_store(index)
     acl_resolver = deps.create_acl_resolver(policies, identity, tokens)
     # The catalog creates the router's engines, and gives them services that use the router.
-    create_engine: EngineFactory = lambda mount: plugins.create_engine(mount)  # noqa: E731, PLW0108
-    router = Router(mounts, create_engine, node.path_tables, node.engine_close_tasks, node.takeover_hold.is_on_hold)
+    router = _build_router(node, mounts, lambda mount: plugins.create_engine(mount))  # noqa: PLW0108
     authorizers = Authorizers(acl_resolver, router)
     wrapping, approvals = _build_wrapping(node, deps, tokens, acl_resolver)
     services = _build_engine_services(node, scope, mounts, policies, acl_resolver, authorizers, index, tokens, wrapping)
@@ -185,6 +184,10 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
         takeover_hold=node.takeover_hold,
         _node=node if namespace.is_root else None,
     )
+
+
+def _build_router(node: NodeServices, mounts: MountTable, create_engine: EngineFactory) -> Router:
+    return Router(mounts, create_engine, node.path_tables, node.engine_close_tasks, node.takeover_hold.is_on_hold)
 
 
 def _build_policy_stores(node: NodeServices, deps: NamespaceDependencies) -> tuple[PolicyStore, IdentityStore]:

@@ -47,9 +47,9 @@ class HeldRequests:
         if route.mount.is_auth and declaration.unauthenticated:
             return True  # a step of a login
         if declaration.namespace_from in {NamespaceFrom.LEASE, NamespaceFrom.LEASE_IN_URL}:
-            lease_id = request.fields.get("url_lease_id") or request.data.get("lease_id")
-            lease = self._leases.get_stored(lease_id) if isinstance(lease_id, str) and lease_id else None
-            return lease is not None and self._hold.is_own_lease(lease)
+            lease_ids = [name for name in (request.fields.get("url_lease_id"), request.data.get("lease_id")) if name]
+            leases = [self._leases.get_stored(str(lease_id)) for lease_id in lease_ids]
+            return bool(leases) and all(lease is not None and self._hold.is_own_lease(lease) for lease in leases)
         state, caller = self._hold.get_state(), request.auth
         is_own_token = state is not None and caller is not None and caller.creation_time >= int(state.converted_at)
         return is_own_token and declaration.namespace_from is NamespaceFrom.CALLER

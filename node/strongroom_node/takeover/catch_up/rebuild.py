@@ -6,8 +6,9 @@ converters, which see the copied records as if they had just written them.
 
 import asyncio
 import shutil
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing
+from functools import partial
 from io import BufferedReader
 from pathlib import Path
 from typing import Any, Final
@@ -16,6 +17,7 @@ import msgspec
 
 from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.table import AuditDevice, DeviceTable
 from strongroom_node.config.schema import SCALARS, ServerConfig
 from strongroom_node.config.storage import StorageConfig
 from strongroom_node.core.config import CoreConfig
@@ -51,6 +53,8 @@ _CONSENT_BYTES_MAX: Final = 64 << 20
 
 _APPEND_RECORDS: Final = 8192
 
+Devices = Mapping[str, AuditDevice]
+
 
 class _MountsChanged(Exception):
     """Items were reused although their mounts have changed, which is known only after the conversion."""
@@ -66,13 +70,14 @@ def rebuild_state(task: CatchUpTask) -> CatchUpResult:
         barrier = Barrier(live, RejectingLog())
         barrier.unseal(task.root_key)
         items, fingerprints = read_manifest(barrier.view(CATCH_UP_PREFIX))
+        audit_devices = DeviceTable(barrier).all()
         barrier.seal()
         items = select_intact_items(items, live, task.now)
         while True:  # each repetition has fewer items
             Path(task.scratch_directory).mkdir(mode=0o700)
             try:
                 with closing(ScratchDirectory(Path(task.scratch_directory))) as scratch, asyncio.Runner() as runner:
-                    result = _Rebuild(task, live, scratch, runner).run(items, fingerprints)
+                    result = _Rebuild(task, live, scratch, runner).run(items, fingerprints, audit_devices)
             except _MountsChanged as changed:
                 items = [item for item in items if item.mount_path not in changed.paths]
                 shutil.rmtree(task.scratch_directory)
@@ -92,7 +97,9 @@ class _Rebuild:
         self._report = Report()
         self._store = SourceStore(scratch, self._report)
 
-    def run(self, candidates: Sequence[ReusableItem], fingerprints: dict[str, bytes]) -> CatchUpResult:
+    def run(
+        self, candidates: Sequence[ReusableItem], fingerprints: dict[str, bytes], audit_devices: Devices
+    ) -> CatchUpResult:
         task = self._task
         accepted_omissions, source, reused = self._read_upload(candidates)
         state = self._scratch.create_store()
@@ -118,6 +125,7 @@ class _Rebuild:
             if changed_paths := {path for path in reused_paths if new_fingerprints.get(path) != fingerprints[path]}:
                 raise _MountsChanged(changed_paths)
             manifest.finish(new_fingerprints, task.index)
+            self._runner.run(DeviceTable(target.barrier).update(partial(_keep_audit_devices, audit_devices)))
             kept_token_key = _keep_callers_token(target, task.token)
             stored_source = msgspec.structs.replace(task.source, raft_index=source.raft_index, token_key=kept_token_key)
             self._runner.run(target.namespaces.node.takeover_hold.catch_up.store_source(stored_source))
@@ -207,6 +215,15 @@ def _build_config(settings: NodeSettings) -> ServerConfig:
 
 def _allow_directories(directories: Sequence[str]) -> AllowedDirectories:
     return AllowedDirectories(tuple(map(Path, directories)))
+
+
+def _keep_audit_devices(current: Devices, converted: Devices) -> Devices:
+    """Keep the devices that the configuration declares, and all IDs, which spools and hash chains use."""
+    devices = {
+        path: msgspec.structs.replace(device, uuid=current[path].uuid) if path in current else device
+        for path, device in converted.items()
+    }
+    return devices | {path: device for path, device in current.items() if device.is_declared}
 
 
 def _keep_callers_token(target: TargetStore, packed_token: bytes) -> str:

@@ -467,10 +467,10 @@ async def test_restore_is_rejected_while_a_change_of_the_replication_state_is_in
 
 
 async def test_restoring_a_snapshot_saved_during_the_takeover_hold_reinstates_the_hold(node):
-    await node.request("update", "sys/mounts/consul", type="consul")
+    await node.request("update", "sys/mounts/database", type="database")
     await node.core.components.takeover_hold.start({}, node.core.now())
     held = await save_snapshot(node)
     await node.request("update", "sys/takeover/activate")
-    assert isinstance(await node.expect_error("read", "consul/creds/app"), BadRequest)
+    assert isinstance(await node.expect_error("update", "database/rotate-root/app"), BadRequest)
     await node.request("update", SNAPSHOT, upload=Body(held))
-    assert "on hold" in str(await node.expect_error("read", "consul/creds/app"))
+    assert "on hold" in str(await node.expect_error("update", "database/rotate-root/app"))

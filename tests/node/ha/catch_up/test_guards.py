@@ -5,12 +5,14 @@ import contextvars
 import os
 
 import pytest
+from msgspec.structs import replace
 from support.harness.namespaces import Accounts
 from support.harness.raft_node import Body
 from support.takeover.catch_up import LiveSource, convert_in_this_process, held_node
 from support.takeover.storage import encode_protobuf, encrypt, pack_snapshot
 from support.takeover.tokens import put_token
 
+from strongroom_node.audit.table import DeviceTable, create_device
 from strongroom_node.ha.catch_up.ledger import CATCH_UP_PREFIX
 from strongroom_node.sdk.errors import BadRequest, InvalidToken, NotFound, PermissionDenied, Unavailable
 
@@ -187,6 +189,20 @@ async def test_activation_erases_the_sources_keys_and_ends_catch_ups(node, sourc
     values = [barrier.root_view.get(f"core/takeover/{key}") for key in barrier.view("core/takeover/").walk()]
     assert not any(key in (value or b"") for value in values for key in (source.root_key, source.unseal_key))
     await expect_rejection(node, source.save_snapshot(), message)
+
+
+async def test_audit_devices_keep_their_ids_and_declared_ones_their_salts(node, source):
+    options = {"file_path": "discard"}
+    source.put("core/audit", {"entries": [{"path": "old/", "type": "file", "uuid": "u", "options": options}]})
+    table = DeviceTable(node.store.barrier)
+    assert (await node.catch_up(source.save_snapshot()))["applied"]
+    await node.core.duties.stop()  # they would remove a declared device that has no stanza
+    declared = replace(create_device("declared/", "file", "", options, local=False), is_declared=True)
+    await table.add(declared)
+    before = table.all()
+    node.core.audit_manager.declared.apply_or_log = lambda: asyncio.sleep(0)
+    assert (await node.catch_up(source.save_snapshot()))["applied"]
+    assert (table.all()["old/"].uuid, table.all()["declared/"]) == (before["old/"].uuid, declared)
 
 
 async def test_catch_up_needs_sudo_and_obeys_a_denial_of_restores(node, source):

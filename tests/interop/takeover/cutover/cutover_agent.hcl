@@ -1,4 +1,4 @@
-# The Vault Agent of test_cutover.py. VAULT_ADDR names HAProxy.
+# The Vault Agent of the cutover tests. VAULT_ADDR names HAProxy.
 vault {
   ca_cert = "ca.pem"
 }
