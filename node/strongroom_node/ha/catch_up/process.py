@@ -15,6 +15,7 @@ from msgspec import Struct
 from strongroom_node.ha.catch_up.ledger import CatchUpSource
 from strongroom_node.ha.snapshots.verifier import TIMEOUT_SECONDS, build_child_environment
 from strongroom_node.sdk.errors import Unavailable
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 _POLL_INTERVAL_SECONDS: Final = 0.1
 
@@ -78,7 +79,7 @@ async def run_conversion(task: CatchUpTask, require_wanted: Callable[[], None]) 
                 require_wanted()
                 await asyncio.wait([exchange], timeout=_POLL_INTERVAL_SECONDS)
         return msgspec.json.decode(exchange.result()[0], type=CatchUpResult)
-    except (TimeoutError, msgspec.DecodeError) as error:
+    except (TimeoutError, *JSON_ERRORS) as error:
         outcome = "timed out" if process.returncode is None else f"exited with status {process.returncode}"
         raise Unavailable(f"the conversion process {outcome}; nothing was changed") from error
     finally:

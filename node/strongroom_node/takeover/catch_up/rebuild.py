@@ -24,6 +24,7 @@ from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.catch_up.ledger import CATCH_UP_PREFIX
 from strongroom_node.ha.catch_up.process import CatchUpResult, CatchUpTask, NodeSettings
 from strongroom_node.ha.snapshots.verdict import Verdict
+from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.takeover.catch_up.changes import copy_changed_records, iter_batches, select_intact_items
 from strongroom_node.takeover.context import Conversion
 from strongroom_node.takeover.errors import TakeoverFailed
@@ -191,7 +192,7 @@ def _read_consent(file: BufferedReader) -> list[str]:
         return []
     try:
         return msgspec.json.decode(file.readline(_CONSENT_BYTES_MAX), type=list[str])
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except JSON_ERRORS as error:
         limit = f"{_CONSENT_BYTES_MAX >> 20} MiB"
         raise TakeoverFailed(f"the line before the snapshot is not a JSON list of paths of at most {limit}") from error
 
