@@ -205,7 +205,7 @@ BENCH := PYTHONPATH=tests $(BIN)/python -m benchmarks
 
 BENCHMARKS_features := stalls move verify takeover catch-up import usage sync namespaces storages replication inline-auth
 BENCHMARKS_full := micro "compare --plan full" workers storm failover scale "compare --plan certificates" \
-  authority databases agent templates client ui search plugins replication-cost $(BENCHMARKS_features)
+  authority databases agent templates client ui search plugins replication-cost log-archive $(BENCHMARKS_features)
 BENCHMARKS = $(foreach name,$(or $(B),compare $(if $(ARGS),,workers)),$(or $(BENCHMARKS_$(name)),$(name)))
 
 # Runs each benchmark, even after one has missed a target, and fails at the end.

@@ -20,6 +20,7 @@ PROGRAMS = {
     "inline-auth": "benchmarks.macro.inline_auth",
     "plugins": "benchmarks.macro.plugins",
     "profile": "benchmarks.macro.profile",
+    "log-archive": "benchmarks.macro.log_archive",
     "replication": "benchmarks.macro.replication",
     "replication-cost": "benchmarks.macro.replication_cost",
     "report": "benchmarks.report.run",

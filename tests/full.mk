@@ -21,6 +21,10 @@ full-acme: $(READY) ## Build certbot, lego, acme-client and instant-acme, and tr
 full-agent: $(READY) ## The agent through failovers, kills and a full disk, and side by side with OpenBao (three minutes)
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/agent/test_cluster.py tests/node/agent/test_crashes.py tests/compat/test_agent_openbao.py
 
+.PHONY: full-archive
+full-archive: $(READY) ## The log archive: killed leaders on Raft and PostgreSQL, and long random histories (two minutes)
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/ha/log_archive
+
 .PHONY: full-azure
 full-azure: $(READY) ## Test the Azure seal, auth method and engine on three nodes, through a failover
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/engines/azure/test_cluster.py

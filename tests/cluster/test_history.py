@@ -4,6 +4,7 @@ from contextlib import asynccontextmanager
 from uuid import uuid4
 
 import pytest
+from support.harness.clocks import FakeClock
 from support.harness.clusters.database_cluster import build_storage_settings
 from support.harness.polling import wait_until
 from support.servers.server import free_port
@@ -13,6 +14,7 @@ from strongroom_cluster.command import encode_write
 from strongroom_cluster.database.store import DatabaseSettings, open_database_store
 from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.history import ApplyTimes, LogHistory
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_cluster.record import KIND_NOOP, KIND_RESTORE
@@ -136,3 +138,26 @@ async def test_reader_never_continues_across_a_restore_or_beyond_the_applied_ind
         await history.read_after(1, 1 << 20)
     with pytest.raises(LogTruncated):
         await history.read_entry(4)
+
+
+async def test_log_is_retained_until_its_last_reader_releases_it():
+    history = LogHistory(StateMachine(InmemBackend()))
+    history.retain(100)
+    history.retain(50, "archive")
+    assert history.keep_bytes == 100
+    history.retain(0)
+    assert history.keep_bytes == 50
+    history.retain(0, "archive")
+    assert history.keep_bytes == 0
+
+
+def test_apply_times_are_exact_for_recent_entries_and_never_too_early_for_older_ones(monkeypatch):
+    monkeypatch.setattr("strongroom_cluster.history.APPLY_TIMES_MAX", 8)
+    clock = FakeClock(10)
+    times = ApplyTimes(clock, 10)
+    for index in range(11, 101):
+        clock.advance(1)
+        times.record(index)
+    assert all(times.find_time(index) >= max(index, 10) for index in range(101))
+    assert [times.find_time(index) for index in range(97, 101)] == [97, 98, 99, 100]
+    assert len({times.find_time(index) for index in range(101)}) <= 8

@@ -3,6 +3,7 @@
 `tests/vectors/make_release.py` recorded them with the release's own code.
 """
 
+import base64
 import json
 import tarfile
 import time
@@ -12,10 +13,15 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from support.fakes.object_store import MemoryObjectStore
+from support.harness.clusters.log_archive import AUTO, SCHEDULE, read_state, recover, use_object_store
 from support.harness.polling import wait_until
 from support.harness.raft_node import Body, RaftNode, running_raft_node
 from support.samples.stored import has_all
 from support.suites.interfaces import list_local_interfaces, list_routes, parse_interfaces
+
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 
 RELEASES = sorted(Path(__file__).parents[1].joinpath("vectors/releases").iterdir())
 
@@ -93,6 +99,22 @@ async def test_data_directory_of_a_release_opens_unchanged_and_its_interfaces_st
         await assert_contents_are_unchanged(node, recording)
         routes = list_routes(await request_json(node, "sys/internal/specs/openapi"))  # of the release's mounts
     assert find_missing_interfaces(release, routes | list_current_interfaces()) == {}
+
+
+async def test_data_directory_of_a_release_gains_a_log_archive_while_it_runs(release, recording, tmp_path):
+    async with open_data_directory(release, recording, tmp_path) as node:
+        bucket, barrier = MemoryObjectStore(), node.store.barrier
+        use_object_store(node, bucket, is_manual=False)
+        await wait_until(lambda: barrier.is_format_readable(LATEST_FORMAT))
+        await node.request("update", f"{AUTO}/config/continuous", **SCHEDULE)
+        await wait_until(lambda: node.cluster.log_archives.get_status("continuous").archived_index)
+        await node.put("later", "value")
+        index, state = node.store.applied_index, read_state(node.store.backend)
+        await node.cluster.log_archives.archive("continuous")
+    unseal_key = base64.b64decode(node.share)
+    recovery = await recover(bucket, lambda get: StoredKeys(get).unwrap_with_shares(unseal_key), index=index)
+    assert recovery.state == state
+    assert recovery.decrypt()
 
 
 async def test_snapshot_restores_unchanged_into_a_new_cluster(release, recording, tmp_path):

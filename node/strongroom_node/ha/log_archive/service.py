@@ -27,8 +27,8 @@ _log = structlog.get_logger("core.snapshot")
 KEEP_LOG_BYTES: Final = 512 << 20
 """The log that waits for an unreachable bucket: about two hours at 100 writes a second, or half of the free disk."""
 
-SCHEDULE_POLL_INTERVAL_SECONDS: Final = 5.0
-"""How soon a standby starts to retain its log for a new archive. Compaction is far less frequent."""
+SCHEDULE_POLL_INTERVAL_SECONDS: Final = 1.0
+"""How soon a standby starts to retain its log and to note times for a new archive. A check is one empty listing."""
 
 _HISTORY_READER: Final = "archive"
 
@@ -69,6 +69,7 @@ class LogArchiveService:
         self._now = now
         self._progress_store = ProgressStore(barrier)
         self._archivers: dict[str, tuple[LogArchiver, _WriterCache]] = {}
+        self._is_retaining = False
         self._changed = asyncio.Event()
         self._names_to_prune: set[str] = set()
         self._prune_requested = asyncio.Event()
@@ -100,6 +101,9 @@ class LogArchiveService:
         self._history.retain(KEEP_LOG_BYTES if is_archiving else 0, _HISTORY_READER)
         if is_archiving:
             self._history.track_apply_times(self._now)
+        if is_archiving != self._is_retaining:
+            self._is_retaining = is_archiving
+            _log.info("log retention for the archive " + ("started" if is_archiving else "stopped"))
 
     # On the active node
 

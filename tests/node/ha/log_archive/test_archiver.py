@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 from support.fakes.object_store import MemoryObjectStore
 from support.harness.clusters.log_archive import (
     AUTO,
@@ -12,6 +13,7 @@ from support.harness.clusters.log_archive import (
     unwrap_known_key,
     use_object_store,
 )
+from support.harness.due_work import run_due_jobs
 from support.harness.hold import start_hold
 from support.harness.polling import wait_until
 from support.harness.raft_node import running_raft_node
@@ -20,6 +22,7 @@ from strongroom_cluster.errors import ProposalRejected
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
 from strongroom_node.ha.log_archive import backlog, writer
 from strongroom_node.ha.log_archive.errors import ArchiveGap
+from strongroom_node.ha.log_archive.progress import ProgressStore
 from strongroom_node.ha.log_archive.service import KEEP_LOG_BYTES
 from strongroom_node.ha.object_stores.address import open_object_store
 from strongroom_node.ha.snapshots.layout import PROGRESS_PREFIX
@@ -88,7 +91,10 @@ async def test_status_reports_the_archived_index_and_the_recoverable_period(node
 
 async def test_idle_cluster_uploads_nothing_although_it_counts_usage_and_records_progress(node):
     await node.request("update", "sys/namespaces/team")
-    await node.request("update", "team/sys/mounts/kv", type="kv")
+    for engine in ("kv", "pki", "transit"):
+        await node.request("update", f"sys/mounts/{engine}", type=engine)
+        await node.request("update", f"team/sys/mounts/{engine}", type=engine)
+    await node.core.periodic.run_hooks()
     await node.archive()
     node.bucket.calls.clear()
     for _ in range(3):
@@ -98,6 +104,9 @@ async def test_idle_cluster_uploads_nothing_although_it_counts_usage_and_records
         node.clock.advance(86400)
         assert await node.core.usage.flush()
         await node.core.usage.maintain_namespaces()
+        await node.core.periodic.run_hooks()
+        await run_due_jobs(node.core.namespaces.scheduler)
+        await node.store.barrier.keyring.maintain()
         assert node.store.applied_index > before
         await node.archive()
     assert node.bucket.calls == []
@@ -252,6 +261,14 @@ async def test_copy_with_the_progress_of_another_log_does_not_continue_its_timel
     await node.archive()
     assert len(node.bucket.objects) == count
     assert "refers to another log" in (await node.read_status())["last_archive_error"]
+
+
+async def test_timeline_is_not_continued_under_a_keyring_that_lacks_its_key(node):
+    progress_store = ProgressStore(node.store.barrier)
+    await progress_store.put("daily", replace(progress_store.get("daily"), key_check=b"another key"))
+    await node.service.close()
+    await node.archive()
+    assert "the keyring was replaced" in (await node.read_status())["last_archive_error"]
 
 
 async def test_moved_schedule_starts_a_timeline_in_its_new_location(node):

@@ -1,8 +1,9 @@
-"""The archive of real nodes: failovers on each kind of storage, and the data of earlier releases."""
+"""The archive of real nodes through failovers, on each kind of storage."""
 
 import asyncio
 import time
 from contextlib import closing, contextmanager
+from datetime import UTC, datetime
 
 import pytest
 from support.harness.clusters.cluster import STATIC_SEAL, running_cluster
@@ -52,6 +53,7 @@ def test_killed_leaders_leave_no_gap_and_their_writes_keep_their_times(tmp_path,
         cluster.root(cluster.leader(), "POST", "sys/mounts/secret", {"type": "kv"})
         cluster.wait(lambda: configure(3600), "the schedule")  # so that each leader dies with a backlog
         cluster.wait(lambda: read_status()["verified_result"], "the first snapshot")
+        cluster.wait(lambda: all("retention for the archive started" in node.log for node in cluster), "the standbys")
         recoverable_from = read_status()["recoverable_from"]
         names_by_time, names = {}, set()
         for number in range(3):
@@ -66,9 +68,9 @@ def test_killed_leaders_leave_no_gap_and_their_writes_keep_their_times(tmp_path,
                 cluster.leader()
                 cluster.start(leader)
                 cluster.wait(lambda node=leader: cluster.health(node) in {200, 429}, "the former leader")
-        index = cluster.root(cluster.leader(), "GET", "sys/leader").body["raft_applied_index"]
+        end = datetime.now(UTC)
         configure(1)
-        cluster.wait(lambda: read_status()["archived_index"] >= index, "the archive")
+        cluster.wait(lambda: datetime.fromisoformat(read_status()["archived_time"]) > end, "the archive")
         status = read_status()
     assert (status["recoverable_from"], status["last_gap_time"]) == (recoverable_from, "")
     assert len(list(backups.rglob("*.snap"))) == 1
