@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import Final
 
 import structlog
@@ -11,6 +10,7 @@ from msgspec.structs import replace
 from strongroom_cluster.errors import ClusterError, LogTruncated
 from strongroom_node.ha.log_archive.backlog import Backlog
 from strongroom_node.ha.log_archive.progress import ArchiveProgress, ProgressStore
+from strongroom_node.ha.log_archive.status import ArchiveStatus
 from strongroom_node.ha.log_archive.writer import LogSource, SavedSnapshot, SegmentWriter
 from strongroom_node.sdk.errors import ClusterOnHold, RequestError, Unavailable
 from strongroom_node.sdk.parsing.timestamps import format_micros
@@ -19,18 +19,6 @@ from strongroom_storage.errors import StorageError
 _log = structlog.get_logger("core.snapshot")
 
 _ERROR_CHARACTERS_MAX: Final = 500
-
-
-@dataclass(frozen=True, slots=True)
-class ArchiveStatus:
-    """The state of a schedule's archive. Times are Unix seconds; 0 means never, or that every write is archived."""
-
-    archived_index: int = 0
-    archived_time: float = 0.0
-    recoverable_from: float = 0.0
-    gap_time: float = 0.0
-    unarchived_since: float = 0.0
-    error: str = ""
 
 
 class LogArchiver:

@@ -1,5 +1,6 @@
 """Decide whether the log entries that are not archived yet are worth an upload."""
 
+import asyncio
 from typing import Final
 
 from strongroom_cluster.command import decode_write
@@ -62,6 +63,7 @@ class Backlog:
                     break
                 self._scanned_index = entry.log_index
                 self._deferred_bytes += entry.size_bytes
+            await asyncio.sleep(0)
         return self._is_due()
 
     def _is_due(self) -> bool:

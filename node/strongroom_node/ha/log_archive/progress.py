@@ -46,21 +46,14 @@ class ProgressStore:
         self._barrier = barrier
         self._view = barrier.view(PROGRESS_PREFIX)
 
-    def list_names(self) -> list[str]:
-        """Return the names of the schedules that have a record."""
-        return self._view.list_page()
-
     def get(self, name: str) -> ArchiveProgress | None:
         """Return a schedule's record."""
         return self._view.get_cached(name, _decode_progress)
 
-    async def put(self, name: str, progress: ArchiveProgress | None) -> None:
-        """Store a schedule's record; None deletes it."""
+    async def put(self, name: str, progress: ArchiveProgress) -> None:
+        """Store a schedule's record."""
         with self._view.transaction() as tx:
-            if progress is None:
-                tx.delete(name)
-            else:
-                tx.put(name, msgspec.msgpack.encode(progress))
+            tx.put(name, msgspec.msgpack.encode(progress))
         await tx.commit()
 
     async def require_own_log(self, name: str, history: LogHistory, keyring: Keyring) -> None:

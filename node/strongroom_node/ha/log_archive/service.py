@@ -1,26 +1,30 @@
-"""Run the log archives of all schedules: every node retains its log, and the active node uploads it."""
+"""Run the log archives of all schedules: every node retains its log, and the active node uploads it.
+
+The other modules are imported on first use, so that a node without an archive starts without them.
+"""
 
 import asyncio
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from strongroom_cluster.history import LogHistory
 from strongroom_cluster.port import OrderedLog
-from strongroom_node.ha.log_archive.archiver import ArchiveStatus, LogArchiver
-from strongroom_node.ha.log_archive.progress import ProgressStore
-from strongroom_node.ha.log_archive.retention import delete_obsolete_objects
-from strongroom_node.ha.log_archive.writer import LogSource, SavedSnapshot, SegmentWriter
+from strongroom_node.ha.log_archive.status import ArchiveStatus
 from strongroom_node.ha.snapshots.automated import AutoSnapshots
-from strongroom_node.ha.snapshots.destination import Destination
+from strongroom_node.ha.snapshots.layout import PROGRESS_PREFIX
 from strongroom_node.ha.snapshots.stream import ArchiveStream
 from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import NotActive, StorageError
+
+if TYPE_CHECKING:
+    from strongroom_node.ha.log_archive.archiver import LogArchiver
+    from strongroom_node.ha.log_archive.writer import WriterCache
 
 _log = structlog.get_logger("core.snapshot")
 
@@ -31,29 +35,6 @@ SCHEDULE_POLL_INTERVAL_SECONDS: Final = 1.0
 """How soon a standby starts to retain its log and to note times for a new archive. A check is one empty listing."""
 
 _HISTORY_READER: Final = "archive"
-
-
-class _WriterCache:
-    """Keeps a schedule's object store open until the schedule or its series changes."""
-
-    def __init__(self, name: str, schedules: AutoSnapshots, source: LogSource) -> None:
-        self._name = name
-        self._schedules = schedules
-        self._source = source
-        self._opened: tuple[Destination, SegmentWriter] | None = None
-
-    async def open(self) -> SegmentWriter:
-        current = (self._schedules.get_schedule(self._name), self._schedules.get_series(self._name))
-        if self._opened is None or (self._opened[0].schedule, self._opened[0].series) != current:
-            self.close()
-            destination = await self._schedules.open_destination(self._name)
-            self._opened = (destination, SegmentWriter(self._source, destination.store, destination.series.log_prefix))
-        return self._opened[1]
-
-    def close(self) -> None:
-        if self._opened is not None:
-            self._opened[0].close()
-            self._opened = None
 
 
 class LogArchiveService:
@@ -67,8 +48,8 @@ class LogArchiveService:
         self._history = history
         self._schedules = schedules
         self._now = now
-        self._progress_store = ProgressStore(barrier)
-        self._archivers: dict[str, tuple[LogArchiver, _WriterCache]] = {}
+        self._progress_view = barrier.view(PROGRESS_PREFIX)
+        self._archivers: dict[str, tuple[LogArchiver, WriterCache]] = {}
         self._is_retaining = False
         self._changed = asyncio.Event()
         self._names_to_prune: set[str] = set()
@@ -134,8 +115,10 @@ class LogArchiveService:
     async def prune(self, name: str) -> None:
         """Delete the part of a schedule's archive that precedes its oldest snapshot."""
         schedule = self._schedules.get_schedule(name)
-        if schedule is None or not schedule.has_series or self._progress_store.get(name) is None:
+        if schedule is None or not schedule.has_series or self._progress_view.get(name) is None:
             return
+        from strongroom_node.ha.log_archive.retention import delete_obsolete_objects  # noqa: PLC0415
+
         try:
             with closing(await self._schedules.open_destination(name)) as destination:
                 await delete_obsolete_objects(destination.store, destination.series, partial(self._record_oldest, name))
@@ -148,6 +131,8 @@ class LogArchiveService:
 
     async def _add_snapshot(self, name: str, object_name: str, stream: ArchiveStream) -> None:
         if name in self._list_intervals():  # the schedule may have changed during the upload
+            from strongroom_node.ha.log_archive.writer import SavedSnapshot  # noqa: PLC0415
+
             snapshot = SavedSnapshot(object_name, stream.index, stream.state_time, stream.sums)
             await self._get_archiver(name).add_snapshot(snapshot)
 
@@ -164,13 +149,16 @@ class LogArchiveService:
         schedules = self._schedules.iter_schedules()
         return {name: schedule.archive_interval for name, schedule in schedules if schedule.archive_log}
 
-    def _get_archiver(self, name: str) -> LogArchiver:
+    def _get_archiver(self, name: str) -> "LogArchiver":
         if name not in self._archivers:
+            from strongroom_node.ha.log_archive.archiver import LogArchiver  # noqa: PLC0415
+            from strongroom_node.ha.log_archive.writer import LogSource, WriterCache  # noqa: PLC0415
+
             self._history.retain(KEEP_LOG_BYTES, _HISTORY_READER)
             confirm_leadership = partial(self._confirm_leadership, self._log.store_generation)
             apply_times = self._history.track_apply_times(self._now)
             source = LogSource(self._barrier, self._history, apply_times, confirm_leadership, self._now)
-            writers = _WriterCache(name, self._schedules, source)
+            writers = WriterCache(name, self._schedules, source)
             archiver = LogArchiver(name, source, writers.open, partial(self._schedules.request_snapshot, name))
             self._archivers[name] = (archiver, writers)
         return self._archivers[name][0]
@@ -200,7 +188,9 @@ class LogArchiveService:
 
     async def _delete_unused_progress(self) -> None:
         try:
-            for name in set(self._progress_store.list_names()).difference(self._schedules.list_names()):
-                await self._progress_store.put(name, None)
+            for name in set(self._progress_view.list_page()).difference(self._schedules.list_names()):
+                with self._progress_view.transaction() as tx:
+                    tx.delete(name)
+                await tx.commit()
         except StorageError as error:
             _log.warning("cannot delete the progress of a log archive", reason=str(error))

@@ -16,6 +16,8 @@ from strongroom_node.ha.log_archive.segment import (
     encrypt_segment,
 )
 from strongroom_node.ha.object_stores.store import ObjectExists, ObjectStore
+from strongroom_node.ha.snapshots.automated import AutoSnapshots
+from strongroom_node.ha.snapshots.destination import Destination
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes
@@ -116,6 +118,31 @@ class SegmentWriter:
         except ObjectExists:
             return  # a retry at the same time; the next segment uploads the set under a later name
         self._uploaded_key_set = key_set
+
+
+class WriterCache:
+    """Keeps a schedule's object store open until the schedule or its series changes."""
+
+    def __init__(self, name: str, schedules: AutoSnapshots, source: LogSource) -> None:
+        self._name = name
+        self._schedules = schedules
+        self._source = source
+        self._opened: tuple[Destination, SegmentWriter] | None = None
+
+    async def open(self) -> SegmentWriter:
+        """Return the writer for the current destination. Raises RequestError or StorageError."""
+        current = (self._schedules.get_schedule(self._name), self._schedules.get_series(self._name))
+        if self._opened is None or (self._opened[0].schedule, self._opened[0].series) != current:
+            self.close()
+            destination = await self._schedules.open_destination(self._name)
+            self._opened = (destination, SegmentWriter(self._source, destination.store, destination.series.log_prefix))
+        return self._opened[1]
+
+    def close(self) -> None:
+        """Close the object store."""
+        if self._opened is not None:
+            self._opened[0].close()
+            self._opened = None
 
 
 def _generate_id() -> str:

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.ha.log_archive.archiver import ArchiveStatus
+from strongroom_node.ha.log_archive.status import ArchiveStatus
 from strongroom_node.ha.snapshots.automated import AutoSnapshots
 from strongroom_node.ha.snapshots.opener import PAUSED_MESSAGE
 from strongroom_node.ha.snapshots.schedule import compute_next_start
