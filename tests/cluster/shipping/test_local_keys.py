@@ -16,6 +16,7 @@ LOCAL = {
     *("hsm/", "hsm/barrier-unseal-keys", "hsm/join-key", "seal", "seal-config"),
     *("recovery", "recovery-config", "recovery-key", "recovery-key-verifier", "recovery-public-key"),
     *("raft/", "raft/authorities", "raft/nodes/", "raft/snapshot-auto/", "raft/snapshot-status/"),
+    "raft/log-archive/",
 }
 SHARED = {
     *("audit/devices", "auth/", "mounts/", "trash/", "usage-began", "wrapping-key"),
