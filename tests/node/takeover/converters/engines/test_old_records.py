@@ -92,6 +92,16 @@ def test_omission_names_one_field_and_the_command_that_corrects_it(tmp_path):
     assert "s3cret" not in str(reasons)
 
 
+def test_long_totp_label_and_long_token_lifetime_are_lowered_to_their_limits(tmp_path):
+    cases = [
+        ("totp", "key/a", {"key": "ME======", "period": 30, "digits": 6, "issuer": "x" * 10_000}),
+        ("gcp", "impersonated-account/a", {"EmailOrId": "a@p.iam.gserviceaccount.com", "Ttl": 10**6}),
+    ]
+    report = plan(build_storage(cases), tmp_path)
+    assert list_reasons(report) == {}
+    assert list_reasons(report, "changed").keys() >= {"team/m0/keys/a", "team/m1/impersonated-account/a"}
+
+
 def test_audit_device_with_options_that_only_vault_accepts_is_carried(tmp_path):
     storage = SourceStorage()
     options = {"syslog": {"tag": "vault.audit"}, "socket": {"address": "127.0.0.1:1", "socket_type": "tcp4"}}

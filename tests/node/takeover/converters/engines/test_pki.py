@@ -124,6 +124,13 @@ async def test_issuer_keeps_its_usage_and_is_not_linked_to_a_mismatched_key(tmp_
     assert (described[0]["usage"], described[1]["key_id"]) == ("crl-signing,read-only", "")
 
 
+def test_issuer_with_an_invalid_name_is_carried_without_it(tmp_path):
+    storage, root = SourceStorage(), CA("root")
+    mount_pki(storage, root).put("config/issuer/root", {"certificate": root.pem, "name": "a b"})
+    report = plan(storage, tmp_path)
+    assert (list_reasons(report), list(list_reasons(report, "changed"))) == ({}, ["pki/issuer/root"])
+
+
 def test_invalid_names_incomplete_acme_records_and_issuers_over_the_limit_are_omitted(tmp_path, monkeypatch):
     monkeypatch.setattr(issuers, "ISSUERS_MAX", 1)
     storage = SourceStorage()
