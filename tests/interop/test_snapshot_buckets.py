@@ -6,6 +6,7 @@ from contextlib import closing
 import pytest
 from support.fakes.gcp.storage import running_gcs
 from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.harness.clusters.database_cluster import running_database_cluster
 from support.servers.buckets import seaweedfs
 from support.servers.buckets.azurite import running_azurite
 
@@ -87,6 +88,15 @@ def test_next_leader_continues_the_series_with_its_own_identity(s3, tmp_path, mo
         cluster.patience += 60
         second_url = wait_for_verification(cluster, first_url)
         cluster.wait(lambda: list_urls(f"s3://{bucket}/prod", s3, monkeypatch) == [second_url], "the first is deleted")
+
+
+@pytest.mark.slow
+def test_database_storage_uploads_its_snapshots(s3, database_server, tmp_path):
+    with running_database_cluster(tmp_path, database_server.url, table="buckets") as cluster:
+        cluster.root(
+            cluster.standbys()[0], "POST", f"{AUTO}/config/daily", SCHEDULE | s3.build_fields(s3.create_bucket())
+        )
+        assert wait_for_verification(cluster).startswith("s3://")
 
 
 @pytest.mark.slow

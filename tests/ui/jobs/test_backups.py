@@ -57,7 +57,7 @@ def test_schedule_with_a_bucket_is_added_after_its_test_fails_once_and_is_edited
         user.type("Bucket", "missing")
         user.type("Endpoint", gcs.address)
         user.click("Save schedule")
-        user.tab.expect_text("the bucket does not exist")
+        expect(user.page.get_by_role("dialog")).to_contain_text("the bucket does not exist")
         user.tab.check_accessibility()
         user.type("Bucket", bucket := gcs.create_bucket())
         user.click("Save schedule")
