@@ -122,7 +122,7 @@ groups:
         expr: max by (job) (vault_core_on_hold) == 1
         for: 1h
         labels: {severity: warning}
-        annotations: {summary: "the cluster is still on hold after a takeover: expired credentials are not revoked", runbook: runbooks/StrongroomOnHold.md}
+        annotations: {summary: "the cluster is still on hold after a takeover or recovery: expired credentials are not revoked", runbook: runbooks/StrongroomOnHold.md}
       - alert: StrongroomNoRecoveryKeys
         expr: max by (job) (vault_core_recovery_keys_missing) == 1
         for: 1h

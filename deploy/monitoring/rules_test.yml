@@ -156,7 +156,7 @@ tests:
         alertname: StrongroomOnHold
         exp_alerts:
           - exp_labels: {job: strongroom, severity: warning}
-            exp_annotations: {summary: "the cluster is still on hold after a takeover: expired credentials are not revoked", runbook: runbooks/StrongroomOnHold.md}
+            exp_annotations: {summary: "the cluster is still on hold after a takeover or recovery: expired credentials are not revoked", runbook: runbooks/StrongroomOnHold.md}
       - {eval_time: 75m, alertname: StrongroomOnHold, exp_alerts: []}
   - interval: 1m
     input_series:

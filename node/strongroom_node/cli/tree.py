@@ -158,6 +158,7 @@ _OPERATOR = CommandGroup(
         "members": _create_leaf("members:MEMBERS", "Lists the nodes of the cluster"),
         "migrate": _create_leaf("migrate:MIGRATE", "Migrates data between storage backends"),
         "raft": _RAFT,
+        "recover": _create_leaf("recover:RECOVER", "Rebuilds a cluster from its backups"),
         "rekey": _create_leaf("rekey:REKEY", "Generates new unseal keys"),
         "rotate": _create_leaf("keys:ROTATE", "Rotates the underlying encryption key"),
         "seal": _create_leaf("unseal:SEAL", "Seals the server"),

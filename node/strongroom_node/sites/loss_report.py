@@ -94,6 +94,14 @@ class LossReport(msgspec.Struct, frozen=True, kw_only=True):
         return f"<LossReport {self.id}>"
 
 
+def format_change(change: LostChange) -> dict[str, str]:
+    """Format a change for a response."""
+    return {
+        "path": change.path if change.is_api_path else "sys/raw/" + change.path,
+        "operation": "deleted" if change.is_deleted else "written",
+    }
+
+
 def read_encoded(barrier: Barrier) -> bytes:
     """Return the stored report, or b"" if there is none."""
     return b"".join(barrier.read(key) or b"" for key in _CHUNK_KEYS)

@@ -19,13 +19,21 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import OnSecondary
+from strongroom_node.sites.object_names import list_named_paths
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 _log = structlog.get_logger("core")
 
-_SECTIONS_WITH_PATHS: Final = ("omitted", "changed")
+_SECTIONS_WITH_PATHS: Final = (
+    "omitted",
+    "changed",
+    "later_changes",
+    "missing_keys",
+    "rotated_credentials",
+    "unrevoked_leases",
+)
 
 
 async def read_takeover(engine: "SystemEngine", request: Request) -> Response:
@@ -57,17 +65,19 @@ async def hide_denied_paths(engine: "SystemEngine", request: Request, report: di
     if (await engine.components.authorizers.load(request)).is_root:
         return []
     sections = {name: report[name] for name in _SECTIONS_WITH_PATHS if name in report}
-    paths = (entry["path"] for entries in sections.values() for entry in entries)
+    paths = (path for entries in sections.values() for entry in entries for path in list_named_paths(entry["path"]))
     denied = await find_denied_paths(engine.components.descendants, request, paths)
     for name, entries in sections.items():
-        report[name] = [entry for entry in entries if entry["path"] not in denied]
+        report[name] = [entry for entry in entries if denied.isdisjoint(list_named_paths(entry["path"]))]
     return [f"{len(denied)} path(s) are not shown, because the token's policies deny them"] if denied else []
 
 
 async def activate_cluster(engine: "SystemEngine", _request: Request) -> None:
     """End the hold, and start the revocations and tasks that have waited in any namespace."""
-    await engine.components.takeover_hold.activate(engine.components.now())
-    _log.info("cluster activated after a takeover")
+    hold = engine.components.takeover_hold
+    await hold.activate(engine.components.now())
+    if (state := hold.get_state()) is not None:
+        _log.info(f"cluster activated after a {state.origin}")
     await _resume_paused_work(engine)
 
 
@@ -114,7 +124,7 @@ PATHS = (
         "takeover",
         read=read_takeover,
         reaches=Reach.CHECKED_BY_HANDLER,
-        help="Show whether a takeover is on hold, and its report.",
+        help="Show whether a takeover or a recovery is on hold, and its report.",
     ),
     Path(
         "takeover/activate",
@@ -122,7 +132,7 @@ PATHS = (
         sudo=True,
         on_secondary=OnSecondary.NO_REDIRECT,
         reaches=Reach.OWN_OBJECTS,
-        help="End the hold after a takeover, allowing the cluster to modify external systems. This cannot be undone.",
+        help="End the hold after a takeover or recovery, allowing changes to external systems. This cannot be undone.",
     ),
     Path(
         "takeover/activate/{mount+}",

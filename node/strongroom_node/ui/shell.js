@@ -115,7 +115,7 @@ const HoldNotice = () =>
 	Boolean(session.seal?.on_hold) &&
 	Notice(
 		"warning",
-		"This cluster is on hold after a takeover. It revokes and rotates none of the old cluster's credentials until an operator ",
+		"This cluster is on hold after a takeover or recovery. It revokes and rotates none of the old cluster's credentials until an operator ",
 		listPermitted().some(({ id }) => id === "takeover")
 			? h("a", { href: link("sys/takeover") }, "activates it")
 			: "activates it",

@@ -47,7 +47,7 @@ export function findingsAreListedWithTheMostUrgentFirst(assertEqual) {
 		"2 leases could not be revoked",
 		"1 request waits for your approval",
 		"The site west is not connected",
-		"The takeover is on hold",
+		"The cluster is on hold",
 		"No backup has been verified",
 		"1 secret fails to sync to aws",
 	]);

@@ -32,12 +32,12 @@ def import_server_module(name: str) -> ModuleType:
 class OfflineRun:
     """One run of a command that fills an empty storage. The last of its `phases` writes, and runs only with -yes."""
 
-    def __init__(self, context: Context, noun: str, phases: Sequence[str]) -> None:
+    def __init__(self, context: Context, noun: str, phases: Sequence[str], *, is_recovery_key: bool = False) -> None:
         self._phases = phases
         self._step_count = len(phases) - (not context.flags.get_bool("yes"))
         self._interrupted_message = f"The {noun} was interrupted. Nothing was written."
         self._progress = ProgressLine(context.streams.stderr)
-        self._read_share = create_share_reader(context, self._progress)
+        self._read_share = create_share_reader(context, self._progress, is_recovery=is_recovery_key)
         self._start_time = time.monotonic()
         self._is_writing = threading.Event()
         self._is_interrupted = threading.Event()
@@ -54,13 +54,13 @@ class OfflineRun:
         return share
 
     def show_phase(self, phase: str, count: int, total: int) -> None:
-        """Show the records that a phase has processed. Raises CommandFailed after a signal."""
+        """Show the records or log segments that a phase has processed. Raises CommandFailed after a signal."""
         if phase == _WRITE_PHASE:
             self._is_writing.set()
         if self._is_interrupted.is_set():
             raise CommandFailed(self._interrupted_message, EXIT_FAILED)
         self._progress.start_step(self._phases.index(phase) + 1, self._step_count)
-        self._progress.show_count(phase, count, "records", total)
+        self._progress.show_count(phase, count, "segments" if phase == "Replaying" else "records", total)
 
     @contextmanager
     def supervise(self) -> Iterator[None]:

@@ -38,14 +38,7 @@ def describe_report(report: dict[str, Any]) -> Iterator[str]:
 
 def describe_plan(result: Any, duration: str, noun: str = "takeover") -> Iterator[str]:
     """Yield the disk space and the `-omit` flags that a planned takeover or handback needs."""
-    yield ""
-    yield f"Planning took {duration} and wrote nothing. The {noun} takes about as long, plus write time. It needs:"
-    for purpose, space in (("temporary files", result.scratch_space), ("the new storage", result.storage_space)):
-        line = f"  {format_bytes(space.needed_bytes)} for {purpose}"
-        if space.path:
-            warning = ": NOT ENOUGH" if space.needed_bytes > space.free_bytes else ""
-            line += f" in {space.path}, where {format_bytes(space.free_bytes)} are free{warning}"
-        yield line
+    yield from describe_space(noun, result, duration)
     if count := len(result.unaccepted_omissions):
         yield f"Review the omissions, and accept the remaining ones ({count:,}) with -omit=PATH or -omit-file."
     yield "To write the storage, add -yes."
@@ -60,6 +53,23 @@ def describe_success(result: Any, duration: str) -> Iterator[str]:
         unseal_instruction = f"It auto-unseals with the {result.target_seal} seal. Recovery needs {keys}."
     else:
         unseal_instruction = f"It auto-unseals with the {result.target_seal} seal. It has no recovery keys."
+    yield from describe_activation(duration, unseal_instruction)
+
+
+def describe_space(noun: str, result: Any, duration: str) -> Iterator[str]:
+    """Yield the duration of a plan, and the `scratch_space` and `storage_space` of its result."""
+    yield ""
+    yield f"Planning took {duration} and wrote nothing. The {noun} takes about as long, plus write time. It needs:"
+    for purpose, space in (("temporary files", result.scratch_space), ("the new storage", result.storage_space)):
+        line = f"  {format_bytes(space.needed_bytes)} for {purpose}"
+        if space.path:
+            warning = ": NOT ENOUGH" if space.needed_bytes > space.free_bytes else ""
+            line += f" in {space.path}, where {format_bytes(space.free_bytes)} are free{warning}"
+        yield line
+
+
+def describe_activation(duration: str, unseal_instruction: str) -> Iterator[str]:
+    """Yield the steps from a written storage to an activated cluster."""
     yield ""
     yield f"Success! The storage was written in {duration}. Next:"
     yield f"  1. Start the server. {unseal_instruction}"

@@ -187,13 +187,7 @@ def _format_report(report: LossReport) -> dict[str, Any]:
         "exact": report.is_exact,
         "last_index": report.last_index,
         "last_time": format_micros(seconds_to_micros(report.last_time)) if report.last_time else "",
-        "changes": [
-            {
-                "path": change.path if change.is_api_path else "sys/raw/" + change.path,
-                "operation": "deleted" if change.is_deleted else "written",
-            }
-            for change in report.changes
-        ],
+        "changes": list(map(loss_report.format_change, report.changes)),
         "unrevoked_leases": [asdict(lease) for lease in report.unrevoked],
         "snapshot": report.snapshot,
         "snapshot_node": report.snapshot_node,

@@ -110,8 +110,8 @@ function* assessCluster({ tone, title, detail, site }) {
 }
 
 function* assessHold() {
-	const text = "When Vault is stopped for good, run: strongroom write -f sys/takeover/activate";
-	yield { tone: "warning", title: "The takeover is on hold", text, page: "takeover" };
+	const text = "When the old cluster is stopped for good, run: strongroom write -f sys/takeover/activate";
+	yield { tone: "warning", title: "The cluster is on hold", text, page: "takeover" };
 }
 
 /** @type {Record<string, (value: any, now: number) => Iterable<Finding>>} */

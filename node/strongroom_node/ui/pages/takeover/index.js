@@ -11,6 +11,7 @@ import { Properties } from "../../components/table.js";
 import { formatLabel, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
+import { RECOVERY_ACTIVATION_TEXT, RecoveryPage } from "./recovery.js";
 
 const TAKEOVER = "sys/takeover";
 const ACTIVATE = `${TAKEOVER}/activate`;
@@ -23,14 +24,18 @@ const REQUESTS = [
 
 const countExpired = ({ due }) => Object.values(due.expired_leases).reduce((sum, count) => sum + count, 0);
 
-async function activate(report) {
+function describeActivation(report) {
 	const { product } = report.source;
+	return [
+		`Stop ${product} for good first. This cluster then revokes ${pluralize(countExpired(report), "lease")} that had `,
+		`expired, and any that have expired since. It also rotates passwords, which ${product} would not know.`,
+	];
+}
+
+async function activate(text) {
 	const isActivated = await confirmAction({
 		title: "Activate this cluster?",
-		text: [
-			`Stop ${product} for good first. This cluster then revokes ${pluralize(countExpired(report), "lease")} that had `,
-			`expired, and any that have expired since. It also rotates passwords, which ${product} would not know.`,
-		],
+		text,
 		name: "activate",
 		action: "Activate",
 		run: () => write(ACTIVATE),
@@ -121,6 +126,8 @@ export default async function openTakeover(page) {
 	}
 	const isHeld = report.state === "held";
 	const canActivate = isHeld && can(ACTIVATE, "update", "sudo");
+	if (report.origin === "recovery")
+		return () => RecoveryPage(report, REQUESTS, canActivate && (() => activate(RECOVERY_ACTIVATION_TEXT)));
 	return () =>
 		Page(
 			{
@@ -128,7 +135,9 @@ export default async function openTakeover(page) {
 				badge: isHeld ? Badge("warning", "On hold") : Badge("ok", "Active"),
 				summary: isHeld && `Until you activate this cluster, you can return to ${report.source.product}.`,
 				requests: () => REQUESTS,
-				actions: canActivate && Button({ kind: "primary", onclick: () => activate(report) }, "Activate the cluster"),
+				actions:
+					canActivate &&
+					Button({ kind: "primary", onclick: () => activate(describeActivation(report)) }, "Activate the cluster"),
 			},
 			Overview(report),
 			isHeld && Due(report),

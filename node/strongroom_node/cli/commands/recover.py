@@ -1,0 +1,124 @@
+"""`operator recover`: rebuild a cluster from its backups, into the storage of a new node."""
+
+from datetime import datetime
+from typing import Any, Final
+
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun, import_server_module
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.recovery import describe_plan, describe_report, describe_success
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.output import print_value
+from strongroom_node.cli.times import parse_time_flag
+
+_STEPS: Final = ("Reading", "Replaying", "Decrypting", "Checking versions", "Starting mounts", "Writing")
+
+BACKUP: Final = Flag("backup", "If -from holds several backups: the one to use, or a unique part of its name.")
+
+
+def _run_recover(context: Context) -> int:
+    flags = context.flags
+    if not flags.get_list("config") or not flags.get_string("from"):
+        raise UsageFailed("Specify -config and -from")
+    offline_run = OfflineRun(context, "recovery", _STEPS, is_recovery_key=flags.get_bool("recovery-keys"))
+    result = _recover(context, offline_run)
+    duration = offline_run.format_duration()
+    is_table = context.format == "table"
+    if is_table:
+        for line in describe_report(result.report):
+            context.streams.print_line(escape_controls(line))
+    else:
+        print_value(context, result.report)
+    for warning in result.report["warnings"]:
+        context.streams.print_stderr(escape_controls(f"WARNING! {warning}."))
+    is_confirmed = flags.get_bool("yes")
+    print_note = context.streams.print_line if is_table else context.streams.print_stderr
+    for line in describe_success(result, duration) if is_confirmed else describe_plan(result, duration):
+        print_note(line)
+    return OK if is_confirmed else PENDING
+
+
+def _parse_target(context: Context) -> tuple[float | None, int | None]:
+    """Return the Unix time or the log index at which to stop. Both are None for the latest state."""
+    flags = context.flags
+    if flags.is_provided("to-time") and flags.is_provided("to-index"):
+        raise UsageFailed("Specify only one of -to-time and -to-index")
+    if flags.is_provided("to-index"):
+        if (index := flags.get_int("to-index")) < 1:
+            raise UsageFailed("-to-index must be at least 1")
+        return None, index
+    time = parse_time_flag(flags, "to-time")
+    if flags.is_provided("to-time") and not time:  # an unset shell variable must not select the latest state
+        raise UsageFailed("-to-time is empty")
+    return datetime.fromisoformat(time).timestamp() if time else None, None
+
+
+def _recover(context: Context, offline_run: OfflineRun) -> Any:
+    flags = context.flags
+    time, index = _parse_target(context)
+    run = import_server_module("strongroom_node.takeover.recovery.run")
+    options = run.RecoveryOptions(
+        source=flags.get_string("from"),
+        backup=flags.get_string("backup"),
+        target=run.RecoveryTarget(time=time, index=index),
+        environ=context.environment,
+        read_share=offline_run.read_share,
+        use_recovery_keys=flags.get_bool("recovery-keys"),
+        on_progress=offline_run.show_phase,
+    )
+    try:
+        with offline_run.supervise():
+            return run.recover(options, flags.get_list("config"), write_target=flags.get_bool("yes"))
+    except run.RecoveryFailed as error:
+        raise CommandFailed(f"Error recovering: {escape_lines(str(error))}", EXIT_FAILED) from error
+
+
+def escape_lines(message: str) -> str:
+    """Escape the control characters of a message that lists backups, except its line breaks."""
+    return "\n".join(map(escape_controls, message.split("\n")))
+
+
+RECOVER: Final = Command(
+    "[options] -config=PATH -from=SOURCE",
+    """Rebuilds a cluster from its scheduled snapshots and its log archive, into the empty storage of a
+new node. The recovered cluster changes no external system until it is activated. Unseal or
+recovery keys are prompted for, or read one per line from standard input.
+
+Print the plan, which writes nothing:
+
+    $ vault operator recover -config=server.hcl -from=s3://bucket/prefix
+
+Recover the latest state:
+
+    $ vault operator recover -config=server.hcl -from=s3://bucket/prefix -yes
+
+Recover an earlier state. Later revocations are repeated, and the other later changes are listed:
+
+    $ vault operator recover -config=server.hcl -from=/backup -to-time=2030-01-02T09:14:00Z -yes
+
+Exit codes: 0 written, 2 plan printed, 1 error. After 1 or 2, the storage is still empty.""",
+    _run_recover,
+    flags=(
+        FORMAT,
+        BACKUP,
+        Flag("config", "The configuration of the first new node. Its storage must be empty.", kind="strings"),
+        Flag(
+            "from",
+            "A schedule's path_prefix: a directory, or an s3://, az:// or gs:// address with that cloud's usual "
+            "environment variables. Or one snapshot file.",
+        ),
+        Flag(
+            "recovery-keys",
+            "Decrypt the backup with the recovery keys instead of its seal. The configured seal then wraps the keys.",
+            kind="bool",
+        ),
+        Flag("to-index", "Recover the state at this log index.", kind="int"),
+        Flag(
+            "to-time", "Recover the state at this time: RFC 3339, a local time such as 14:00, or a duration before now."
+        ),
+        Flag("yes", "Write the result. Without this flag, the recovery runs and is discarded.", kind="bool"),
+    ),
+    uses_api_client=False,
+)

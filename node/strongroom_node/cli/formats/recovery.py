@@ -1,0 +1,70 @@
+"""The text that `operator recover` prints: its report, and the next steps."""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from strongroom_node.cli.formats.counts import format_count
+from strongroom_node.cli.formats.takeover import describe_activation, describe_space
+
+PATHS_PER_SECTION_MAX: Final = 50
+
+_SECTIONS: Final = {
+    "rotated_credentials": "Rotated later, so the recovered credential no longer works",
+    "missing_keys": "Keys created later, without which their ciphertexts and signatures are lost",
+    "unrevoked_leases": "Later leases whose mount is missing; delete their accounts in the external system",
+    "later_changes": "Later changes that the recovered state lacks",
+}
+
+
+def describe_report(report: dict[str, Any]) -> Iterator[str]:
+    """Yield what was recovered from where, and then what happened after the recovered time."""
+    source = report["source"]
+    recovered = report["recovered"]
+    later = report["later"]
+    counts = (format_count(recovered[f"{noun}s"], noun) for noun in ("record", "secret", "mount"))
+    yield f"Cluster:   {source['cluster_name'] or '(unnamed)'} ({source['cluster_id']})"
+    yield f"Snapshot:  {source['snapshot']}"
+    yield f"Log:       {format_count(source['segments'], 'segment') if source['segments'] else 'none'}"
+    yield f"As of:     {recovered['time']}, index {recovered['index']:,}"
+    yield f"Contents:  {', '.join(counts)}"
+    if later is None:
+        return
+    revoked = report["revoked"]
+    yield f"Later:     known up to {later['time']}, index {later['index']:,}{'' if later['exact'] else ' (incomplete)'}"
+    yield (
+        f"Revoked:   {format_count(revoked['tokens'], 'token')} and "
+        f"{format_count(revoked['certificates'], 'certificate')} again; "
+        f"{format_count(revoked['later_leases'], 'later lease')} at activation"
+    )
+    for name, title in _SECTIONS.items():
+        if entries := report[name]:
+            yield from ("", f"{title} ({len(entries):,}):")
+        yield from map(_describe_entry, entries[:PATHS_PER_SECTION_MAX])
+        if len(entries) > PATHS_PER_SECTION_MAX:
+            yield f"  ... and {len(entries) - PATHS_PER_SECTION_MAX:,} more, which -format=json lists"
+
+
+def _describe_entry(entry: dict[str, str]) -> str:
+    details = [
+        value if name == "operation" else f"{name}: {value}"
+        for name, value in entry.items()
+        if value and name != "path"
+    ]
+    return f"  {entry['path']}" + "".join(f" ({detail})" for detail in details)
+
+
+def describe_plan(result: Any, duration: str) -> Iterator[str]:
+    """Yield the disk space that a planned recovery needs. `result` is a `RecoveryResult`."""
+    yield from describe_space("recovery", result, duration)
+    yield "To write the storage, add -yes."
+
+
+def describe_success(result: Any, duration: str) -> Iterator[str]:
+    """Yield the operator's next steps after a recovery. `result` is a `RecoveryResult`."""
+    if result.unseal_threshold:
+        keys = (
+            "the recovery keys, which are now its unseal keys" if result.has_used_recovery_keys else "its unseal keys"
+        )
+        yield from describe_activation(duration, f"Unseal it with {result.unseal_threshold} of {keys}.")
+    else:
+        yield from describe_activation(duration, "It auto-unseals with the configured seal.")

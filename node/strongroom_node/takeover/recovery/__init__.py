@@ -1,0 +1,1 @@
+"""`operator recover`: rebuild a cluster from its snapshots and its log archive, into an empty storage."""

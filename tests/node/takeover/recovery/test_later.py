@@ -1,0 +1,104 @@
+"""After a recovery to an earlier time, later revocations hold from the first start, and later changes are listed."""
+
+from functools import partial
+
+import pytest
+from cryptography import x509
+from support.harness.namespaces import Accounts, create_namespaces, create_token
+from support.harness.polling import wait_until
+from support.takeover.recovery import SECRET
+
+from strongroom_node.sdk.errors import PermissionDenied
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.mark.parametrize("prefix", ["", "team/"])
+async def test_token_and_certificate_revoked_later_never_work_on_hold(rig, prefix):
+    async with rig.run_source() as old:
+        await create_namespaces(old, "team")
+        write = partial(old.request, "update")
+        await write(prefix + "sys/mounts/pki", type="pki")
+        await write(prefix + "pki/root/generate/internal", common_name="ca", key_type="ec", ttl="24h")
+        await write(prefix + "pki/config/crl", auto_rebuild=True)
+        await write(prefix + "pki/roles/r", allow_any_name=True, key_type="ec", ttl="1h")
+        serial, _ = [(await write(prefix + "pki/issue/r", common_name="a")).data["serial_number"] for _ in range(2)]
+        revoked, valid = [await create_token(old, prefix) for _ in range(2)]
+        child = (await write(prefix + "auth/token/create", token=revoked)).auth.client_token
+        index = await old.put("a")
+        await write(prefix + "auth/token/revoke", body={"token": revoked})
+        await write(prefix + "pki/revoke", serial_number=serial)
+        await old.request("delete", prefix + "sys/mounts/pki")  # the mistake, which also deletes the revocation
+        await old.archive()
+    report = await rig.recover(f"-to-index={index}")
+    assert report["revoked"] == {"tokens": 2, "certificates": 1, "later_leases": 0}
+    assert {"path": prefix + "sys/mounts/pki", "operation": "deleted"} in report["later_changes"]
+    async with rig.run_recovered(old) as new:
+        for token in (revoked, child):
+            assert isinstance(await new.expect_error("read", prefix + "sys/mounts", token=token), PermissionDenied)
+        crl = (await new.request("read", prefix + "pki/cert/crl", token=valid)).data["certificate"]
+        assert [entry.serial_number for entry in x509.load_pem_x509_crl(crl.encode())] == [
+            int(serial.replace(":", ""), 16)
+        ]
+        assert await new.request("read", prefix + "sys/mounts", token=valid)
+
+
+async def test_later_lease_is_revoked_at_activation_and_one_without_a_mount_is_listed(rig):
+    async with rig.run_source() as old:
+        accounts = Accounts().install(old.node)
+        await old.request("update", "sys/mounts/accounts", type="accounts")
+        earlier = (await old.request("read", "accounts/creds")).secret.lease_id
+        index = await old.put("a")
+        await old.request("update", "sys/mounts/newer", type="accounts")
+        later, stranded = [
+            (await old.request("read", f"{path}/creds")).secret.lease_id for path in ("accounts", "newer")
+        ]
+        await old.archive()
+    report = await rig.recover(f"-to-index={index}")
+    assert (report["revoked"]["later_leases"], [lease["path"] for lease in report["unrevoked_leases"]]) == (
+        1,
+        [stranded],
+    )
+    assert "not installed on this host" in report["warnings"][0]  # which does not stop a recovery
+    async with rig.run_recovered(old, before_start=accounts.install) as new:
+        await wait_until(lambda: new.core.components.leases.get_stored(later).is_revocation_postponed)
+        assert accounts.existing == {earlier, later, stranded}
+        await new.request("update", "sys/takeover/activate")
+        await wait_until(lambda: accounts.existing == {earlier, stranded})
+
+
+async def test_report_names_changed_credentials_and_missing_key_versions_unless_a_policy_denies_them(rig):
+    async with rig.run_source() as old:
+        write = partial(old.request, "update")
+        for path, kind in (("transit", "transit"), ("aws", "aws"), ("aws2", "aws"), ("kv", "kv-v2")):
+            await write(f"sys/mounts/{path}", type=kind)
+        for path in ("transit/keys/rotated", "transit/keys/tuned"):
+            await write(path)
+        for path in ("aws", "aws2"):
+            await write(f"{path}/config/root", access_key="AKIA1", secret_key=SECRET)
+        rules = 'path "*" { capabilities = ["read"] }\npath "kv/*" { capabilities = ["deny"] }'
+        reader = await create_token(old, "", rules)
+        index = await old.put("a")
+        for path in ("transit/keys/rotated/rotate", "transit/keys/rotated/rotate", "transit/keys/created"):
+            await write(path)
+        await write("transit/keys/tuned/config", deletion_allowed=True)
+        await write("aws/config/root", access_key="AKIA2", secret_key=SECRET + "2")
+        await write("aws2/config/root", access_key="AKIA1", secret_key=SECRET, region="eu-west-1")
+        await write("kv/data/board", data={"a": SECRET})
+        await old.archive()
+    code, out, _ = await rig.command(f"-to-index={index}")
+    assert (code, "\n  transit/keys/rotated (versions: 2-3)\n" in out, "\n  kv/board (written)\n" in out) == (
+        2,
+        True,
+        True,
+    )
+    report = await rig.recover(f"-to-index={index}")
+    assert report["rotated_credentials"] == [{"path": "aws/config/root"}]
+    assert report["missing_keys"] == [
+        {"path": "transit/keys/created", "versions": "all"},
+        {"path": "transit/keys/rotated", "versions": "2-3"},
+    ]
+    async with rig.run_recovered(old) as new:
+        assert (await new.request("read", "sys/takeover")).data["later_changes"] == report["later_changes"]
+        changes = (await new.request("read", "sys/takeover", token=reader)).data["later_changes"]
+        assert changes == [change for change in report["later_changes"] if not change["path"].startswith("kv/")]
