@@ -9,9 +9,9 @@ import socket
 import sys
 from contextlib import suppress
 from functools import partial
-from io import BufferedRWPair
+from io import BufferedReader, BufferedRWPair
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
 
 import msgspec
 
@@ -26,17 +26,21 @@ from strongroom_storage.errors import RootKeyInvalid
 _NICENESS: Final = 5  # a lower CPU priority than the node, so that verification does not delay requests
 
 
-def _request_root_key(channel: BufferedRWPair, scratch: Path, stored_root_key: StoredRootKey) -> bytes:
+def _request_keys(channel: BufferedRWPair, scratch: Path, request: VerifierMessage) -> KeyResponse:
     with suppress(process_memory.MemoryLockFailed):  # if this fails, the node cannot lock its memory either
         process_memory.lock_memory()
         hardening.unlock_file_mappings(scratch)
-    channel.write(
-        encode_line(VerifierMessage(key_request=KeyRequest(stored_root_key.seal_type, stored_root_key.wrapped)))
-    )
+    channel.write(encode_line(request))
     channel.flush()
     response = msgspec.json.decode(channel.readline(), type=KeyResponse)
     if response.reason is not None:
         raise VerificationFailed(response.reason, response.error)
+    return response
+
+
+def _request_root_key(channel: BufferedRWPair, scratch: Path, stored_root_key: StoredRootKey) -> bytes:
+    request = VerifierMessage(key_request=KeyRequest(stored_root_key.seal_type, stored_root_key.wrapped))
+    response = _request_keys(channel, scratch, request)
     if response.is_current_root_key:  # the node sent its own root key, which may not be the snapshot's
         try:
             stored_root_key.barrier.unseal(response.root_key)
@@ -60,7 +64,11 @@ def main(scratch: Path, free_bytes_min: int) -> None:
             verdict = verify_snapshot(sys.stdin.buffer, options)
         else:
             verdict = export_secrets(
-                sys.stdin.buffer, options, query, lambda part: channel.write(encode_line(VerifierMessage(part=part)))
+                cast("BufferedReader", sys.stdin.buffer),
+                options,
+                query,
+                lambda part: channel.write(encode_line(VerifierMessage(part=part))),
+                partial(_request_keys, channel, scratch, VerifierMessage(needs_current_keys=True)),
             )
         channel.write(encode_line(VerifierMessage(verdict=verdict)))
 

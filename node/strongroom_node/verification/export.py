@@ -1,7 +1,7 @@
-"""Export the records of one KV v2 secret or folder from a snapshot, for `kv undo -from`."""
+"""Export the records of one KV v2 secret or folder from a snapshot or a log bundle, for `kv undo -from`."""
 
 from collections.abc import Callable, Iterator
-from typing import BinaryIO
+from io import BufferedReader
 
 import msgspec
 
@@ -9,28 +9,40 @@ from strongroom_node.engines.kv.catalog import is_versioned_mount
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.record import decode_secret
 from strongroom_node.engines.kv.store import list_data_keys
+from strongroom_node.ha.log_archive.bundle import MAGIC
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
-from strongroom_node.ha.snapshots.verifier import ExportMessage, ExportQuery
+from strongroom_node.ha.snapshots.verifier import ExportMessage, ExportQuery, KeyResponse
 from strongroom_node.namespaces.store import NamespaceStore
 from strongroom_node.sdk.errors import NotFound
+from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.verification.bundle import load_bundle
 from strongroom_node.verification.checks import VerificationOptions, build_storage_prefix, load_mounts, unseal_snapshot
 from strongroom_node.verification.scratch import ScratchStore, open_scratch_store
 from strongroom_storage.errors import FrameInvalid
 
 
 def export_secrets(
-    archive: BinaryIO, options: VerificationOptions, query: ExportQuery, send: Callable[[ExportMessage], object]
+    archive: BufferedReader,
+    options: VerificationOptions,
+    query: ExportQuery,
+    send: Callable[[ExportMessage], object],
+    get_current_keys: Callable[[], KeyResponse],
 ) -> Verdict:
     """Authenticate an archive, and send the records that the query selects. No other record is verified."""
     try:
         with open_scratch_store(options.scratch, options.free_bytes_min) as store:
-            contents = store.load(archive, lambda _read_bytes: None)
-            unseal_snapshot(store.barrier, contents, options.unwrap)
+            if archive.peek(1)[:1] == MAGIC[:1]:
+                time = load_bundle(store, options.scratch, archive, get_current_keys)
+                created = format_micros(seconds_to_micros(time))
+            else:
+                contents = store.load(archive, lambda _read_bytes: None)
+                unseal_snapshot(store.barrier, contents, options.unwrap)
+                created = str(contents.meta.get("created", ""))
             namespace_id = _find_namespace_id(store, query.namespace_path)
             mounts = list(filter(is_versioned_mount, load_mounts(store, namespace_id))) if namespace_id else []
             matches = [mount for mount in mounts if mount.uuid == query.mount_uuid]
             matches += [mount for mount in mounts if mount.path == query.mount_path]
-            send(ExportMessage(created=str(contents.meta.get("created", "")), has_mount=bool(matches)))
+            send(ExportMessage(created=created, has_mount=bool(matches)))
             if matches:
                 for message in _iter_records(store, build_storage_prefix(namespace_id, matches[0]), query.name):
                     send(message)

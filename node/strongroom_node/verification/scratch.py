@@ -44,7 +44,7 @@ class ScratchStore:
     def __init__(self, directory: Path, free_bytes_min: int) -> None:
         self._directory = directory
         self._free_bytes_min = free_bytes_min
-        self._require_space()
+        self.require_space()
         self.backend = LMDBBackend(directory)
         self.barrier = Barrier(self.backend, RejectingLog())
         self.record_count = 0
@@ -76,11 +76,12 @@ class ScratchStore:
         self.backend.close()
 
     def _append(self, records: list[tuple[bytes, bytes]]) -> None:
-        self._require_space()
+        self.require_space()
         self.backend.append(records)
         self.record_count += len(records)
 
-    def _require_space(self) -> None:
+    def require_space(self) -> None:
+        """Raise StoreFull if the disk is almost full."""
         if shutil.disk_usage(self._directory).free < self._free_bytes_min:
             raise StoreFull(f"less than {self._free_bytes_min >> 20} MiB of disk space is free")
 

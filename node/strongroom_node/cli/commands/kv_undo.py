@@ -1,12 +1,18 @@
 """`kv undo`."""
 
 import json
-from typing import Any, Final
+from datetime import datetime
+from functools import partial
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+from typing import IO, Any, Final
 
 from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import DryRun, SyncClient, iter_chunks
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.kv_path import MOUNT, prepend_mount
+from strongroom_node.cli.commands.offline_run import import_server_module
+from strongroom_node.cli.commands.recover import BACKUP, escape_lines
 from strongroom_node.cli.commands.snapshot import CHUNK_BYTES, TRANSFER_TIMEOUT_SECONDS
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
@@ -27,21 +33,56 @@ _ACTION_DESCRIPTIONS: Final = {
 
 
 def _undo_changes(context: Context) -> int:
-    flags, is_table = context.flags, context.format == "table"
+    flags = context.flags
     path = prepend_mount(context, context.arguments[0])
     fields = {"path": path, "to": parse_time_flag(flags, "to"), "partial": flags.get_bool("partial")}
     if not fields["to"] and not flags.get_string("from"):
         raise UsageFailed("Specify a time with -to, a snapshot with -from, or both")
+    source = flags.get_string("from")
+    is_backup = "://" in source or (bool(source) and Path(source).is_dir())
+    if flags.get_string("backup") and not is_backup:
+        raise UsageFailed("-backup needs -from with a directory or a bucket")
+    if not is_backup:
+        return _plan_and_apply(context, fields, source)
+    with NamedTemporaryFile(prefix="strongroom-undo-", dir=context.environment.get("TMPDIR") or None) as file:
+        if _download_backup(context, fields["to"], file):
+            fields["to"] = ""  # the log leads to exactly that time, so the secrets' history adds nothing
+        return _plan_and_apply(context, fields, file.name)
+
+
+def _download_backup(context: Context, time: Any, file: IO[bytes]) -> bool:
+    """Download the encrypted objects that lead to an RFC 3339 time. Return whether they include a log."""
+    bundle = import_server_module("strongroom_node.ha.log_archive.bundle")
+    flags = context.flags
+    try:
+        with ProgressLine(context.streams.stderr) as progress:
+            has_log, warnings = bundle.download_backup(
+                flags.get_string("from"),
+                flags.get_string("backup"),
+                datetime.fromisoformat(time).timestamp() if time else None,
+                file,
+                partial(progress.show_bytes, "Downloading"),
+            )
+        file.flush()
+    except (bundle.ArchiveError, OSError) as error:
+        raise CommandFailed(f"Error reading the backup: {escape_lines(str(error))}") from error
+    for warning in warnings:
+        context.streams.print_stderr(escape_controls(f"WARNING! {warning}."))
+    return bool(has_log)
+
+
+def _plan_and_apply(context: Context, fields: dict[str, Any], snapshot_path: str) -> int:
+    flags, is_table = context.flags, context.format == "table"
     with ProgressLine(context.streams.stderr) as progress:
         progress.show_elapsed_time("Planning")
-        plan, warnings = _send_request(context, {**fields, "dry_run": True}, progress)
+        plan, warnings = _send_request(context, {**fields, "dry_run": True}, snapshot_path, progress)
     if is_table:
         _print_plan(context, plan)
     for warning in warnings:
         context.streams.print_stderr(escape_controls(f"WARNING! {warning}."))
     is_blocked = not fields["partial"] and bool(plan["problems"] or plan["remaining"])
     is_applied = flags.get_bool("yes") and bool(plan["changes"]) and not is_blocked
-    result = _apply_plan(context, fields, plan) if is_applied else plan
+    result = _apply_plan(context, fields, snapshot_path, plan) if is_applied else plan
     if not is_table:
         print_value(
             context, {name: value for name, value in result.items() if name != "next"} | {"applied": is_applied}
@@ -56,7 +97,7 @@ def _undo_changes(context: Context) -> int:
     return PENDING if plan["changes"] and not is_applied else OK
 
 
-def _apply_plan(context: Context, fields: dict[str, Any], plan: dict[str, Any]) -> dict[str, Any]:
+def _apply_plan(context: Context, fields: dict[str, Any], snapshot_path: str, plan: dict[str, Any]) -> dict[str, Any]:
     """Apply all batches. Return the first response, which lists all problems, with the changes of every batch."""
     total = len(plan["changes"]) + plan["remaining"]
     results = list[dict[str, Any]]()
@@ -64,16 +105,15 @@ def _apply_plan(context: Context, fields: dict[str, Any], plan: dict[str, Any]) 
         while not results or results[-1]["remaining"]:
             progress.show_count("Undoing", sum(len(result["changes"]) for result in results), "secrets", total)
             cursor = {"after": results[-1]["next"]} if results and results[-1].get("next") else {}
-            results.append(_send_request(context, fields | cursor)[0])
+            results.append(_send_request(context, fields | cursor, snapshot_path)[0])
     changes = [change for result in results for change in result["changes"]]
     return {**results[0], "changes": changes, "remaining": 0}
 
 
 def _send_request(
-    context: Context, fields: dict[str, Any], progress: ProgressLine | None = None
+    context: Context, fields: dict[str, Any], path: str, progress: ProgressLine | None = None
 ) -> tuple[dict[str, Any], list[str]]:
-    """Send one request, with the snapshot if there is one. Return the response's data and warnings."""
-    path = context.flags.get_string("from")
+    """Send one request, with the snapshot at `path` if there is one. Return the response's data and warnings."""
     if not path:
         response = context.call(_ERROR_PREFIX, "PUT", "sys/undo", fields)
         return response.data(), response.json().get("warnings") or []
@@ -144,12 +184,18 @@ soft-deletes newer secrets. It never prints a value.
 Without -yes, the command prints its plan and exits with 2.
 
     $ vault kv undo -to=14:00 secret/team/
-    $ vault kv undo -from=backup.snap -yes secret/team/db""",
+    $ vault kv undo -from=backup.snap -yes secret/team/db
+    $ vault kv undo -from=s3://bucket/prefix -to=48h secret/team/db""",
     _undo_changes,
     flags=(
         FORMAT,
         MOUNT,
-        Flag("from", "A snapshot file to revert to. With -to, it is used only for data missing from the history."),
+        BACKUP,
+        Flag(
+            "from",
+            "A snapshot file, or a directory or bucket as for operator recover. With -to, a snapshot supplies only "
+            "the data that the history lacks.",
+        ),
         Flag("partial", "Skip secrets that cannot be reverted, and use multiple transactions if needed.", kind="bool"),
         Flag("to", "The time to revert to: RFC 3339, a local time such as 14:00, or a duration before now."),
         Flag("yes", "Make the changes after printing the plan.", kind="bool"),

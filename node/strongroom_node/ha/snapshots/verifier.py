@@ -72,10 +72,14 @@ class ExportMessage(Struct, frozen=True, kw_only=True):
 
 
 class ExportRequest(NamedTuple):
-    """What to export, and the callback for each message. If the callback raises, the export stops with that error."""
+    """What to export, and the callback for each message. If the callback raises, the export stops with that error.
+
+    `get_current_keys` returns this cluster's root key and keyring, which decrypt an archived log.
+    """
 
     query: ExportQuery
     on_message: Callable[[ExportMessage], None]
+    get_current_keys: Callable[[], "KeyResponse"]
 
 
 class KeyRequest(Struct, frozen=True):
@@ -89,13 +93,14 @@ class KeyResponse(Struct, frozen=True, kw_only=True):
     """The snapshot's root key, or the reason why it could not be unwrapped.
 
     Under a Shamir seal the node cannot unwrap the key. It then sends its own current root key, which may differ from
-    the snapshot's, and sets `is_current_root_key`.
+    the snapshot's, and sets `is_current_root_key`. `keyring_record` is set only in response to `needs_current_keys`.
     """
 
     root_key: bytes = b""
     is_current_root_key: bool = msgspec.field(name="is_assumed", default=False)
     reason: FailureReason | None = None
     error: str = ""
+    keyring_record: bytes = b""
 
     def __repr__(self) -> str:
         """Omit the key."""
@@ -108,6 +113,7 @@ class VerifierMessage(Struct, frozen=True, kw_only=True):
     key_request: KeyRequest | None = None
     verdict: Verdict | None = None
     part: ExportMessage | None = None
+    needs_current_keys: bool = False
 
 
 def build_child_environment() -> dict[str, str]:
@@ -191,6 +197,8 @@ class SnapshotVerifier:
                     return message.verdict
                 if message.key_request is not None:
                     writer.write(encode_line(await self._unwrap_key(message.key_request)))
+                if message.needs_current_keys and export is not None:
+                    writer.write(encode_line(export.get_current_keys()))
                 if message.part is not None and export is not None:
                     export.on_message(message.part)
                     await asyncio.sleep(0)  # `readline` does not yield while lines are buffered

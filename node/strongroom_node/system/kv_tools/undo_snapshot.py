@@ -1,6 +1,7 @@
 """`sys/undo/snapshot`: undo changes of KV v2 secrets with the help of an uploaded snapshot."""
 
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
@@ -8,7 +9,7 @@ from msgspec.structs import replace
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.undo import SnapshotRecords
 from strongroom_node.ha.snapshots.verdict import GOOD
-from strongroom_node.ha.snapshots.verifier import ExportMessage, ExportQuery, ExportRequest
+from strongroom_node.ha.snapshots.verifier import ExportMessage, ExportQuery, ExportRequest, KeyResponse
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.names._equivalents import Reach
@@ -19,6 +20,8 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.system.cluster.snapshots import require_snapshot_support
 from strongroom_node.system.kv_tools.location import KVLocation, load_caller, resolve_location
 from strongroom_node.system.kv_tools.undo import FIELDS, RESPONSE_FIELDS, UNAUDITED_FIELDS, FolderUndo, parse_time
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.entry import KEYRING_KEY
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -51,8 +54,13 @@ class _SnapshotFolderCollector:
             self._folder.names.append(part.key.removeprefix(METADATA))
 
 
+def _get_current_keys(barrier: Barrier) -> KeyResponse:
+    barrier.keys.refresh()
+    return KeyResponse(root_key=barrier.keys.root_key(), keyring_record=barrier.backend.get(KEYRING_KEY) or b"")
+
+
 async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Response:
-    """Undo changes with the snapshot in the request body. The fields are in the query.
+    """Undo changes with the snapshot or the log bundle in the request body. The fields are in the query.
 
     A snapshot holds all namespaces, so only the root namespace accepts one. `path` may be in any namespace.
     """
@@ -74,7 +82,8 @@ async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Respon
         location = await resolve_location(components, caller, "path")
         undo, mount = FolderUndo(components, engine.scans, caller, location, time), location.engine.mount
         query = ExportQuery(mount.uuid, mount.path, location.name, components.namespace.path)
-        export = ExportRequest(query, _SnapshotFolderCollector(undo.snapshot_records, location).add_part)
+        collector = _SnapshotFolderCollector(undo.snapshot_records, location)
+        export = ExportRequest(query, collector.add_part, partial(_get_current_keys, engine.components.barrier))
         verification = await snapshot_services.verifier.verify_upload(upload, export)
         if verification.result != GOOD:
             raise BadRequest(f"cannot use the snapshot ({verification.reason}): {verification.error}")
