@@ -36,6 +36,7 @@ PROGRAMS = {
     "storm": "benchmarks.macro.storm",
     "catch-up": "benchmarks.macro.catch_up",
     "takeover": "benchmarks.macro.takeover",
+    "recover": "benchmarks.macro.recover",
     "templates": "benchmarks.micro.templates",
     "workers": "benchmarks.macro.workers",
     "verify": "benchmarks.macro.verify",

@@ -33,20 +33,23 @@ print(usage.ru_utime + usage.ru_stime, usage.ru_maxrss)
 """
 
 
+async def fill_node(node, count: int) -> None:
+    """Mount `secret/`, and write secrets of one version each."""
+    await node.request("update", "sys/mounts/secret", type="kv", options={"version": "2"})
+    view = node.core.components.router.find("secret/").engine.view
+    for start in range(0, count, BATCH_SECRETS):
+        with view.transaction() as tx:
+            for number in range(start, min(start + BATCH_SECRETS, count)):
+                secret = msgspec.structs.replace(new_secret(1), current_version=1, versions=(record.SecretVersion(1),))
+                tx.put(f"{METADATA}team{number // 1000}/key{number}", record.encode(secret))
+                tx.put(build_data_key(secret, 1), BODY)
+        await tx.commit()
+
+
 async def write_snapshot(count: int, folder: Path, file: Path) -> None:
     """Fill a Raft node with secrets of one version each, and save its snapshot."""
     async with running_raft_node(folder, seal=create_static_seal()) as node:
-        await node.request("update", "sys/mounts/secret", type="kv", options={"version": "2"})
-        view = node.core.components.router.find("secret/").engine.view
-        for start in range(0, count, BATCH_SECRETS):
-            with view.transaction() as tx:
-                for number in range(start, min(start + BATCH_SECRETS, count)):
-                    secret = msgspec.structs.replace(
-                        new_secret(1), current_version=1, versions=(record.SecretVersion(1),)
-                    )
-                    tx.put(f"{METADATA}team{number // 1000}/key{number}", record.encode(secret))
-                    tx.put(build_data_key(secret, 1), BODY)
-            await tx.commit()
+        await fill_node(node, count)
         with file.open("wb") as opened:
             async for chunk in node.cluster.snapshots.open_stream():
                 opened.write(chunk)
