@@ -36,7 +36,7 @@ def create(fields, **changes):
     (S3, {"archive_interval": 0}), (S3, {"storage_type": "s3"}),
     (AZURE, {"azure_container_name": ""}), (AZURE, {"azure_account_name": "evil.test/"}),
     (AZURE, {"azure_account_key": "hidden!"}), (AZURE, {"azure_auth_mode": "managed"}),
-    (AZURE, {"azure_auth_mode": "sas"}), (AZURE, {"azure_client_id": "id"}),
+    (AZURE, {"azure_auth_mode": "sas", "azure_account_key": ""}), (AZURE, {"azure_client_id": "id"}),
     (AZURE, {"azure_auth_mode": "shared", "azure_account_key": ""}),
     (GCS, {"google_gcs_bucket": ""}), (GCS, {"google_disable_tls": True}),
 ], ids=lambda fields: ",".join(fields)[-30:])  # fmt: skip
