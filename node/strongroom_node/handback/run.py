@@ -104,7 +104,9 @@ def _run_steps(
         store=store, target=target, is_openbao=options.is_openbao, report=report, now=options.now(), scratch=scratch
     )
     _convert(handback)
-    target.put_keys(combined_key, stored_keys.share_config, handback.now, {})
+    target.put_keys(
+        combined_key, stored_keys.share_config, handback.now, snapshot.barrier.keys.require_keyring().rotation
+    )
     source = SourceInfo("Strongroom", "", str(contents.meta.get("cluster_name", "")), contents.index)
     needed_bytes = sum(len(value) * 4 // 3 + _FILE_BLOCK_BYTES for _, value in target.iter_records())
     scratch_bytes = scratch.measure_bytes() + snapshot.backend.size_bytes() + FREE_BYTES_MIN

@@ -12,11 +12,12 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from strongroom_node.core.ceremonies.stored_keys import ROOT_KEY_PATH, SEAL_CONFIG_PATH
 from strongroom_node.handback.file_storage import list_conflicting_paths, require_storable_key
-from strongroom_node.handback.go_values import encode_json, format_time
+from strongroom_node.handback.go_values import encode_json, format_time, to_nanoseconds
 from strongroom_node.sdk.parsing.protobuf_messages import encode_message
 from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.keyring import KEYRING_KEY
 from strongroom_node.takeover.scratch import ScratchDirectory
+from strongroom_storage.barrier.keyring import RotationConfig
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.seal.shares import KEY_BYTES, ShareConfig
 
@@ -57,13 +58,18 @@ class VaultStore:
         """Leave out all records below a prefix."""
         self._dropped_prefixes += (prefix,)
 
-    def put_keys(self, unseal_key: bytes, shares: ShareConfig, now: float, rotation_config: object) -> None:
+    def put_keys(self, unseal_key: bytes, shares: ShareConfig, now: float, rotation: RotationConfig) -> None:
         """Store the keyring under a new root key, and that key under a Shamir seal with `unseal_key`."""
         root_key = random_bytes(KEY_BYTES)
         term = {"Term": 1, "Version": 1, "InstallTime": format_time(now)}
         self.put("core/master", encode_json({**term, "Value": root_key}))
         self.put("core/shamir-kek", unseal_key)
         keys = [{**term, "Value": self._term_key, "Encryptions": self.write_count}]
+        rotation_config = {
+            "Disabled": not rotation.is_enabled,
+            "MaxOperations": rotation.operations_max,
+            "Interval": to_nanoseconds(rotation.interval_seconds),
+        }
         keyring = encode_json({"MasterKey": root_key, "Keys": keys, "RotationConfig": rotation_config})
         self._put_raw(KEYRING_KEY, _FRAME_HEADER + _encrypt(AESGCM(root_key), keyring, KEYRING_KEY.encode()))
         wrapped_root_key = _encrypt(AESGCM(unseal_key), encode_json([root_key]), None)

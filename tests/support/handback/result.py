@@ -46,7 +46,8 @@ class Returned:
     def mounts(self):
         """Return the root namespace's table entries by API path."""
         tables = ("core/mounts", "core/local-mounts", "core/auth", "core/local-auth")
-        entries = [entry for table in tables for entry in self.read_json(table)["entries"]]
+        documents = [self.read_json(key) for key in self.records if key.startswith(tables)]
+        entries = [entry for document in documents for entry in document.get("entries", [document])]
         return {"auth/" * (entry["table"] == "auth") + entry["path"]: entry for entry in entries}
 
     def list_records(self, mount_path):

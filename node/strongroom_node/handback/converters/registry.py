@@ -13,9 +13,18 @@ AUTH_METHODS: Final[dict[str, str]] = {}
 
 STEPS: Final = (
     "core.mounts:load_mounts",
+    "core.plugins:convert_catalog",
     "core.settings:convert_settings",
+    "core.audit:convert_audit_devices",
+    "policies.store:convert_password_policies",
     "core.mounts:convert_mounts",
     "core.mounts:write_mount_tables",
+    "policies.store:convert_policies",
+    "core.quotas:convert_quotas",
+    "core.lockouts:convert_lockouts",
+    "core.leases:convert_leases",
+    "core.leftovers:omit_unsupported_features",
+    "core.leftovers:discard_cluster_state",
 )
 """The conversion steps, which are functions that take a `HandbackNamespace`.
 

@@ -80,6 +80,14 @@ class PluginStorage:
         return len((self._view.prefix + key).encode()) <= KEY_BYTES_MAX and not key.startswith(_LONG_PREFIX)
 
 
+def decode_record(stored_key: str, record: bytes) -> tuple[str, bytes]:
+    """Return the key and the value that the plugin has written, given a record of its mount."""
+    if not stored_key.startswith(_LONG_PREFIX):
+        return stored_key, record
+    key, _, value = record.partition(b"\0")
+    return key.decode(), value
+
+
 def _get_head(key: str) -> str:
     start = key.encode()[:_HEAD_BYTES_MAX]
     return start[: start.rfind(b"/") + 1].decode()

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from strongroom_node.handback.context import HandbackMount, HandbackNamespace
 from strongroom_node.handback.converters import registry
+from strongroom_node.handback.converters.core import plugins
 from strongroom_node.handback.errors import HandbackFailed
 from strongroom_node.handback.go_values import to_nanoseconds
 from strongroom_node.handback.layout import Layout, iter_changes
@@ -51,7 +52,10 @@ def _select_converter(mount: HandbackMount) -> None:
     for reason in iter_changes(entry):
         mount.report_change("", reason)
     module = (registry.AUTH_METHODS if entry.is_auth else registry.ENGINES).get(entry.type)
-    if module is not None and not entry.is_external:
+    if entry.is_external:
+        plugins.select_version(mount)
+        mount.converter = plugins.CONVERTER
+    elif module is not None:
         mount.converter = registry.load_attribute(f"{module}:CONVERTER")
     elif entry.path not in _BUILTIN_PATHS:
         raise Omitted(f"the type {entry.type} cannot return")
@@ -85,19 +89,25 @@ def write_mount_tables(namespace: HandbackNamespace) -> None:
     for table in ("mounts", "auth"):
         entries = [_encode_entry(mount, table) for mount in mounts if mount.entry.is_auth == (table == "auth")]
         for key, is_local in ((f"core/{table}", False), (f"core/local-{table}", True)):
-            namespace.put(key, {"type": table, "entries": [entry for entry in entries if entry["local"] == is_local]})
+            selected = [entry for entry in entries if entry["local"] == is_local]
+            if namespace.handback.is_openbao:  # it reads a namespace's mounts only from a record for each
+                for entry in selected:
+                    namespace.put(f"{key}/{entry['uuid']}", entry)
+            else:
+                namespace.put(key, {"type": table, "entries": selected})
 
 
 def _encode_entry(mount: HandbackMount, table: str) -> dict[str, Any]:
     entry = mount.entry
+    is_tenant_builtin = entry.path in _BUILTIN_PATHS and not mount.namespace.namespace.is_root
     return _MOUNT.encode(entry) | {
         "table": table,
         "path": entry.path.removeprefix("auth/") if entry.is_auth else entry.path,
-        "type": entry.legacy_type or entry.type,
+        "type": f"ns_{entry.type}" if is_tenant_builtin else entry.legacy_type or entry.type,
         "backend_aware_uuid": mount.backend_aware_uuid,
         "namespace_id": mount.namespace.namespace.id,
         "config": _encode_config(entry.config),
-        "plugin_version": entry.plugin_version if entry.is_external else "",
+        "plugin_version": plugins.select_version(mount) if entry.is_external else "",
     }
 
 

@@ -1,0 +1,27 @@
+"""The lockouts that a takeover has imported. Other lockouts are only in memory, so no snapshot has them."""
+
+import math
+from typing import Final
+
+from strongroom_node.handback.context import HandbackNamespace
+from strongroom_node.handback.layout import Layout
+from strongroom_node.identity.imported_lockouts import ImportedLockout
+from strongroom_node.identity.lockout import resolve_lockout_settings
+from strongroom_node.takeover.errors import Obsolete
+
+_LOCKOUT: Final = Layout(ImportedLockout, custom="namespace_id accessor alias locked_until")
+
+
+def convert_lockouts(root: HandbackNamespace) -> None:
+    """Write, for each lockout, the time of a failed login that keeps the user locked out at least as long."""
+    handback = root.handback
+    for record in root.scan("core/takeover/lockouts/"):
+        with root.item("sys/locked-users", "lockouts") as item:
+            lockout = item.decode(record, _LOCKOUT)
+            namespace = handback.namespaces.get(lockout.namespace_id)
+            mount = None if namespace is None else namespace.mounts_by_accessor.get(lockout.accessor)
+            if mount is None or mount.omission or lockout.locked_until <= handback.now:
+                raise Obsolete
+            failed_at = math.ceil(lockout.locked_until - resolve_lockout_settings({}, mount.entry).duration)
+            directory = "" if handback.is_openbao else f"{lockout.namespace_id}/"
+            item.put(f"core/login/lockedUsers/{directory}{lockout.accessor}/{lockout.alias}", failed_at, namespace)

@@ -1,0 +1,70 @@
+"""Find the other paths that a policy's restrictions cover here, but would not cover in the target. No I/O."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from strongroom_node.handback.converters.policies.patterns import build_example, intersect
+from strongroom_node.policy import capability
+from strongroom_node.policy.acl import ACL, compile_policies
+from strongroom_node.policy.query import Query, find_blocking_equivalent, find_permission
+from strongroom_node.policy.rules import PathRule, Policy
+from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
+
+_CASE_INSENSITIVE_PREFIXES: Final = ("auth/", "identity/entity/name/", "identity/group/name/", "sys/polic")
+
+
+def list_case_sensitive_denials(rules: Sequence[PathRule]) -> list[str]:
+    """Return the denied patterns that may contain a name, which we compare in any case and the target does not."""
+    return [
+        rule.path
+        for rule in rules
+        if rule.capabilities & capability.DENY and rule.path.startswith(_CASE_INSENSITIVE_PREFIXES)
+        if rule.path.removesuffix("*").rstrip("/").count("/") > 1 + rule.path.startswith("auth/")
+    ]
+
+
+def iter_restricted_routes(rules: Sequence[PathRule], routes: Sequence[Query]) -> Iterator[str]:
+    """Yield the patterns of OpenBao's routes that the rules block only through an equivalent request (ADR 0070)."""
+    acl = compile_policies([Policy("", tuple(rules))])
+    for route in routes:
+        for name in _list_names(rules, route):
+            example = build_example(name)
+            equivalents = tuple(_fill(equivalent, example) for equivalent in route.equivalents)
+            if _is_blocked(acl, replace(_fill(route, example), equivalents=equivalents)):
+                head, placeholder, tail = route.path.rstrip("/").partition(WILDCARD_ONLY_NAME)
+                tail = tail.replace(WILDCARD_ONLY_NAME, "+")
+                pattern = head + ("+" if tail and name.endswith("*") else name) + tail if placeholder else head
+                yield pattern
+                if route.path.endswith("/") and not pattern.endswith("*"):
+                    yield pattern.rstrip("/") + "/"
+
+
+def _list_names(rules: Sequence[PathRule], route: Query) -> list[str]:
+    """Return the patterns that the rules put in the position of the equivalents' first placeholder."""
+    names = {"*"}
+    for equivalent in route.equivalents:
+        head, placeholder, tail = equivalent.path.partition(WILDCARD_ONLY_NAME)
+        for rule in rules if placeholder else ():
+            if (overlap := intersect(head + "*", rule.path)) and (name := overlap[len(head) :]):
+                names.add(name.partition("/")[0] if tail.strip("/") else name.rstrip("/"))
+    return sorted(names)
+
+
+def _fill(query: Query, name: str) -> Query:
+    return replace(query, path=query.path.replace(WILDCARD_ONLY_NAME, name, 1))
+
+
+def _is_blocked(acl: ACL, route: Query) -> bool:
+    if _is_denied(acl, route):
+        return False  # the target denies it too
+    # A denial also blocks what another policy grants, so it counts even without a rule for the route.
+    is_denied = any(_is_denied(acl, equivalent) for equivalent in route.equivalents)
+    own = find_permission(acl, route)
+    is_granted = own is not None and bool(own.bits & capability.REQUIRED[route.operations[0]])
+    return is_denied or (is_granted and find_blocking_equivalent(acl, route, route.operations[0]) is not None)
+
+
+def _is_denied(acl: ACL, query: Query) -> bool:
+    permission = find_permission(acl, query)
+    return permission is not None and bool(permission.bits & capability.DENY)

@@ -1,0 +1,175 @@
+"""ACL policies and password policies. A policy keeps its text unless the target would read it differently."""
+
+import re
+from collections.abc import Iterator
+from functools import cached_property
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_node.engines.kv.engine import is_versioned
+from strongroom_node.handback.context import HandbackNamespace
+from strongroom_node.handback.converters.policies import second_paths
+from strongroom_node.handback.converters.policies.rules import (
+    deny,
+    format_rule,
+    has_foreign_syntax,
+    iter_bypasses,
+    restrict_rule,
+)
+from strongroom_node.handback.go_values import format_time
+from strongroom_node.handback.items import HandbackItem
+from strongroom_node.policy import capability
+from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT
+from strongroom_node.policy.parse import parse_policy
+from strongroom_node.policy.query import Query
+from strongroom_node.policy.rules import PathRule, Policy
+from strongroom_node.takeover.converters.core.added_routes import list_added_routes
+from strongroom_node.takeover.errors import Obsolete, Omitted
+from strongroom_storage.codec import unpack
+
+_ACL_PREFIX: Final = "sys/policy/acl/"
+_ACL_FIELDS: Final = frozenset({"name", "text", "modified", "version", "expires_at", "cas_required"})
+_HEADER: Final = "# Rewritten by Strongroom's handback, whose report gives the reasons.\n"
+_FORMAT_VERSION: Final = 2
+_NAME_TEMPLATE: Final = re.compile(r"\{\{(?![^}]*\.id\s*\}\})")
+"""Matches a template whose value a user may be able to choose, unlike an ID."""
+_OPENBAO_SYSTEM_ROUTES: Final = ("sys/rotate", "sys/generate-root")
+
+
+class _PolicyContext:
+    """What the policies of one namespace are compared with. Paths are relative to that namespace."""
+
+    def __init__(self, namespace: HandbackNamespace) -> None:
+        self._namespace = namespace
+        self.now = namespace.handback.now
+        self.product = namespace.handback.product
+
+    @cached_property
+    def grants(self) -> dict[str, bool]:
+        """Return the patterns that any policy grants in this namespace or below, and whether only `default` does."""
+        grants: dict[str, bool] = {}
+        own_path = self._namespace.path
+        for namespace in self._namespace.handback.namespaces.values():
+            if not (namespace.path.startswith(own_path) or own_path.startswith(namespace.path)):
+                continue
+            for record in namespace.scan(_ACL_PREFIX, include_processed=True):
+                for rule in parse_policy(record.name, unpack(record.peek())["text"]).rules:
+                    path = namespace.path + rule.path
+                    if path.startswith(own_path) and not rule.capabilities & capability.DENY:
+                        pattern = path.removeprefix(own_path)
+                        grants[pattern] = grants.get(pattern, True) and record.name == "default"
+        return grants
+
+    @cached_property
+    def routes(self) -> list[Query]:
+        """Return the routes that the target has beyond Vault's, with their equivalent requests."""
+        own = self._namespace
+        if not own.handback.is_openbao:
+            return []
+        mounts = [
+            replace(mount.entry, path=mount.path.removeprefix(own.path))
+            for namespace in own.handback.namespaces.values()
+            for mount in namespace.mounts.values()
+            if namespace.path.startswith(own.path) and not (mount.omission or mount.entry.is_external)
+            if mount.entry.type in {"pki", "ssh", "transit"} or (mount.entry.type == "kv" and is_versioned(mount.entry))
+        ]
+        routes = list_added_routes([own.mounts["sys/"].entry, *mounts], is_root=own.namespace.is_root)
+        return [
+            query
+            for _, query in routes
+            if query.equivalents
+            and (query.path.startswith(_OPENBAO_SYSTEM_ROUTES) or not query.path.startswith("sys/"))
+        ]
+
+
+def convert_policies(namespace: HandbackNamespace) -> None:
+    """Convert the ACL policies."""
+    context = _PolicyContext(namespace)
+    for record in namespace.scan(_ACL_PREFIX):
+        with namespace.item(f"sys/policies/acl/{record.name}", "policies") as item:
+            stored = unpack(item.read(record))
+            if stored.keys() - _ACL_FIELDS:
+                raise Omitted("it has settings that cannot return")
+            item.put(f"sys/policy/{record.name}", _encode_policy(context, item, record.name, stored))
+        if item.omission:
+            item_path = f"sys/policies/acl/{record.name}"
+            namespace.report_change(item_path, "the policy is omitted, so its deny rules restrict no other policy")
+
+
+def _encode_policy(context: _PolicyContext, item: HandbackItem, name: str, stored: dict[str, Any]) -> dict[str, Any]:
+    expires_at = stored.get("expires_at", 0.0)
+    if 0 < expires_at <= context.now:
+        if name != "default":
+            raise Obsolete
+        return {"Version": _FORMAT_VERSION, "Raw": _HEADER}  # the target would replace a missing one with its own
+    text = _rewrite_policy(context, item, parse_policy(name, stored["text"]), expires_at)
+    fields = {"Version": _FORMAT_VERSION, "Raw": text, "Templated": "{{" in text}
+    if context.product == "OpenBao":
+        return fields | {
+            "DataVersion": stored.get("version", 1),
+            "CASRequired": stored.get("cas_required", False),
+            "Expiration": format_time(expires_at),
+            "Modified": format_time(stored.get("modified", 0)),
+        }
+    if stored.get("cas_required"):
+        item.report_change("Vault has no check-and-set for policies")
+    if text != DEFAULT_TEXT and _NAME_TEMPLATE.search(text):
+        item.report_change("Vault may fill in a template with a value that contains /, + or *")
+    return fields
+
+
+def _rewrite_policy(context: _PolicyContext, item: HandbackItem, policy: Policy, expires_at: float) -> str:
+    current = [rule for rule in policy.rules if not 0 < rule.expires_at <= context.now]
+    rules = []
+    for rule in current:
+        restricted, reason = restrict_rule(rule, context.product, expires_at)
+        rules.append(restricted)
+        if reason:
+            item.report_change(reason)
+    denied = {rule.path for rule in rules if rule == deny(rule.path)}
+    for pattern, reason in _iter_added_denials(context, policy, current, rules):
+        item.report_change(reason)
+        if pattern not in denied:
+            denied.add(pattern)
+            rules.append(deny(pattern))
+    if tuple(rules) == policy.rules and not has_foreign_syntax(policy.text, context.product):
+        return policy.text
+    item.report_change("its text is rewritten for the target")
+    text = _HEADER + "".join(map(format_rule, rules))
+    if parse_policy(policy.name, text).rules != tuple(rules):
+        raise Omitted("its rules cannot be written as HCL")
+    return text
+
+
+def _iter_added_denials(
+    context: _PolicyContext, policy: Policy, current: list[PathRule], rules: list[PathRule]
+) -> Iterator[tuple[str, str]]:
+    """Yield each pattern that must be denied in addition to the rewritten `rules`, with the reason."""
+    rules = list(rules)
+    exempt = [rule.path for rule in current if not rule.has_conditions and policy.text != DENY_ALL_TEXT]
+    for rule in current:
+        if rule.has_conditions or policy.text == DENY_ALL_TEXT:
+            grants = (pattern for pattern, is_default in context.grants.items() if not is_default)
+            own = [pattern for pattern in exempt if pattern != rule.path]
+            for pattern in iter_bypasses(rule.path, own, grants):
+                yield pattern, "it also denies what other policies grant more specifically; later grants override it"
+    for pattern in second_paths.list_case_sensitive_denials(rules):
+        reason = f"{context.product} may accept a name in another case than a deny rule has"
+        yield pattern if "{{" in pattern else _lower_name(pattern), reason
+    for pattern in second_paths.iter_restricted_routes(rules, context.routes) if context.routes else ():
+        yield pattern, "it also denies OpenBao's other paths to what it restricts"
+
+
+def _lower_name(pattern: str) -> str:
+    segments = pattern.split("/", 2)  # an auth method's path keeps its case
+    return "/".join([*segments[:-1], segments[-1].lower()])
+
+
+def convert_password_policies(namespace: HandbackNamespace) -> None:
+    """Convert the password policies."""
+    for record in namespace.scan("sys/policy/password/"):
+        with namespace.item(f"sys/policies/password/{record.name}", "password_policies") as item:
+            stored = unpack(item.read(record))
+            fields = {"policy": stored["text"], "entropy_source": stored.get("entropy_source", "")}
+            item.put(f"sys/password_policy/{record.name}", fields)

@@ -1,0 +1,96 @@
+"""Policies after a handback grant nothing that was denied or conditional before."""
+
+from itertools import product
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from support.handback.result import hand_back_node
+
+from strongroom_node.handback.converters.policies.rules import deny, iter_bypasses
+from strongroom_node.policy import capability
+from strongroom_node.policy.acl import compile_policies
+from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT
+from strongroom_node.policy.parse import parse_policy
+from strongroom_node.policy.rules import PathRule, Policy
+from strongroom_node.sdk.request import Operation
+
+PATTERNS = st.builds(
+    lambda head, last: "/".join([*head, last]),
+    st.lists(st.sampled_from(["a", "ab", "+"]), max_size=2),
+    st.sampled_from(["a", "ab", "+", "*", "a*", "ab*"]),
+)
+PATHS = ["/".join(segments) for count in range(1, 5) for segments in product(["a", "ab", "x"], repeat=count)]
+
+
+def is_readable(acl, path):
+    return acl.check(Operation.READ, path, {}, 0, False, {}).allowed
+
+
+@given(PATTERNS, st.lists(PATTERNS, max_size=2), st.lists(PATTERNS, max_size=3))
+def test_no_grant_of_another_policy_overrides_a_former_condition(binding, exempt, grants):
+    exempt = [pattern for pattern in exempt if pattern != binding]
+    own = [PathRule(pattern, capability.READ) for pattern in exempt]
+    other = Policy("other", tuple(PathRule(pattern, capability.READ) for pattern in grants))
+    before = compile_policies([Policy("own", (*own, PathRule(binding, capability.READ, mfa_methods=("m",)))), other])
+    denials = map(deny, (binding, *iter_bypasses(binding, exempt, [*exempt, *grants])))
+    after = compile_policies([Policy("own", (*own, *denials)), other])
+    assert [path for path in PATHS if is_readable(after, path) and not is_readable(before, path)] == []
+
+
+@pytest.mark.parametrize(
+    ("grant", "expected"),
+    [("kv/*", []), ("other/a", []), ("kv/a/*", ["kv/a/key"]), ("kv/{{identity.entity.id}}/*", ["kv/{{identity.entity.id}}/key"])],
+)
+def test_only_the_overlap_with_a_more_specific_grant_is_denied(grant, expected):
+    assert list(iter_bypasses("kv/+/key", [], [grant])) == expected
+
+
+async def convert(node, tmp_path, target, **texts):
+    """Return the result, and the capability bits of each returned policy's rules."""
+    for name, text in texts.items():
+        await node.request("update", f"sys/policies/acl/{name}", policy=text)
+    returned = await hand_back_node(node, tmp_path, target)
+    policies = [parse_policy(name, returned.read_json(f"sys/policy/{name}")["Raw"]) for name in texts]
+    return returned, {policy.name: {rule.path: rule.capabilities for rule in policy.rules} for policy in policies}
+
+
+async def test_rules_that_vault_cannot_enforce_grant_nothing(node, tmp_path):
+    await node.request("update", "sys/policies/acl/expiring", policy='path "e" { capabilities = ["read"] }', ttl="1h")
+    filtered = 'list_scan_response_keys_filter_path = "f/{{key}}"'.replace("key}", " .key }")
+    returned, rules = await convert(
+        node,
+        tmp_path,
+        "vault",
+        paged='path "p/" { capabilities = ["list"] pagination_limit = 5 }',
+        filtered=f'path "f/" {{ capabilities = ["list"] {filtered} }}',
+        idle='path "i" { capabilities = ["read"] pagination_limit = 0 }',
+        cased='path "auth/Users/users/Admin" { capabilities = ["deny"] }',
+        lost=DENY_ALL_TEXT,
+    )
+    assert (rules["paged"], rules["filtered"]) == ({"p/": capability.DENY}, {"f/": capability.DENY})
+    assert rules["cased"].keys() == {"auth/Users/users/Admin", "auth/Users/users/admin"}
+    assert {"*", "e", "i"} <= rules["lost"].keys()
+    assert "pagination_limit" not in returned.read_json("sys/policy/idle")["Raw"]
+    assert "capabilities = []" in returned.read_json("sys/policy/expiring")["Raw"]
+    assert returned.read_json("sys/policy/default")["Raw"] == DEFAULT_TEXT
+    assert "sys/policies/acl/default" not in returned.changed
+    assert "cannot enforce an expiry" in returned.changed["sys/policies/acl/expiring"]
+
+
+async def test_restriction_extends_to_openbaos_other_paths(node, tmp_path):
+    for name, kind in (("ssh", "ssh"), ("kv", "kv-v2")):
+        await node.request("update", f"sys/mounts/{name}", type=kind)
+    returned, rules = await convert(
+        node,
+        tmp_path,
+        "openbao",
+        hidden='path "kv/metadata/team/*" { capabilities = ["deny"] }',
+        signer='path "ssh/*" { capabilities = ["read", "update"] }\npath "ssh/config/*" { capabilities = ["read"] }',
+        admin='path "*" { capabilities = ["read", "update", "delete", "list", "sudo"] }',
+        paged='path "p/" { capabilities = ["list"] pagination_limit = 5 }',
+    )
+    assert rules["hidden"]["kv/detailed-metadata/team/*"] == capability.DENY
+    if "ssh/" in returned.mounts:
+        assert rules["signer"]["ssh/issuers/import"] == capability.DENY
+    assert not {"sys/policies/acl/admin", "sys/policies/acl/paged"} & returned.changed.keys()
