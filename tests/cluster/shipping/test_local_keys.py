@@ -42,7 +42,7 @@ MIXED_VIEWS = {
 def find_in_source(pattern):
     for package in ("storage", "cluster", "node"):
         for file in (ROOT / package).rglob("*.py"):
-            if "takeover" in file.relative_to(ROOT).parts:  # it names Vault's keys, and writes ours through their types
+            if {"takeover", "handback"} & set(file.relative_to(ROOT).parts):  # they name Vault's keys too
                 continue
             for match in re.findall(pattern, file.read_text()):
                 yield str(file.relative_to(ROOT)), match

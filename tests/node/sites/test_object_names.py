@@ -68,7 +68,11 @@ def list_view_prefixes():
         if "scope.view(" not in text and "barrier.view(" not in text:
             continue
         name = ".".join(path.relative_to(SOURCE.parent).with_suffix("").parts)
-        if name.split(".")[1] in {"takeover", "verification"}:  # they write or read the other packages' records
+        if name.split(".")[1] in {
+            "handback",
+            "takeover",
+            "verification",
+        }:  # they write or read the other packages' records
             continue
         for call in ast.walk(ast.parse(text)):
             if isinstance(call, ast.Call) and ast.unparse(call.func).endswith(("scope.view", "barrier.view")):

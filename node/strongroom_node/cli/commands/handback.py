@@ -24,7 +24,7 @@ def _run_handback(context: Context) -> int:
     if flags.get_bool("recovery-keys") and flags.is_set("config"):
         raise UsageFailed("-recovery-keys replaces the seal, so it cannot be combined with -config")
     accepted_omissions = consent.read_accepted_omissions(context)
-    offline_run = OfflineRun(context, "handback", _STEPS)
+    offline_run = OfflineRun(context, "handback", _STEPS, is_recovery_key=flags.get_bool("recovery-keys"))
     result = _convert_snapshot(context, accepted_omissions, offline_run)
     duration = offline_run.format_duration()
     consent.print_report(context, result.report, accepted_omissions)

@@ -1,4 +1,4 @@
-"""What `operator takeover` and `operator recover` share: key prompts, progress, timing and interruption."""
+"""What `operator takeover`, `recover` and `handback` share: key prompts, progress, timing and interruption."""
 
 import signal
 import sys

@@ -1,19 +1,16 @@
 """`operator takeover`: convert the backup of a Vault or OpenBao cluster into the storage of a new cluster."""
 
-from collections.abc import Iterable, Iterator
-from pathlib import Path
 from typing import Any, Final
 
-from strongroom_client.decoding import decode_document
 from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands import consent
 from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun, import_server_module
 from strongroom_node.cli.commands.takeover_catch_up import send_snapshot
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.formats.takeover import describe_catch_up, describe_plan, describe_report, describe_success
-from strongroom_node.cli.output import print_value
+from strongroom_node.cli.formats.takeover import describe_catch_up, describe_plan, describe_success
 
 _STEPS: Final = ("Reading", "Converting", "Decrypting", "Checking versions", "Starting mounts", "Writing")
 
@@ -24,64 +21,29 @@ def _run_takeover(context: Context) -> int:
         return _run_catch_up(context)
     if not flags.get_list("config") or not (flags.get_string("from-snapshot") or flags.get_list("from-config")):
         raise UsageFailed("Specify -config, and -from-snapshot or -from-config")
-    accepted_omissions = _read_accepted_omissions(context)
+    accepted_omissions = consent.read_accepted_omissions(context)
     offline_run = OfflineRun(context, "takeover", _STEPS)
     result = _convert_backup(context, accepted_omissions, offline_run)
     duration = offline_run.format_duration()
-    _print_report(context, result.report, accepted_omissions)
+    consent.print_report(context, result.report, accepted_omissions)
     is_confirmed = flags.get_bool("yes")
     if is_confirmed and result.unaccepted_omissions:
-        raise _build_consent_error(result.unaccepted_omissions)
-    _print_notes(context, describe_success(result, duration) if is_confirmed else describe_plan(result, duration))
+        raise consent.build_consent_error(result.unaccepted_omissions)
+    consent.print_notes(
+        context, describe_success(result, duration) if is_confirmed else describe_plan(result, duration)
+    )
     return OK if is_confirmed else PENDING
 
 
 def _run_catch_up(context: Context) -> int:
-    accepted_omissions = _read_accepted_omissions(context)
+    accepted_omissions = consent.read_accepted_omissions(context)
     data, duration = send_snapshot(context, accepted_omissions)
-    _print_report(context, data["report"], accepted_omissions)
+    consent.print_report(context, data["report"], accepted_omissions)
     if context.flags.get_bool("yes") and not data["applied"]:
         reasons = {entry["path"]: entry["reason"] for entry in data["report"]["omitted"]}
-        raise _build_consent_error(f"{path}: {reasons[path]}" for path in data["unaccepted_omissions"])
-    _print_notes(context, describe_catch_up(data, duration))
+        raise consent.build_consent_error(f"{path}: {reasons[path]}" for path in data["unaccepted_omissions"])
+    consent.print_notes(context, describe_catch_up(data, duration))
     return OK if data["applied"] else PENDING
-
-
-def _print_report(context: Context, report: dict[str, Any], accepted_omissions: set[str]) -> None:
-    if context.format == "table":
-        for line in describe_report(report):
-            context.streams.print_line(escape_controls(line))
-    else:
-        print_value(context, report)
-    for path in sorted(accepted_omissions - {entry["path"] for entry in report["omitted"]}):
-        context.streams.print_stderr(f'Warning: -omit "{escape_controls(path)}" does not match any omitted path.')
-
-
-def _print_notes(context: Context, lines: Iterable[str]) -> None:
-    print_note = context.streams.print_line if context.format == "table" else context.streams.print_stderr
-    for line in lines:
-        print_note(line)
-
-
-def _build_consent_error(omissions: Iterable[str]) -> CommandFailed:
-    lines = "".join(f"\n  {escape_controls(omission)}" for omission in omissions)
-    return CommandFailed(f"Nothing was written. These omissions must be accepted with -omit:{lines}", EXIT_FAILED)
-
-
-def _read_accepted_omissions(context: Context) -> set[str]:
-    return {*context.flags.get_list("omit"), *_read_omit_files(context.flags.get_list("omit-file"))}
-
-
-def _read_omit_files(paths: list[str]) -> Iterator[str]:
-    """Yield the files' lines without indentation. A trailing space is kept: it may be part of a secret's name."""
-    for path in paths:
-        try:
-            text = decode_document(Path(path).read_bytes(), path)
-        except OSError as error:
-            raise CommandFailed(f"Error reading -omit-file {path}: {error.strerror}", EXIT_FAILED) from error
-        except ValueError as error:
-            raise CommandFailed(f"Error reading -omit-file: {error}", EXIT_FAILED) from error
-        yield from filter(None, map(str.lstrip, text.splitlines()))
 
 
 def _convert_backup(context: Context, accepted_omissions: set[str], offline_run: OfflineRun) -> Any:
@@ -140,8 +102,6 @@ Exit codes: 0 written, 2 plan printed, 1 error. After 1 or 2, the storage is unc
             kind="strings",
         ),
         Flag("from-snapshot", "A Raft snapshot of the old cluster."),
-        Flag("omit", "Accept one omission, by its exact path in the report. May be repeated.", kind="strings"),
-        Flag("omit-file", "A file with one -omit path per line. May be repeated.", kind="strings"),
-        Flag("yes", "Write the result. Without this flag, the conversion runs and is discarded.", kind="bool"),
+        *consent.CONSENT_FLAGS,
     ),
 )

@@ -1,16 +1,24 @@
 """Find the other paths that a policy's restrictions cover here, but would not cover in the target. No I/O."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
+from strongroom_node.engines.registry import load_engine_type
 from strongroom_node.handback.converters.policies.patterns import build_example, intersect
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.query import Query, find_blocking_equivalent, find_permission
 from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import Operation
+from strongroom_node.system import paths as system
+from strongroom_node.takeover.converters.core.added_routes import build_query
 
+_OPENBAO_ENGINES: Final = ("kv", "pki", "ssh", "transit")
+_OPENBAO_SYSTEM_ROUTES: Final = ("generate-root", "rotate")
 _CASE_INSENSITIVE_PREFIXES: Final = ("auth/", "identity/entity/name/", "identity/group/name/", "sys/polic")
 
 
@@ -22,6 +30,27 @@ def list_case_sensitive_denials(rules: Sequence[PathRule]) -> list[str]:
         if rule.capabilities & capability.DENY and rule.path.startswith(_CASE_INSENSITIVE_PREFIXES)
         if rule.path.removesuffix("*").rstrip("/").count("/") > 1 + rule.path.startswith("auth/")
     ]
+
+
+def list_openbao_routes(mounts: Iterable[Mount]) -> list[Query]:
+    """List the operations of the routes that Vault lacks and OpenBao may have, with their equivalent requests."""
+    return [
+        build_query(mount, declaration, operation)
+        for mount in mounts
+        for declaration in _list_declarations(mount)
+        if declaration.equivalents and declaration.needs_policy
+        for operation in declaration.handlers
+        if operation is not Operation.CREATE or declaration.exists
+    ]
+
+
+def _list_declarations(mount: Mount) -> Iterable[Path]:
+    if mount.path == "sys/":
+        return (declaration for declaration in system.PATHS if declaration.pattern.startswith(_OPENBAO_SYSTEM_ROUTES))
+    if mount.type not in _OPENBAO_ENGINES:
+        return ()
+    engine_type = load_engine_type(mount.type)
+    return engine_type.paths if engine_type.paths_for is None else engine_type.paths_for(mount)
 
 
 def iter_restricted_routes(rules: Sequence[PathRule], routes: Sequence[Query]) -> Iterator[str]:

@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from strongroom_node.engines.kv.engine import is_versioned
 from strongroom_node.handback.context import HandbackNamespace
 from strongroom_node.handback.converters.policies import second_paths
 from strongroom_node.handback.converters.policies.rules import (
@@ -24,7 +23,6 @@ from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import PathRule, Policy
-from strongroom_node.takeover.converters.core.added_routes import list_added_routes
 from strongroom_node.takeover.errors import Obsolete, Omitted
 from strongroom_storage.codec import unpack
 
@@ -34,7 +32,6 @@ _HEADER: Final = "# Rewritten by Strongroom's handback, whose report gives the r
 _FORMAT_VERSION: Final = 2
 _NAME_TEMPLATE: Final = re.compile(r"\{\{(?![^}]*\.id\s*\}\})")
 """Matches a template whose value a user may be able to choose, unlike an ID."""
-_OPENBAO_SYSTEM_ROUTES: Final = ("sys/rotate", "sys/generate-root")
 
 
 class _PolicyContext:
@@ -72,15 +69,8 @@ class _PolicyContext:
             for namespace in own.handback.namespaces.values()
             for mount in namespace.mounts.values()
             if namespace.path.startswith(own.path) and not (mount.omission or mount.entry.is_external)
-            if mount.entry.type in {"pki", "ssh", "transit"} or (mount.entry.type == "kv" and is_versioned(mount.entry))
         ]
-        routes = list_added_routes([own.mounts["sys/"].entry, *mounts], is_root=own.namespace.is_root)
-        return [
-            query
-            for _, query in routes
-            if query.equivalents
-            and (query.path.startswith(_OPENBAO_SYSTEM_ROUTES) or not query.path.startswith("sys/"))
-        ]
+        return second_paths.list_openbao_routes(mounts)
 
 
 def convert_policies(namespace: HandbackNamespace) -> None:

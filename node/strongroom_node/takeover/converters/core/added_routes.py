@@ -34,7 +34,7 @@ class AddedRoute(NamedTuple):
 def list_added_routes(mounts: Iterable[Mount], *, is_root: bool) -> list[AddedRoute]:
     """List the added routes of a namespace's mounts."""
     return [
-        AddedRoute(_format_label(mount, declaration), _build_query(mount, declaration, operation))
+        AddedRoute(_format_label(mount, declaration), build_query(mount, declaration, operation))
         for mount in mounts
         for declaration in _load_declarations(mount)
         if declaration.reaches is not None and declaration.needs_policy
@@ -58,7 +58,8 @@ def _format_label(mount: Mount, declaration: Path) -> str:
     return mount.path + "/".join(segments[:1] if mount.path == "sys/" and segments[0] in _GROUPS else segments)
 
 
-def _build_query(mount: Mount, declaration: Path, operation: Operation) -> Query:
+def build_query(mount: Mount, declaration: Path, operation: Operation) -> Query:
+    """Build the query for a route and its equivalents, with `WILDCARD_ONLY_NAME` for each placeholder."""
     def fill(pattern: str) -> str:
         return mount.path + _PLACEHOLDER.sub(WILDCARD_ONLY_NAME, pattern)
 

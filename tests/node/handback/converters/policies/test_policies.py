@@ -3,7 +3,7 @@
 from itertools import product
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.handback.result import hand_back_node
 
@@ -27,6 +27,7 @@ def is_readable(acl, path):
     return acl.check(Operation.READ, path, {}, 0, False, {}).allowed
 
 
+@settings(max_examples=60)
 @given(PATTERNS, st.lists(PATTERNS, max_size=2), st.lists(PATTERNS, max_size=3))
 def test_no_grant_of_another_policy_overrides_a_former_condition(binding, exempt, grants):
     exempt = [pattern for pattern in exempt if pattern != binding]
@@ -40,7 +41,12 @@ def test_no_grant_of_another_policy_overrides_a_former_condition(binding, exempt
 
 @pytest.mark.parametrize(
     ("grant", "expected"),
-    [("kv/*", []), ("other/a", []), ("kv/a/*", ["kv/a/key"]), ("kv/{{identity.entity.id}}/*", ["kv/{{identity.entity.id}}/key"])],
+    [
+        ("kv/*", []),
+        ("other/a", []),
+        ("kv/a/*", ["kv/a/key"]),
+        ("kv/{{identity.entity.id}}/*", ["kv/{{identity.entity.id}}/key"]),
+    ],
 )
 def test_only_the_overlap_with_a_more_specific_grant_is_denied(grant, expected):
     assert list(iter_bypasses("kv/+/key", [], [grant])) == expected

@@ -1,0 +1,54 @@
+"""External plugins return with their catalog, data and leases."""
+
+import hashlib
+import shutil
+from contextlib import ExitStack
+
+import pytest
+from support.handback.servers import Origin
+from support.servers.go_plugins import build_plugin
+from support.takeover.servers import retry
+
+pytestmark = [pytest.mark.interop, pytest.mark.slow]
+
+
+class OriginWithPlugins(Origin):
+    def _configure(self, name, storage, settings=""):
+        super()._configure(name, storage, f'{settings}\nplugin_directory = "{self.directory}/plugins"')
+
+
+def find_lease_owner(server):
+    accessors = server.list("auth/token/accessors")["keys"]
+    tokens = [server.post("auth/token/lookup-accessor", accessor=accessor)["data"] for accessor in accessors]
+    return next(token for token in tokens if token["display_name"] == "handback-leases")
+
+
+@pytest.mark.parametrize("target", ["vault", "openbao"])
+def test_plugin_keeps_its_data_and_the_target_revokes_its_leases(tmp_path, target):
+    (tmp_path / "plugins").mkdir()
+    shutil.copy(build_plugin("secrets"), tmp_path / "plugins")
+    sha256 = hashlib.sha256((tmp_path / "plugins/secrets").read_bytes()).hexdigest()
+    with ExitStack() as stack:
+        source = OriginWithPlugins("strongroom_raft", tmp_path, stack)
+        for version in ("v1.0.0", "v2.0.0"):
+            fields = {"version": version, "env": [f"PLUGIN_VERSION={version}"]}
+            source.post("sys/plugins/catalog/secret/shop", command="secrets", sha256=sha256, **fields)
+        source.post("sys/plugins/pins/secret/shop", version="v1.0.0")
+        source.post("sys/mounts/shop", type="shop")
+        long_name = "/".join(["x" * 200] * 3)
+        source.post(f"shop/items/{long_name}", value="kept")
+        leases = {name: source.call("GET", f"shop/creds/{name}")["lease_id"] for name in ("ann", "bob")}
+
+        server = source.hand_back(target)
+        assert server.report["omitted"] == []
+        assert server.get(f"shop/items/{long_name}")["value"] == "kept"
+        assert server.get("sys/mounts")["shop/"]["running_plugin_version"] == "v1.0.0"
+        server.post("sys/leases/renew", lease_id=leases["ann"])
+        assert "creds/ann map[password:of ann]" in server.get("shop/items/accounts/ann")["value"]
+        server.post("sys/leases/revoke", lease_id=leases["ann"], sync=True)
+        assert server.get("shop/items/accounts/ann") is None
+        owner = find_lease_owner(server)
+        assert (owner["orphan"], owner["policies"] or []) == (True, [])
+        assert server.get("shop/items/accounts/bob") is not None
+        server.post("auth/token/revoke-accessor", accessor=owner["accessor"])
+        assert retry(lambda: server.get("shop/items/accounts/bob") is None)
