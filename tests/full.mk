@@ -134,6 +134,10 @@ full-newest: ## Test the newest allowed libraries on the newest Python, with dep
 	@$(NEWEST_PYTEST) --quick -m "not slow and not integration" $(ARGS) tests/storage tests/cluster tests/node tests/client
 	@$(NEWEST_PYTEST) -m "not slow and integration" $(ARGS) $(CORE_TESTS) tests/compat/test_hvac.py
 
+.PHONY: full-seals
+full-seals: $(READY) ## Test several seals and recovery unseal on three nodes: transit, SoftHSM, each storage and two sites
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/faults/test_several_seals.py
+
 .PHONY: full-sync
 full-sync: $(READY) ## Sync 200 changes of 50 secrets to three fake clouds, through an outage and a failover
 	@STRONGROOM_SYNC_SECRETS=50 $(BIN)/pytest $(ARGS) tests/faults/test_sync.py

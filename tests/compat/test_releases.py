@@ -17,6 +17,7 @@ from support.fakes.object_store import MemoryObjectStore
 from support.harness.clusters.log_archive import AUTO, SCHEDULE, read_state, recover, use_object_store
 from support.harness.polling import wait_until
 from support.harness.raft_node import Body, RaftNode, running_raft_node
+from support.samples.seal_sets import create_static_seals
 from support.samples.stored import has_all
 from support.suites.interfaces import list_local_interfaces, list_routes, parse_interfaces
 
@@ -115,6 +116,17 @@ async def test_data_directory_of_a_release_gains_a_log_archive_while_it_runs(rel
     recovery = await recover(bucket, lambda get: StoredKeys(get).unwrap_with_shares(unseal_key), index=index)
     assert recovery.state == state
     assert recovery.decrypt()
+
+
+async def test_cluster_of_a_release_gains_several_seals_without_being_sealed(release, recording, tmp_path):
+    async with open_data_directory(release, recording, tmp_path) as node:
+        await wait_until(lambda: node.store.barrier.is_format_readable(5))
+        for names in (["main"], ["main", "other"]):
+            node.core.seal_manager.stage_seal(create_static_seals(*names))
+            nonce = (await request_json(node, "sys/seal-change/init", {}))["nonce"]
+            await request_json(node, "sys/seal-change/update", {"key": node.share, "nonce": nonce})
+        root_key = await node.core.seal_manager.key_store.stored.unwrap_with_seal(create_static_seals("other"))
+        assert node.store.barrier.keys.is_root_key(root_key)
 
 
 async def test_snapshot_restores_unchanged_into_a_new_cluster(release, recording, tmp_path):

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from support.harness.clusters.cluster import PATIENT, Cluster
 from support.harness.clusters.database_cluster import DatabaseCluster, running_database
+from support.samples.seal_sets import format_static_seals
 from support.samples.self_init import ADMINISTRATOR, AUDIT, ENVIRONMENT, PASSWORD
 from support.servers.server import BINARY, ServerDidNotStart
 
@@ -78,6 +79,18 @@ def require_one_cluster(cluster):
         entry = cluster.root(cluster.leader(), "POST", "auth/token/lookup-accessor", {"accessor": accessor})
         assert "root" not in entry.data["policies"]
     return cluster_id
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("storage", ["raft", "postgresql"])
+def test_nodes_initialize_themselves_with_several_seals(cluster):
+    cluster.seal = format_static_seals("main", "other")
+    start_together(cluster, cluster)
+    require_one_cluster(cluster)
+    cluster.kill(cluster["n0"])
+    cluster.seal = format_static_seals("other")
+    cluster.start(cluster["n0"])
+    require_one_cluster(cluster)
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ RELOADABLE_SETTINGS: Final = frozenset(
         "audit_devices",
         "audit_file_dirs",
         "allow_audit_log_prefixing",
+        "enable_multiseal",
         "enable_unauthenticated_access",
         "initialize",  # only read at startup, and meant to be removed afterwards
         "introspection_endpoint",

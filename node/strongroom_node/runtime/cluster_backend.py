@@ -85,6 +85,10 @@ class ClusterBackend(Protocol):
         """Return the background loops that run while this node is active, by name."""
         ...
 
+    async def upgrade_initial_format(self) -> None:
+        """Raise the format of an uninitialized storage, if its nodes allow that. Only a database starts below it."""
+        ...
+
     async def bootstrap(self) -> None:
         """Create a single-node cluster before keys are generated. Raises BadRequest if the node is in a cluster."""
         ...
@@ -162,7 +166,7 @@ class StandaloneBackend:
     async def bootstrap(self) -> None:
         """Do nothing: there is no cluster."""
 
-    on_unsealed = on_became_active = leave = step_down = bootstrap
+    upgrade_initial_format = on_unsealed = on_became_active = leave = step_down = bootstrap
 
     def close(self) -> None:
         """Do nothing: there are no threads."""

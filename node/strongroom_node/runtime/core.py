@@ -229,8 +229,10 @@ class Core:
 
     # --- unseal and seal
 
-    async def _before_init(self) -> None:
+    async def _before_init(self, needs_latest_format: bool) -> None:
         await self.cluster.bootstrap()
+        if needs_latest_format:
+            await self.cluster.upgrade_initial_format()
 
     async def _on_unsealed(self) -> None:
         """Enter the cluster and start the work of an unsealed node, including the duties if it is active."""

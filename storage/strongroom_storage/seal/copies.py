@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from strongroom_storage import codec
 from strongroom_storage.errors import CodecInvalid
-from strongroom_storage.seal.errors import UnwrapFailed
+from strongroom_storage.seal.errors import CeremonyRejected, UnwrapFailed
 
 MULTISEAL_TYPE: Final = "multiseal"
 """The seal type of a store that has several seals, as in Vault Enterprise."""
@@ -46,8 +46,13 @@ def is_copy_list(record: bytes) -> bool:
 
 
 def encode_copies(copies: Sequence[SealCopy], root_key: bytes) -> bytes:
-    """Encode copies, authenticated under the root key."""
-    body = codec.pack([list(copy) for copy in copies])
+    """Encode copies, authenticated under the root key. Raises CeremonyRejected for a name that could not be decoded."""
+    entries = [list(copy) for copy in copies]
+    if not all(map(_is_entry, entries)):
+        raise CeremonyRejected(
+            "the name and the type of one of several seals must have at most 64 printable characters"
+        )
+    body = codec.pack(entries)
     return _MAGIC + _compute_tag(body, root_key) + body
 
 

@@ -1,5 +1,6 @@
 from support.fakes.kms import FakeKMS
 from support.harness.node import START, running_node
+from support.samples.seal_sets import combine_seals
 
 from strongroom_cluster.store import open_store
 from strongroom_node.assembly import create_core
@@ -55,6 +56,20 @@ async def test_seal_unreachable_time_is_reported_only_with_auto_unseal():
     await core.seal_manager.health_monitor.check_health()
     assert index_by_name(collect_readings_without_scan(core))["seal.unreachable.time", ()] > 0
     await core.stop()
+
+
+async def test_each_seal_reports_its_health_and_its_copy():
+    other = FakeKMS("other")
+    core = create_core(open_store(None), combine_seals(FakeKMS("main"), other), CoreConfig(dev_root_token="root"))
+    await core.start()
+    await set_up_development(core.seal_manager, core.components)
+    other.failure = SealUnavailable("gone")
+    await core.seal_manager.health_monitor.check_health()
+    readings = index_by_name(collect_readings_without_scan(core))
+    await core.stop()
+    assert [readings["seal.healthy", (("seal_wrapper_name", name),)] for name in ("main", "other")] == [1, 0]
+    assert readings["seal.wrapped", (("seal_wrapper_name", "other"),)] == 1
+    assert (readings["seal.root_key_copies", ()], readings["seal.unreachable.time", ()]) == (2, 0)
 
 
 async def test_refreshing_usage_gauges_while_sealed_keeps_their_previous_values():

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from support.fakes.kms import FakeKMS
-from support.fakes.seal_sets import UNREACHABLE, combine_seals
+from support.samples.seal_sets import UNREACHABLE, combine_seals
 
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.seals import seal_set
@@ -12,7 +12,7 @@ from strongroom_node.server.seals import create_seals
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage import codec
 from strongroom_storage.seal.copies import SealCopy, decode_copies, encode_copies
-from strongroom_storage.seal.errors import SealRefused, SealUnavailable, UnwrapFailed
+from strongroom_storage.seal.errors import CeremonyRejected, SealRefused, SealUnavailable, UnwrapFailed
 
 
 async def wrap_for(*services):
@@ -59,6 +59,11 @@ async def test_seals_are_ordered_by_priority_and_one_is_initialized_once_its_key
         await seal.wrap(b"key")
     (tmp_path / "key").write_text("11" * 32)
     assert (await seal.unwrap(await seal.wrap(b"key"))).reveal() == b"key"
+
+
+def test_list_that_could_not_be_decoded_is_not_encoded():
+    with pytest.raises(CeremonyRejected, match="at most 64"):
+        encode_copies([SealCopy("n" * 65, "static", b"blob")], bytes(32))
 
 
 @pytest.mark.parametrize("entries", [{}, [], [["a", "b", b""]], [["a\n", "b", b"", b""]], [["a", "b", b"", b""]] * 6])

@@ -9,10 +9,30 @@ from cryptography.hazmat.primitives.asymmetric import padding
 from cryptography.hazmat.primitives.hashes import SHA256
 from support.fakes.azure.tenant import TENANT
 from support.fakes.gcp import PROJECT
+from support.samples.seal_sets import create_static_seals, format_static_seals
 from support.takeover.command import assert_unseals, write_files
 from support.takeover.storage import encode_protobuf, encrypt
 
+from strongroom_cluster.store import open_store
+from strongroom_node.assembly import create_core
+from strongroom_node.core.config import CoreConfig
+
 pytestmark = pytest.mark.integration
+
+
+def test_each_of_several_target_seals_unseals_the_converted_storage(command, tmp_path):
+    async def unseal(name):
+        core = create_core(open_store(tmp_path / "data"), create_static_seals(name), CoreConfig())
+        await core.start()
+        try:
+            await core.auto_unseal()
+            assert "kv/" in core.components.mounts.all()
+        finally:
+            await core.stop()
+
+    assert command("-yes", seal=format_static_seals("main", "other"))[0] == 0
+    for name in ("main", "other"):
+        asyncio.run(unseal(name))
 
 
 def encode_envelope(plaintext, wrap_key, key_info):

@@ -10,8 +10,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from support.harness.ceremonies import forge_share
 from support.harness.namespaces import create_namespaces
 from support.harness.raft_node import RaftNode, running_raft_node
+from support.samples.seal_sets import create_static_seals
 from support.samples.snapshot import MARKER, SEAL_KEY, SampleSnapshot, create_sample, create_static_seal, save_snapshot
 
 from strongroom_node.cli.main import run
@@ -65,7 +67,7 @@ def verify(tmp_path, monkeypatch, capfd):
     def run_command(archive, *flags, key=SEAL_KEY, stdin="", output="json", stderr=None):
         file.write_bytes(archive)
         config.write_text(f'seal "static" {{\n current_key_id = "k1"\n current_key = "{key}"\n}}' if key else "")
-        source = [] if "-unseal-keys" in flags else [f"-config={config}"]
+        source = [] if {"-unseal-keys", "-recovery-keys"} & set(flags) else [f"-config={config}"]
         streams = Streams(io.BytesIO(stdin.encode()), io.StringIO(), stderr or io.StringIO())
         words = ["operator", "raft", "snapshot", "verify", f"-format={output}", *source, *flags, str(file)]
         code = run(words, {"HOME": str(tmp_path), "TMPDIR": str(scratch)}, streams, "strongroom")
@@ -77,6 +79,24 @@ def verify(tmp_path, monkeypatch, capfd):
         return SimpleNamespace(code=code, out=out, err=err, **(json.loads(out) if out and output == "json" else {}))
 
     return run_command
+
+
+def test_snapshot_is_verified_with_any_one_seal_or_with_recovery_keys_that_unseal(verify, sample, tmp_path):
+    async def create():
+        node = RaftNode(tmp_path / "node", seal=create_static_seals("main", "other"))
+        await node.core.start()
+        try:
+            body = InitBody(recovery_shares=3, recovery_threshold=2, recovery_unseal=True)
+            return (await node.core.seal_manager.initialize(body))["recovery_keys"], await save_snapshot(node)
+        finally:
+            await node.core.stop()
+
+    shares, archive = asyncio.run(create())
+    assert verify(archive, key=b"other".ljust(32).hex()).result == "good"
+    assert verify(archive).reason == "wrong_key"
+    assert verify(archive, "-recovery-keys", "-boot", stdin="\n".join(shares[1:])).result == "good"
+    assert verify(archive, "-recovery-keys", stdin=f"{shares[0]} {forge_share(shares[0])}").reason == "wrong_key"
+    assert "recovery keys cannot decrypt it" in verify(sample.archive, "-recovery-keys").error
 
 
 def flip_bit(data: bytes, position: int) -> bytes:

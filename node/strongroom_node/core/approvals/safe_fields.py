@@ -200,10 +200,11 @@ _NAMES_BY_TYPE: Final = {
         mount_accessor mounts multivalue name namespaces operation options.file_path options.hmac_accessor
         options.log_raw options.version overlap partial passthrough_request_headers path path_prefix paths pgp_key
         pgp_keys plugin plugin_name plugin_version policies policy prefix primary_api_addr project_id purge
-        queue_capacity rate rate_limit_exempt_paths region replication_locations require_verification retain role
+        queue_capacity rate rate_limit_exempt_paths recovery_unseal region replication_locations
+        require_verification retain role
         role_arn rules scope seal_wrap secondary_api_addr seconds secret_name secret_name_template secret_shares
-        secret_threshold serve_reads server_id server_stabilization_time sha256 sha_256 since skip_nodes source
-        storage_type sync tags_to_remove tenant_id to token_type trim_request_trailing_slashes ttl type url_lease_id
+        secret_threshold serve_reads server_id server_stabilization_time sha256 sha_256 since skip_nodes skip_seals
+        source storage_type sync tags_to_remove tenant_id to token_type trim_request_trailing_slashes ttl type url_lease_id
         user_lockout_config.lockout_counter_reset_duration user_lockout_config.lockout_disable
         user_lockout_config.lockout_duration user_lockout_config.lockout_threshold values verify version
     """,

@@ -213,6 +213,10 @@ class DatabaseBackend(ClusterComponents):
             "format": self._upgrade_format_when_supported,
         }
 
+    async def upgrade_initial_format(self) -> None:
+        """Raise the format of an uninitialized database, unless a node of an older version is connected."""
+        await self.log.upgrade_format([self.node_id])
+
     async def _upgrade_format_when_supported(self) -> None:
         """Upgrade the storage format once all nodes support the new format.
 

@@ -40,6 +40,9 @@ class RaftBackend(RaftCluster):
         self.peer_handlers = self.snapshot_services = self.drill_cluster = self
         self.joiner = ClusterJoiner(store, core.seal_manager, lambda: self.is_removed)
 
+    async def upgrade_initial_format(self) -> None:
+        """Do nothing: a new Raft cluster has the latest format."""
+
     @property
     def is_single_node(self) -> bool:
         """Return whether this node is the only member.

@@ -15,7 +15,6 @@ from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.ha.join.bootstrap_election import BootstrapElection, NodeState
 from strongroom_node.ha.log_limiter import LogLimiter
-from strongroom_node.runtime.cluster.database import DatabaseBackend
 from strongroom_node.runtime.core import Core
 from strongroom_node.sdk.errors import RequestError, Unavailable
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
@@ -126,8 +125,7 @@ class SelfInitializer:
         if self._core.seal_manager.is_initialized:
             raise Unavailable("this node has started to join a cluster")
         await cluster.bootstrap()
-        if isinstance(cluster, DatabaseBackend):
-            await cluster.log.upgrade_format([cluster.node_id])
+        await cluster.upgrade_initial_format()
         if not self._core.store.barrier.is_format_readable(LATEST_FORMAT):
             raise Unavailable("a node of an older version uses this storage: stop it or upgrade it")
 

@@ -2,8 +2,8 @@
 
 import pytest
 from support.fakes.kms import FakeKMS
-from support.fakes.seal_sets import UNREACHABLE, combine_seals, run_rekey, run_seal_change
 from support.harness.ceremonies import STATIC, forge_share
+from support.samples.seal_sets import UNREACHABLE, combine_seals, run_rekey, run_seal_change
 
 from strongroom_node.config.seal import SealConfig
 from strongroom_node.core.ceremonies import recovery_key

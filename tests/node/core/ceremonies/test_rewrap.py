@@ -2,7 +2,7 @@
 
 import pytest
 from support.fakes.kms import FakeKMS
-from support.fakes.seal_sets import UNREACHABLE, combine_seals
+from support.samples.seal_sets import UNREACHABLE, combine_seals
 
 from strongroom_node.core.ceremonies.rewrap import rewrap_for_target
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys

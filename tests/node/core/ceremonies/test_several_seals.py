@@ -2,8 +2,8 @@
 
 import pytest
 from support.fakes.kms import FakeKMS
-from support.fakes.seal_sets import UNREACHABLE, combine_seals, run_rekey, run_seal_change
 from support.harness.ceremonies import CeremonyHarness, forge_share
+from support.samples.seal_sets import UNREACHABLE, combine_seals, run_rekey, run_seal_change
 
 from strongroom_cluster.forwarding.outcome import ForwardedRequest
 from strongroom_cluster.network.join import derive_join_key
@@ -204,7 +204,7 @@ async def test_rekey_changes_nothing_if_a_seal_fails_after_it_started(node, othe
     ("skip_seals", "message"),
     [
         ([], "not configured on the active node"),
-        (["mian"], "not one of: main, other"),
+        (["unknown"], "not one of: main, other"),
         (["main", "other"], "every seal"),
     ],
 )

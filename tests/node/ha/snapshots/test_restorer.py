@@ -10,10 +10,10 @@ from types import SimpleNamespace
 
 import pytest
 from support.fakes.kms import FakeKMS
-from support.fakes.seal_sets import UNREACHABLE, combine_seals
 from support.harness.ceremonies import STATIC
 from support.harness.hold import start_hold
 from support.harness.raft_node import Body, running_raft_node
+from support.samples.seal_sets import UNREACHABLE, combine_seals
 
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
 from strongroom_cluster.snapshots import staging

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 from support.samples.certificates import DAY, SERVER, SampleCA
+from support.samples.seal_sets import format_static_seals
 from support.servers.server import free_port
 
 from strongroom_node.cli.main import run
@@ -142,6 +143,18 @@ def test_injected_fault_is_reported_with_its_remedy(installation, inject_fault, 
     findings = [finding for finding in installation.diagnose() if finding.status != "success" and text in finding.text]
     assert [(finding.status, finding.about.split()[0]) for finding in findings] == [(status, about)], findings
     assert repair in findings[0].repair
+
+
+def test_one_seal_is_noted_and_a_failure_beside_a_working_seal_is_only_a_warning(installation):
+    def list_seal_findings():
+        return [(finding.status, finding.text) for finding in installation.diagnose() if finding.about == "seal"]
+
+    installation.rest += format_static_seals("main")
+    ((status, text),) = list_seal_findings()
+    assert (status, "depend on this one key" in text) == ("success", True)
+    break_seal(installation)
+    ((status, text),) = list_seal_findings()
+    assert (status, text.startswith('"transit" failed')) == ("warning", True)
 
 
 def test_unreadable_data_file_is_reported_with_a_chown_command(tmp_path):
