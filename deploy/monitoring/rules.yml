@@ -82,6 +82,18 @@ groups:
         expr: vault_seal_unreachable_time > 3600000
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} would stay sealed after a restart: its KMS has been unavailable for an hour", runbook: runbooks/StrongroomSealAway.md}
+      - alert: StrongroomSealDegraded
+        # One of several seals; StrongroomSealAway covers a node on which all of them fail.
+        expr: |-
+          (vault_seal_healthy == 0 or vault_seal_wrapped == 0)
+          and on (job, instance) vault_seal_unreachable_time == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "the seal {{ $labels.seal_wrapper_name }} could not unseal {{ $labels.instance }}", runbook: runbooks/StrongroomSealDegraded.md}
+      - alert: StrongroomRecoveryUnseal
+        expr: vault_seal_unsealed_by_recovery_keys == 1
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} was unsealed with recovery keys", runbook: runbooks/StrongroomRecoveryUnseal.md}
       - alert: StrongroomCertificateEnds
         # Two weeks, or the last quarter of a shorter lifetime: automatic renewal starts in the last third.
         expr: |-

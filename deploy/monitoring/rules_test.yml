@@ -212,6 +212,29 @@ tests:
             exp_annotations: {summary: "one:8200 would stay sealed after a restart: its KMS has been unavailable for an hour", runbook: runbooks/StrongroomSealAway.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_seal_unreachable_time{job="strongroom", instance="one:8200"}', values: '0x70'}
+      - {series: 'vault_seal_healthy{job="strongroom", instance="one:8200", seal_wrapper_name="hsm"}', values: '0x70'}
+      - {series: 'vault_seal_wrapped{job="strongroom", instance="one:8200", seal_wrapper_name="hsm"}', values: '0x70'}
+      - {series: 'vault_seal_unreachable_time{job="strongroom", instance="two:8200"}', values: '1x70'}
+      - {series: 'vault_seal_healthy{job="strongroom", instance="two:8200", seal_wrapper_name="hsm"}', values: '0x70'}
+    alert_rule_test:
+      - eval_time: 65m
+        alertname: StrongroomSealDegraded
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", seal_wrapper_name: hsm, severity: warning}
+            exp_annotations: {summary: "the seal hsm could not unseal one:8200", runbook: runbooks/StrongroomSealDegraded.md}
+      - {eval_time: 30m, alertname: StrongroomSealDegraded, exp_alerts: []}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_seal_unsealed_by_recovery_keys{job="strongroom", instance="two:8200"}', values: '0 1x70'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomRecoveryUnseal
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "two:8200", severity: critical}
+            exp_annotations: {summary: "two:8200 was unsealed with recovery keys", runbook: runbooks/StrongroomRecoveryUnseal.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_listener_certificate_ends{job="strongroom", instance="one:8200", listener="0.0.0.0:8200"}', values: '87300x30'}
       - {series: 'vault_listener_certificate_begins{job="strongroom", instance="one:8200", listener="0.0.0.0:8200"}', values: '-7000000x30'}
     alert_rule_test:
@@ -287,6 +310,8 @@ tests:
       - {eval_time: 20m, alertname: StrongroomAuditBehind, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomBackupMissing, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomSealAway, exp_alerts: []}
+      - {eval_time: 20m, alertname: StrongroomSealDegraded, exp_alerts: []}
+      - {eval_time: 20m, alertname: StrongroomRecoveryUnseal, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomCertificateEnds, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomSecretsNotRevoked, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomConnectionDown, exp_alerts: []}
