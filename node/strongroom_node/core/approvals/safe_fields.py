@@ -204,7 +204,8 @@ _NAMES_BY_TYPE: Final = {
         require_verification retain role
         role_arn rules scope seal_wrap secondary_api_addr seconds secret_name secret_name_template secret_shares
         secret_threshold serve_reads server_id server_stabilization_time sha256 sha_256 since skip_nodes skip_seals
-        source storage_type sync tags_to_remove tenant_id to token_type trim_request_trailing_slashes ttl type url_lease_id
+        source storage_type sync tags_to_remove tenant_id to token_type trim_request_trailing_slashes ttl type
+        url_lease_id
         user_lockout_config.lockout_counter_reset_duration user_lockout_config.lockout_disable
         user_lockout_config.lockout_duration user_lockout_config.lockout_threshold values verify version
     """,
