@@ -82,6 +82,26 @@ def test_takeover_page_is_offered_only_after_a_takeover_and_activates_after_conf
     expect(tab.page.get_by_role("button", name="Activate the cluster")).to_have_count(0)
 
 
+def test_takeover_page_shows_the_report_of_a_recovery(open_tab, api):
+    time = "2026-01-02T03:04:05Z"
+    report = {
+        "origin": "recovery", "state": "held", "converted_at": time, "activated_at": None,
+        "source": {"snapshot": "s3://bucket/a.snap"}, "recovered": {"time": time}, "later": {"time": time},
+        "revoked": {"tokens": 2, "certificates": 1}, "warnings": ["an earlier snapshot was used"],
+        "rotated_credentials": [{"path": "database/config/pg"}], "missing_keys": [], "unrevoked_leases": [],
+        "later_changes": [{"path": HOSTILE_PATH, "operation": "deleted"}],
+    }  # fmt: skip
+    tab = open_tab(bypass_csp=True)
+    tab.page.route("**/v1/sys/takeover", lambda route: route.fulfill(json={"data": report}))
+    tab.log_in(api.token)
+    tab.go("sys/takeover")
+    for text in (HOSTILE_PATH, "database/config/pg", "2 tokens, 1 certificate", "an earlier snapshot was used"):
+        tab.expect_text(text)
+    tab.check_accessibility()
+    tab.click("Activate the cluster")
+    expect(tab.page.locator("dialog")).to_contain_text("Stop the old cluster for good")
+
+
 def test_plugin_is_registered_from_its_file_pinned_and_deregistered_by_version(open_tab, node_api, plugin_directory):
     binary = install_fake_plugin(plugin_directory, "vault-plugin-secrets-acme")
     path = "sys/plugins/catalog/secret/acme"

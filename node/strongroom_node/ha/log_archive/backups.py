@@ -4,6 +4,7 @@ import re
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Final
 
 from strongroom_node.ha.log_archive.errors import ArchiveError, ArchiveGap
@@ -18,12 +19,16 @@ _FLAT_SUFFIX: Final = re.compile(r"-\d{8}T\d{6}Z-\d+\.snap$")
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """The objects of one schedule of one running cluster. The times are those of its first and last snapshot."""
+    """The objects of one schedule of one running cluster. The times are those of its first and last snapshot.
+
+    `is_superseded` means that a copy of the cluster has started a later series.
+    """
 
     name: str
     series: Series | None
     first_time: int
     last_time: int
+    is_superseded: bool = False
 
     async def iter_plans(self, store: ObjectStore, target: RecoveryTarget) -> AsyncGenerator[RecoveryPlan]:
         """Yield the plans that reach the target, latest snapshot first. Raises ArchiveGap."""
@@ -87,10 +92,14 @@ def _group_snapshots(snapshots: list[StoredSnapshot]) -> list[Backup]:
     groups: dict[str, list[StoredSnapshot]] = {}
     for snapshot in snapshots:
         groups.setdefault(_get_backup_name(snapshot), []).append(snapshot)
-    return [
-        Backup(name, group[0].series, group[0].started_at, group[-1].started_at)
-        for name, group in sorted(groups.items())
-    ]
+    all_series = sorted({snapshot.series for snapshot in snapshots if snapshot.series}, key=attrgetter("series_id"))
+    youngest_ids = {series.cluster_id: series.series_id for series in all_series}
+    backups = []
+    for name, group in sorted(groups.items()):
+        series = group[0].series
+        is_superseded = series is not None and series.series_id != youngest_ids[series.cluster_id]
+        backups.append(Backup(name, series, group[0].started_at, group[-1].started_at, is_superseded))
+    return backups
 
 
 def _select_by_name(store: ObjectStore, backups: list[Backup], name_part: str) -> list[Backup]:

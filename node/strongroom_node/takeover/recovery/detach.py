@@ -24,7 +24,7 @@ _DROPPED_PREFIXES: Final = (
     b"core/raft/snapshot-status/",
     b"core/raft/log-archive/",
     b"core/drill",
-    # The missing markers tell webhooks and secret sync that history was discarded.
+    # The missing markers signal to webhooks and secret sync that history was discarded.
     CONTINUITY_MARKER_PREFIX.encode(),
 )
 

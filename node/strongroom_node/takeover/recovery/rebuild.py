@@ -5,7 +5,7 @@ import io
 import shutil
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -109,7 +109,8 @@ class StateBuilder:
         while (plan := self._runner.run(find_next_plan())) is not None:
             try:
                 skipped = (f"{rejection}; an earlier snapshot was used" for rejection in rejections)
-                return self._follow_plan(store, plan, [*warnings, *skipped])
+                state = self._follow_plan(store, plan, [*warnings, *skipped])
+                return replace(state, is_log_complete=False) if backup.is_superseded else state
             except SnapshotRejected as error:
                 rejections.append(str(error))
             except ArchiveError as error:

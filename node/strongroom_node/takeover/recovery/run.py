@@ -198,7 +198,7 @@ def _verify_state(store: ScratchStore, options: RecoveryOptions, report: dict[st
     """Boot the state, and add its counts to the report.
 
     A failure is only a warning. The state is authentic, so the old cluster had the same defect, or this machine lacks
-    a plugin; neither must stand between an operator and all other secrets.
+    a plugin; neither is a reason to withhold all other secrets.
     """
     store.record_count = total = store.backend.count_records()
     verdict = Verdict()

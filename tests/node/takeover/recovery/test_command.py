@@ -1,6 +1,7 @@
 """`operator recover`: the plan, keys, targets, and the new cluster's independence of the old one."""
 
 import asyncio
+import shutil
 import signal
 from functools import partial
 
@@ -75,6 +76,21 @@ async def test_activated_copy_starts_its_own_backup_which_supersedes_that_of_its
     await rig.recover()
     async with rig.run_recovered(old) as second:
         assert (await second.get("a"), second.core.components.takeover_hold.is_on_hold()) == ("new", True)
+    assert not (await rig.recover(f"-to-time={format_time(old.clock())}"))["later"]["exact"]
+
+
+async def test_copy_that_ran_at_the_same_time_as_its_source_needs_a_choice(rig):
+    async with rig.run_source() as old:
+        await rig.recover()
+        with open_shared_store(rig.backup) as store:
+            async with rig.run_recovered(old, before_start=partial(use_object_store, store=store)) as new:
+                await new.request("update", "sys/takeover/activate")
+                await new.cluster.auto_snapshots.take_snapshot("daily")
+        old.clock.advance(3600)
+        await old.put("a")
+        await old.archive()
+    shutil.rmtree(rig.data)
+    assert "several copies of this cluster" in (await rig.command("-yes"))[2]
 
 
 async def test_time_and_index_select_the_state_between_two_writes(rig):

@@ -96,3 +96,12 @@ async def test_snapshots_without_a_log_fall_back_with_a_warning_but_not_for_a_wr
     flip_bit(first, None)
     code, _, err = await rig.command("-yes")
     assert (code, second.name in err, first.name in err) == (1, True, True)
+
+
+async def test_snapshot_of_another_cluster_with_the_same_seal_is_rejected_without_a_log(rig):
+    (foreign := rig.folder / "foreign").mkdir()
+    async with rig.run_source(), rig.run_source("other", address=foreign):
+        shutil.rmtree(rig.backup / "log")
+    [snapshot] = list_objects(rig.backup, ".snap")
+    CORRUPTIONS["foreign"](snapshot, foreign)
+    assert f"{snapshot.name} was replaced by one of another cluster" in (await rig.command("-yes"))[2]

@@ -23,7 +23,9 @@ export const RECOVERY_ACTIVATION_TEXT = [
 	"time. It also rotates passwords, which the old cluster would not know.",
 ];
 
-function Findings(entries, [name, title, detailTitle, field]) {
+function Findings(report, section) {
+	const [name, title, detailTitle, field] = section;
+	const entries = report[name];
 	if (!entries?.length) return null;
 	const columns = [{ title: "Path", cell: ({ path }) => h("code", null, path) }];
 	if (field) columns.push({ title: detailTitle, cell: (entry) => entry[field] });
@@ -43,7 +45,10 @@ const Overview = ({ source, recovered, later, revoked, converted_at: recoveredAt
 		["Recovered", Moment(recoveredAt)],
 		activatedAt && ["Activated", Moment(activatedAt)],
 		later && ["Later changes known until", Moment(later.time)],
-		later && ["Revoked again", `${pluralize(revoked.tokens, "token")}, ${pluralize(revoked.certificates, "certificate")}`],
+		later && [
+			"Revoked again",
+			`${pluralize(revoked.tokens, "token")}, ${pluralize(revoked.certificates, "certificate")}`,
+		],
 	]);
 
 /** Draw the data of `sys/takeover` after a recovery. `activate` is false if the user cannot activate the cluster. */
@@ -57,5 +62,5 @@ export const RecoveryPage = (report, requests, activate) =>
 		},
 		report.warnings.map((warning) => Notice("warning", `Warning: ${warning}.`)),
 		Overview(report),
-		SECTIONS.map((section) => Findings(report[section[0]], section)),
+		SECTIONS.map((section) => Findings(report, section)),
 	);
