@@ -1,17 +1,24 @@
 """Recovery gives the exact state at the target, or an error that names the object at fault."""
 
 import asyncio
+import io
 import os
 import random
+from functools import partial
 from itertools import pairwise
 
 import pytest
+from msgspec.structs import replace
 from support.fakes.object_store import MemoryObjectStore
 from support.harness.clusters.log_archive import build_sample, check_damaged_copy, recover, running_archiving_node
 
+from strongroom_cluster.archive.unpack import read_archive_records
 from strongroom_node.ha.log_archive.errors import ArchiveError, ArchiveGap, SnapshotRejected
+from strongroom_node.ha.log_archive.keys import unlock_archive
+from strongroom_node.ha.log_archive.names import parse_segment_name
 from strongroom_node.ha.log_archive.reader import LogReader
 from strongroom_node.ha.log_archive.selection import RecoveryTarget, find_plans, list_series
+from strongroom_node.ha.object_stores.store import read_object
 from strongroom_node.ha.snapshots.layout import Series, format_timestamp
 from strongroom_node.sdk.errors import SystemUnreachable
 
@@ -148,6 +155,40 @@ async def test_log_is_not_read_before_its_snapshot_is_verified(sample):
     await plans.aclose()
     with pytest.raises(ArchiveError, match="must be verified"):
         await anext(LogReader(None, plan, None).read_entries())
+
+
+async def test_snapshot_without_a_log_is_rejected_under_the_name_of_another_index(sample):
+    name = list_names(sample, ".snap")[0]
+    start, index, nonce = name.rsplit("-", 2)
+    with pytest.raises(SnapshotRejected, match=f"it has index {index}"):
+        await sample.recover({f"{start}-999-{nonce}": sample.objects[name]}, index=999)
+
+
+@pytest.mark.parametrize(
+    ("select", "has_keyring", "message"),
+    [
+        (lambda names: names[:1] + names[2:], True, "do not continue the snapshot"),
+        (lambda names: names[2:] + names[:2], True, "do not continue the snapshot"),
+        (lambda names: names[:2] + names[3:], True, "does not continue log/"),
+        (lambda names: names, False, "without a keyring"),
+    ],
+    ids=["no anchor", "late start", "skipped segment", "no keyring"],
+)
+async def test_plan_that_a_caller_has_changed_is_rejected(sample, select, has_keyring, message):
+    plan, store = (await sample.recover()).reader.plan, sample.create_store()
+    names = [parse_segment_name(name.removeprefix(plan.log_prefix)) for name in list_names(sample, ".seg")]
+    anchor_position = names.index(plan.anchor)
+    keyring = (await unlock_archive(store, plan, sample.unwrap)).keyring if has_keyring else None
+    changed_plan = replace(plan, segments=tuple(select(names[anchor_position - 1 :])))
+    reader = LogReader(partial(read_object, store), changed_plan, keyring)
+    snapshot = io.BytesIO(sample.objects[plan.snapshot.name])
+
+    async def read():
+        await reader.verify_snapshot(read_archive_records(snapshot, len, 1 << 30, bool))
+        return [entry async for entry in reader.read_entries()]
+
+    with pytest.raises(ArchiveError, match=message):
+        await read()
 
 
 async def test_outage_while_reading_is_not_reported_as_a_gap(sample):
