@@ -213,6 +213,8 @@ class AutoSnapshots:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(delay):
                         await self._changed.wait()
+            else:
+                await asyncio.sleep(0)  # a step is repeated until a deletion in flight commits, and may not yield
 
     async def run_next_step(self) -> float:
         """Save or verify one snapshot and return 0, or return the seconds until there may be work.

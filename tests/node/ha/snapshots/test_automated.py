@@ -338,3 +338,19 @@ async def test_local_max_space_accepts_a_unit(node):
         assert (await node.request("read", path)).data["local_max_space"] == count
     error = await node.expect_error("update", path, local_max_space="much")
     assert "a size such as 10GB" in error.messages[0]
+
+
+async def test_scheduler_lets_other_tasks_run_between_steps_that_do_not_wait(node, monkeypatch):
+    events = []
+
+    async def run_step():
+        events.append("step")
+        if len(events) > 2:
+            raise asyncio.CancelledError
+        asyncio.get_running_loop().call_soon(events.append, "other")
+        return 0.0
+
+    monkeypatch.setattr(node.auto, "run_next_step", run_step)
+    with pytest.raises(asyncio.CancelledError):
+        await node.auto.run()
+    assert events == ["step", "other", "step"]
