@@ -29,7 +29,7 @@ from strongroom_node.takeover.catch_up.changes import copy_changed_records, iter
 from strongroom_node.takeover.context import Conversion
 from strongroom_node.takeover.errors import TakeoverFailed
 from strongroom_node.takeover.manifest import ManifestWriter, ReusableItem, read_manifest
-from strongroom_node.takeover.records import Outcome, SourceStore
+from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import Report, SourceInfo
 from strongroom_node.takeover.run import convert_source
 from strongroom_node.takeover.scratch import FREE_BYTES_MIN, ScratchDirectory
@@ -137,7 +137,7 @@ class _Rebuild:
             report=document,
             accepted_omissions=accepted_omissions,
             state_directory=str(state.path),
-            reused_record_count=self._store.skipped_counts[Outcome.CONVERTED],
+            reused_record_count=self._store.skipped_counts.total(),
         )
 
     def _read_upload(self, candidates: Sequence[ReusableItem]) -> tuple[list[str], SourceInfo, list[ReusableItem]]:
