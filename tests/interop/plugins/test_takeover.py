@@ -25,6 +25,18 @@ def register(source, kind, name, command, **fields):
     source.post(f"sys/plugins/catalog/{kind}/{name}", command=command, sha256=sha256, **fields)
 
 
+def try_plugins_on_hold(server, carried_lease_id):
+    assert server.status("POST", "auth/door/login", name="ann", password="correct") == 503
+    for mount in ("shop", "auth/door"):
+        server.post(f"sys/takeover/try/{mount}")
+    assert server.post("auth/door/login", name="ann", password="correct")["auth"]
+    for path in ("shop/creds/bob", "db/creds/web"):
+        server.post("sys/leases/revoke", lease_id=server.call("GET", path)["lease_id"], sync=True)
+    assert server.get("shop/items/accounts/bob") is None
+    assert server.status("POST", "shop/items/a/b", value="changed") == 503
+    assert server.status("POST", "sys/leases/renew", lease_id=carried_lease_id) == 503
+
+
 def test_plugins_keep_their_data_logins_and_leases_after_the_takeover(tmp_path):
     (tmp_path / "plugins").mkdir()
     for name in ("secrets", "auth", "database"):
@@ -60,7 +72,9 @@ def test_plugins_keep_their_data_logins_and_leases_after_the_takeover(tmp_path):
         paths = ("sys/plugins/pins", "sys/plugins/catalog/auth/door", "shop/items/a/b", "db/config/one")
         before = {path: source.get(path) for path in paths}
 
+        trial = source.observe_on_hold(lambda server: try_plugins_on_hold(server, account))
         server = source.take_over()
+        trial.result()
         assert server.report["omitted"] == []
         assert before["db/config/one"].pop("running_plugin_version", "v1.0.0") == "v1.0.0"
         assert {path: server.get(path) for path in paths} == before

@@ -74,9 +74,9 @@ def _locate_version(name, number):
 class HeldNode(RaftNode):
     """A node on hold, with the clock `time`."""
 
-    def __init__(self, folder, address, now):
+    def __init__(self, folder, address, now, **config):
         self.time = now
-        super().__init__(folder, now=lambda: self.time, address=address)
+        super().__init__(folder, now=lambda: self.time, address=address, **config)
 
     async def catch_up(self, snapshot, omit=(), path="sys/takeover/catch-up", token=None):
         """Return the response's data."""
@@ -96,7 +96,7 @@ class _ConsentToAll:
 
 
 @asynccontextmanager
-async def held_node(source, snapshot, tmp_path, now=START):
+async def held_node(source, snapshot, tmp_path, now=START, old_config=(), **config):
     """Take over a snapshot into Raft storage, and yield the node, whose token is the source's root token."""
     directory, address = Path(tempfile.mkdtemp(dir=tmp_path)), f"127.0.0.1:{free_port()}"
     (directory / "backup.snap").write_bytes(snapshot)
@@ -109,12 +109,13 @@ async def held_node(source, snapshot, tmp_path, now=START):
         environ={"TMPDIR": str(directory)},
         read_share=lambda number, _threshold: source.shares[number - 1],
         snapshot_path=f"{directory}/backup.snap",
+        source_config_paths=old_config,
         write_target=True,
         accepted_omissions=_ConsentToAll(),
         now=lambda: now,
     )
     await asyncio.to_thread(take_over, options)
-    node = HeldNode(directory / "data", address, now)
+    node = HeldNode(directory / "data", address, now, **config)
     node.token = source.root_token
     await node.core.start()
     try:

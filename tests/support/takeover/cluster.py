@@ -2,6 +2,7 @@
 
 import subprocess
 
+from support.harness.clusters.database_cluster import DatabaseCluster
 from support.servers.server import BINARY, clean_environment
 
 
@@ -10,7 +11,7 @@ def start_on_hold(cluster, snapshot_file, shares, token, *flags):
     first = cluster["n0"]
     (first.folder / "server.hcl").write_text(cluster.configuration(first))
     command = [BINARY, "operator", "takeover", f"-config={first.folder}/server.hcl", "-yes", *flags]
-    environment = clean_environment(cluster.folder, cluster.environment)
+    environment = clean_environment(cluster.folder, first.environment)
     result = subprocess.run(
         [*command, f"-from-snapshot={snapshot_file}"],
         input="\n".join(shares),
@@ -24,7 +25,8 @@ def start_on_hold(cluster, snapshot_file, shares, token, *flags):
     for node in cluster:
         cluster.start(node)
         cluster.unseal(node)
-    cluster.wait(lambda: cluster.voters() == set(cluster.nodes), "all nodes vote")
+    if not isinstance(cluster, DatabaseCluster):
+        cluster.wait(lambda: cluster.voters() == set(cluster.nodes), "all nodes vote")
 
 
 def start_catch_up(cluster, node, snapshot_file, *flags):

@@ -4,6 +4,7 @@ from contextlib import closing
 
 import pytest
 from support.harness.clusters.cluster import SHAMIR, Cluster
+from support.harness.clusters.database_cluster import DatabaseCluster, running_database
 from support.takeover.catch_up import LiveSource
 from support.takeover.cluster import run_catch_up, start_catch_up, start_on_hold
 
@@ -61,3 +62,21 @@ def test_catch_up_applies_on_all_nodes_or_none(tmp_path):
             assert read_everywhere(cluster) == values
             code, output = run_catch_up(cluster, cluster.leader(), file, "-yes")
             assert (code, read_everywhere(cluster)) == (0, {value}), output
+
+
+def test_cluster_on_postgresql_catches_up(tmp_path):
+    source, file = LiveSource(), tmp_path / "backup.snap"
+    for name in NAMES:
+        source.write_secret(name, 0)
+    file.write_bytes(source.save_snapshot())
+    with (
+        running_database("postgresql") as database,
+        closing(DatabaseCluster(tmp_path, database.url, 2, SHAMIR)) as cluster,
+    ):
+        start_on_hold(cluster, file, source.shares, source.root_token)
+        for name in NAMES:
+            source.write_secret(name, 1)
+            file.write_bytes(source.save_snapshot())
+            code, output = run_catch_up(cluster, cluster.leader(), file, "-yes")
+            assert code == 0, output
+        assert (read_everywhere(cluster), "4 of 13 records needed no conversion" in output) == ({1}, True), output
