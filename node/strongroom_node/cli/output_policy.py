@@ -32,6 +32,8 @@ SUDO_PATHS: Final = (
     "sys/config/ui/headers",
     "sys/config/ui/headers/{}",
     "sys/drill",
+    "sys/drill/recovery",
+    "sys/drill/recovery/marker",
     "sys/events/recording",
     "sys/events/webhooks",
     "sys/events/webhooks/{*}",

@@ -1,4 +1,4 @@
-"""`operator drill`: rehearse a failover under load."""
+"""`operator drill`: rehearse a failover under load, or a recovery from the backups."""
 
 import itertools
 import time
@@ -11,6 +11,7 @@ from strongroom_client.errors import APIError, ClientError
 from strongroom_client.response import Body
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands import recovery_drill
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.drill.addresses import find_reachable_standbys, is_active_node
 from strongroom_node.cli.drill.load import REQUEST_TIMEOUT_SECONDS, LoadGenerator
@@ -42,6 +43,9 @@ path "strongroom-drill/*" {
   capabilities = ["create", "read"]
 }"""
 
+_FAILOVER_FLAGS: Final = ("max-gap", "seconds", "via")
+_RECOVERY_FLAGS: Final = ("config", "from", "max-loss", "recovery-keys", "schedule")
+
 HELP: Final = """Rehearses a failover on a running cluster, and measures the impact on clients.
 The command sends 20 reads and 20 writes a second to a temporary mount, fails
 the active node, and then reads every acknowledged write back. KIND is one of:
@@ -59,7 +63,16 @@ command only prints its plan:
 A drill is rejected if the cluster cannot tolerate the loss of its active node,
 during a snapshot restore, and within a minute of the last drill. It is aborted
 if another node fails. If this command is killed, the cluster ends the drill
-and removes the mount. -output-policy prints the policy that the token needs.
+and removes the mount.
+
+The KIND "recovery" causes no fault. It writes a marker, waits until the log
+archive has it, and then recovers the backup into TMPDIR with each seal of
+-config, boots the result, and finds the marker. It prints the loss window and
+the recovery time. Key shares are prompted for, or read from standard input.
+
+    $ vault operator drill recovery -config=server.hcl -from=s3://bucket/prefix -yes
+
+-output-policy prints the policy that the token needs.
 
 The exit code is:
 
@@ -69,15 +82,27 @@ The exit code is:
 
 
 def _run_drill(context: Context) -> int:
-    request = _build_request(context)
+    kind = context.arguments[0]
+    if kind not in {"step-down", "silence", "recovery"}:
+        raise UsageFailed(f'Unknown kind of drill "{kind}": use "step-down", "silence" or "recovery"')
+    is_recovery = kind == "recovery"
+    for name in _FAILOVER_FLAGS if is_recovery else _RECOVERY_FLAGS:
+        if context.flags.is_provided(name):
+            raise UsageFailed(f'-{name} does not apply to "{kind}"')
+    request = {} if is_recovery else _build_request(context)
     if context.flags.get_bool("output-policy"):
-        context.streams.print_line(POLICY)
+        context.streams.print_line(recovery_drill.POLICY if is_recovery else POLICY)
         return OK
     try:
         client = context.create_client().with_settings(wrap_ttl="")
         if client.is_dry_run:
-            context.call("", "POST", API_PATH, request)  # a dry run prints the request instead of sending it
-        return _plan_and_run(context, client, request)
+            path = recovery_drill.MARKER_PATH if is_recovery else API_PATH
+            context.call("", "POST", path, request)  # a dry run prints the request instead of sending it
+        return (
+            recovery_drill.run_recovery_drill(context, client)
+            if is_recovery
+            else _plan_and_run(context, client, request)
+        )
     except CommandFailed as error:
         error.code = EXIT_FAILED  # the default, 2, would mean that only the plan was printed
         raise
@@ -86,8 +111,6 @@ def _run_drill(context: Context) -> int:
 def _build_request(context: Context) -> Body:
     kind = context.arguments[0]
     seconds = context.flags.get_int("seconds")
-    if kind not in {"step-down", "silence"}:
-        raise UsageFailed(f'Unknown kind of drill "{kind}": use "step-down" or "silence"')
     if context.flags.get_int("max-gap") <= 0:
         raise UsageFailed("-max-gap must be positive")
     if kind == "step-down":
@@ -242,12 +265,22 @@ DRILL: Final = Command(
     _run_drill,
     flags=(
         FORMAT,
+        Flag("config", "For recovery: a server configuration with seal stanzas. May be repeated.", kind="strings"),
+        Flag("from", "For recovery: the schedule's path_prefix, as for operator recover."),
         Flag(
             "max-gap",
             "Fail if reads or writes are unavailable for longer than this duration.",
             kind="duration",
             default="5s",
         ),
+        Flag(
+            "max-loss",
+            "For recovery: fail if the marker is not archived within this duration.",
+            kind="duration",
+            default="30s",
+        ),
+        Flag("recovery-keys", "For recovery: also try the recovery keys.", kind="bool"),
+        Flag("schedule", "For recovery: the snapshot schedule, if -from does not identify it."),
         Flag(
             "seconds",
             f"Duration of a silence drill in seconds, from 1 to {SILENCE_SECONDS_MAX}.",

@@ -42,9 +42,14 @@ class OfflineRun:
         self._is_writing = threading.Event()
         self._is_interrupted = threading.Event()
 
+    @property
+    def duration_seconds(self) -> float:
+        """The duration so far, excluding prompts. Operators use it to plan their downtime."""
+        return time.monotonic() - self._start_time
+
     def format_duration(self) -> str:
-        """Return the duration so far, excluding prompts. Operators use it to plan their downtime."""
-        return format_seconds(time.monotonic() - self._start_time)
+        """Format the duration so far."""
+        return format_seconds(self.duration_seconds)
 
     def read_share(self, number: int, threshold: int) -> str:
         """Prompt for a key share, or read it from standard input."""

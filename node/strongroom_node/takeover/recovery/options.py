@@ -24,3 +24,4 @@ class RecoveryOptions:
     use_recovery_keys: bool = False
     on_progress: ProgressCallback = lambda _phase, _count, _total: None
     now: Callable[[], float] = time.time
+    is_drill: bool = False

@@ -136,7 +136,9 @@ class _Recovery:
         report = _build_report(rebuilt, later_log)
         with self._open_store(STORE_NAME, rebuilt, later_log) as state:
             combined_key = self._unlocker.get_combined_key(rebuilt.root_key)
-            report["warnings"] += run(wrap_for_new_seal(state, self._seal, combined_key))
+            seal_warnings = run(wrap_for_new_seal(state, self._seal, combined_key))
+            if not self._options.is_drill:  # a drill omits the other seals on purpose
+                report["warnings"] += seal_warnings
             run(detach_from_old_cluster(state))
             if later_log is not None:
                 with self._open_store(_LATER_STORE_NAME, rebuilt, later_log) as later_state:
