@@ -103,3 +103,38 @@ def test_schedule_is_edited_and_deleted_and_stopping_a_drill_removes_its_tempora
 
     cluster.wait(is_removed, "the temporary mount is removed")
     assert api.read("sys/drill")["latest"]["seconds"] == 30
+
+
+def test_page_shows_the_recoverable_period_the_seals_and_the_last_recovery_drill(open_tab, browser, tmp_path):
+    with running_cluster(tmp_path, 1, extra="ui = true\n") as cluster:
+        api = API(cluster.leader().address, cluster.token)
+        tab = open_tab(api.address, bypass_csp=True)
+        tab.log_in(api.token, PAGE)
+        section = tab.page.locator("section", has_text="Disaster recovery")
+        expect(section).to_contain_text(re.compile("depends on one key.*Healthy static.*Last recovery drillNone"))
+
+        schedule = {"interval": "24h", "storage_type": "local", "path_prefix": "a", "local_max_space": "1GB"}
+        api.write(f"{PAGE}config/daily", **schedule, archive_log=True)
+        cluster.wait(lambda: api.read(f"{PAGE}status/daily")["verified_result"], "the first snapshot exists")
+        result = {"schedule": "daily", "loss_window_seconds": 5.04, "recovery_seconds": 12.3}
+        result |= {"recovered_with": ['seal "main"'], "problems": ['seal "<b>hsm": cannot decrypt']}
+        api.write("sys/drill/recovery", id=api.write("sys/drill/recovery/marker")["data"]["id"], **result)
+        status = api.send("GET", "sys/seal-backend-status")[1]
+        status["backends"].append(status["backends"][0] | {"name": "hsm", "healthy": False})
+        tab.page.route("**/v1/sys/seal-backend-status", lambda route: route.fulfill(json=status))
+        tab.go("")
+        for title, state in (("Depend on more than one key", "Done"), ("Run a recovery drill", "To do")):
+            item = tab.page.locator(".home-checklist li", has_text=title)
+            expect(item.locator(".home-check")).to_have_attribute("aria-label", state)
+        tab.go(PAGE)
+        for text in (
+            "Archiving daily: ",
+            "Unhealthy hsm",
+            "Failed daily",
+            "Loss window 5.0 s",
+            "<b>hsm",
+            "/snapshots/a'",
+        ):
+            expect(section).to_contain_text(text)
+        expect(section).not_to_contain_text("depends on one key")
+        tab.check_accessibility()

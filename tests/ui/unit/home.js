@@ -21,12 +21,27 @@ export function aHealthyClusterHasNoFindings(assertEqual) {
 		approvals: { requests: [{ status: "denied", can_authorize: true }] },
 		audit: { "file/": {} },
 		backups: buildBackups({ verified_result: "good" }),
+		recoveryDrill: { latest: { passed: true } },
+		seals: { backends: [{ name: "other-cloud", configured: false }] },
 		certificates: buildIssuer(91),
 		leases: { lease_count: 0 },
 		sync: buildSync("PENDING"),
 	};
 	assertEqual(listTitles(values), []);
 	assertEqual(listTitles({ backups: buildBackups({}, true) }), []);
+}
+
+export function obstaclesToARecoveryAreFindings(assertEqual) {
+	const values = {
+		backups: buildBackups({ verified_result: "good", archived_time: "T", last_archive_error: "access denied" }),
+		recoveryDrill: { latest: { passed: false, problems: ["wrong key"] } },
+		seals: { backends: [{ name: "main" }, { name: "hsm", unhealthy_since: "T" }] },
+	};
+	assertEqual(listTitles(values), [
+		"The log archive daily fails",
+		"The last recovery drill failed",
+		"The seal hsm is unhealthy",
+	]);
 }
 
 export function findingsAreListedWithTheMostUrgentFirst(assertEqual) {

@@ -1,4 +1,4 @@
-// Backups and drills: the schedules of automatic snapshots, snapshot files, and failover drills.
+// Backups and drills: the schedules of automatic snapshots, disaster recovery, snapshot files, and failover drills.
 
 import { list, loadCapabilities, PREVIEW, read } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
@@ -7,6 +7,7 @@ import { Empty, Page } from "../../components/page.js";
 import { isClustered } from "../cluster/monitor.js";
 import { createDrillSection } from "./drill.js";
 import { DRILL, DRILL_KEY } from "./drill_load.js";
+import { loadSeals, RECOVERY_DRILL, Recovery } from "./recovery.js";
 import { AddButton, CONFIG, isPending, NEW_SCHEDULE, Schedules, STATUS } from "./schedules.js";
 import { createFileSection, FORCE, SNAPSHOT, VERIFY } from "./snapshot_file.js";
 
@@ -17,20 +18,22 @@ const PENDING_INTERVAL_MS = 1000; // while a snapshot is being saved or verified
 async function load(signal, options = {}) {
 	const { keys } = await list(CONFIG, {}, signal, options);
 	const can = await loadCapabilities([
-		...[DRILL, DRILL_KEY, SNAPSHOT, VERIFY, FORCE, NEW_SCHEDULE],
+		...[DRILL, DRILL_KEY, RECOVERY_DRILL, SNAPSHOT, VERIFY, FORCE, NEW_SCHEDULE],
 		...keys.flatMap((name) => [CONFIG + name, STATUS + name]),
 	]);
 	const readIfAllowed = (path) => (can(path, "read", "sudo") ? read(path, {}, signal, options) : null);
-	const [leader, drill, ...schedules] = await Promise.all([
+	const [leader, drill, recoveryDrill, seals, ...schedules] = await Promise.all([
 		read("sys/leader", {}, signal),
 		hasEndpoint(DRILL) && readIfAllowed(DRILL),
+		hasEndpoint(RECOVERY_DRILL) && readIfAllowed(RECOVERY_DRILL),
+		loadSeals(signal),
 		...keys.map(async (name) => ({
 			name,
 			config: await readIfAllowed(CONFIG + name),
 			status: await readIfAllowed(STATUS + name),
 		})),
 	]);
-	return { can, leader, drill, schedules, error: null };
+	return { can, leader, drill, recoveryDrill, seals, schedules, error: null };
 }
 
 const listRequests = ({ schedules, drill }) => [
@@ -67,6 +70,7 @@ export default async function openBackups(page) {
 			{ title: TITLE, requests: () => listRequests(state), actions: state.schedules.length > 0 && AddButton(state) },
 			state.error && Notice("danger", `This page is out of date: ${state.error.message}`),
 			Schedules(state),
+			Recovery(state),
 			FileSection(),
 			state.drill && drills.view(),
 		);

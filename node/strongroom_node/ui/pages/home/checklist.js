@@ -4,12 +4,15 @@ import { catalog } from "../../catalog.js";
 import { Icon, Muted } from "../../components/basics.js";
 import { h } from "../../render.js";
 import { session } from "../../session.js";
+import { dependsOnOneKey } from "../backups/recovery.js";
 import { findLink } from "./attention.js";
 import { getClusterHealth } from "./overview.js";
 
+const isArchivedInBucket = (status) => Boolean(status.archived_time) && !status.last_snapshot_url.startsWith("file:");
+
 // `isDone` is undefined if the token may not find out.
 function listItems(values) {
-	const { audit, backups, drill, quotas, trash } = values;
+	const { audit, backups, drill, quotas, recoveryDrill, seals, trash } = values;
 	const nodes = getClusterHealth()?.nodes;
 	const urls = nodes?.length ? nodes.map((node) => node.api_address) : [location.origin];
 	return [
@@ -22,11 +25,14 @@ function listItems(values) {
 			path: "sys/auth",
 		},
 		{ title: "Create recovery keys", isDone: session.seal?.recovery_seal ? session.seal.n > 0 : undefined },
+		{ title: "Depend on more than one key", isDone: seals && !dependsOnOneKey(seals), page: "backups" },
 		{ title: "Work without a root token", isDone: !session.token.policies.includes("root") },
 		{ title: "Set a rate limit", isDone: quotas && quotas.keys.length > 0, path: "sys/quotas/rate-limit/" },
 		{ title: "Schedule snapshots", isDone: backups && backups.count > 0, page: "backups" },
+		{ title: "Archive the log to a bucket", isDone: backups?.statuses.some(isArchivedInBucket), page: "backups" },
 		{ title: "Set undo_window on each node", isDone: trash && trash.undo_window > 0 },
 		{ title: "Run a failover drill", isDone: drill && drill.latest?.state === "completed", page: "backups" },
+		{ title: "Run a recovery drill", isDone: recoveryDrill && Boolean(recoveryDrill.latest?.passed), page: "backups" },
 	].filter(({ isDone }) => isDone !== undefined && isDone !== null);
 }
 

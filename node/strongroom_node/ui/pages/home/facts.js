@@ -4,6 +4,7 @@ import { ApprovalError, list, loadCapabilities, PREVIEW, read } from "../../api.
 import { catalog, hasEndpoint } from "../../catalog.js";
 import { redraw } from "../../render.js";
 import { currentNamespace } from "../../router.js";
+import { loadSeals, RECOVERY_DRILL } from "../backups/recovery.js";
 import { isClustered } from "../cluster/monitor.js";
 import { parseCertificate } from "../pki/x509.js";
 
@@ -88,6 +89,13 @@ const SOURCES = {
 		clusterWide: true,
 		load: async (signal) => ((await isClustered()) ? read("sys/drill", {}, signal, PREVIEW) : undefined),
 	},
+	recoveryDrill: {
+		noun: "recovery drills",
+		needs: [RECOVERY_DRILL, "read", "sudo"],
+		clusterWide: true,
+		load: async (signal) => ((await isClustered()) ? read(RECOVERY_DRILL, {}, signal, PREVIEW) : undefined),
+	},
+	seals: { noun: "seals", needs: ["sys/audit", "read", "sudo"], clusterWide: true, load: loadSeals },
 	quotas: {
 		noun: "rate limits",
 		needs: ["sys/quotas/rate-limit/", "list"],

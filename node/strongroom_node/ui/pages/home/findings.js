@@ -47,9 +47,21 @@ function* assessBackups({ count, statuses, isPartial }) {
 		if (status.consecutive_errors) yield report("danger", `The snapshot ${name} fails`, status.last_snapshot_error);
 		else if (status.verified_result === "bad")
 			yield report("danger", `The snapshot ${name} failed verification`, status.verified_error);
+		else if (status.last_archive_error && status.archived_time)
+			yield report("danger", `The log archive ${name} fails`, status.last_archive_error);
 	}
 	if (count && !isPartial && !statuses.some((status) => ["good", "bad"].includes(status.verified_result)))
 		yield report("warning", "No backup has been verified", "A snapshot that was never opened may not restore.");
+}
+
+function* assessRecoveryDrill({ latest }) {
+	if (latest && !latest.passed)
+		yield { tone: "danger", title: "The last recovery drill failed", text: latest.problems[0], page: "backups" };
+}
+
+function* assessSeals({ backends }) {
+	for (const { name } of backends.filter((backend) => backend.unhealthy_since))
+		yield { tone: "warning", title: `The seal ${name} is unhealthy`, text: "It cannot unseal.", page: "backups" };
 }
 
 function* assessCertificates({ mounts }, now) {
@@ -121,6 +133,8 @@ const ASSESSMENTS = {
 	approvals: assessApprovals,
 	audit: assessAudit,
 	backups: assessBackups,
+	recoveryDrill: assessRecoveryDrill,
+	seals: assessSeals,
 	certificates: assessCertificates,
 	leases: assessLeases,
 	sync: assessSync,

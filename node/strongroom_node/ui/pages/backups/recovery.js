@@ -1,0 +1,95 @@
+// What a disaster recovery depends on: the archived period, the keys, and the last recovery drill.
+
+import { read } from "../../api.js";
+import { hasEndpoint } from "../../catalog.js";
+import { Badge, Muted, Notice } from "../../components/basics.js";
+import { CodeBlock, Section, Time } from "../../components/page.js";
+import { Properties } from "../../components/table.js";
+import { formatTime } from "../../format.js";
+import { h } from "../../render.js";
+import { session } from "../../session.js";
+
+export const RECOVERY_DRILL = "sys/drill/recovery";
+
+/** Load the health of the seals. It is null for a Shamir seal, and for a node of an earlier release. */
+export const loadSeals = async (signal) =>
+	session.seal?.recovery_seal && hasEndpoint(RECOVERY_DRILL) ? read("sys/seal-backend-status", {}, signal) : null;
+
+/** Return whether the loss of one seal's key would make the cluster and its backups unreadable. */
+export const dependsOnOneKey = (seals) =>
+	!session.seal?.recovery_unseal && seals.backends.filter((backend) => !backend.disabled).length < 2;
+
+const Stack = (items) => h("div", { class: "stack tight" }, items);
+const Help = (...content) => h("p", { class: "help" }, content);
+
+function Period({ name, status }) {
+	const error = status.last_archive_error;
+	return h(
+		"div",
+		null,
+		Badge(error ? "danger" : "ok", error ? "Not archiving" : "Archiving"),
+		` ${name}`,
+		status.archived_time && `: ${formatTime(status.recoverable_from)} to ${formatTime(status.archived_time)}`,
+		error && Help(error),
+		status.last_gap_time && Help("The log had a gap ", Time(status.last_gap_time), "."),
+	);
+}
+
+function Periods(schedules) {
+	const archives = schedules.filter(({ config, status }) => config?.archive_log && status);
+	if (archives.length) return Stack(archives.map(Period));
+	if (schedules.some(({ config, status }) => !config || !status)) return Muted("Your token may not read the status.");
+	return schedules.length ? "Only the times of the snapshots. No schedule archives the log." : "None";
+}
+
+function Seal({ name, healthy, configured, disabled, unhealthy_since: since }) {
+	if (disabled) return h("div", null, Badge("", "Disabled"), ` ${name}`);
+	if (!configured) return h("div", null, Badge("", "Not on this node"), ` ${name}`);
+	const badge = healthy ? Badge("ok", "Healthy") : Badge("danger", "Unhealthy");
+	return h("div", null, badge, ` ${name}`, since && [", since ", Time(since)]);
+}
+
+const LastDrill = (latest) => [
+	Badge(latest.passed ? "ok" : "danger", latest.passed ? "Passed" : "Failed"),
+	` ${latest.schedule}, `,
+	Time(latest.end_time),
+	latest.recovered_with.length > 0 &&
+		Help(
+			`Loss window ${latest.loss_window_seconds.toFixed(1)} s, recovery time ${latest.recovery_seconds.toFixed(1)} s, `,
+			`with ${latest.recovered_with.join(", ")}.`,
+		),
+	latest.problems.map((problem) => Help(problem)),
+];
+
+/** Build the command for the first archive. A snapshot's URL has five segments after the schedule's prefix. */
+function buildDrillCommand(schedules) {
+	const url = schedules.find(({ status }) => status?.archived_time)?.status.last_snapshot_url;
+	const source = url?.replace(/(\/[^/]+){5}$/, "").replace("file://", "");
+	const config = session.seal?.recovery_seal ? " -config=server.hcl" : "";
+	return source && `strongroom operator drill recovery${config} -from='${source.replaceAll("'", "'\\''")}' -yes`;
+}
+
+export function Recovery({ schedules, seals, recoveryDrill }) {
+	const command = buildDrillCommand(schedules);
+	const canRecoveryKeysUnseal = session.seal?.recovery_unseal;
+	return Section(
+		{ title: "Disaster recovery" },
+		seals &&
+			dependsOnOneKey(seals) &&
+			Notice(
+				"warning",
+				"This cluster depends on one key. If the seal's key is lost, so are the data and all backups. ",
+				"Add a second seal, or create recovery keys with -recovery-unseal.",
+			),
+		seals &&
+			!seals.fully_wrapped &&
+			Notice("warning", "A seal has no copy of the current root key, and cannot unseal."),
+		Properties([
+			["Recoverable period", Periods(schedules)],
+			seals && ["Seals", Stack(seals.backends.map(Seal))],
+			seals && ["Recovery keys", canRecoveryKeysUnseal ? "Can replace the seals" : "Cannot replace the seals"],
+			recoveryDrill && ["Last recovery drill", recoveryDrill.latest ? LastDrill(recoveryDrill.latest) : "None"],
+		]),
+		command && [Help("A drill needs the keys, so it runs in the CLI:"), CodeBlock(command, "command")],
+	);
+}
