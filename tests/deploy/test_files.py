@@ -55,6 +55,17 @@ def test_shipped_configuration_has_no_unexpected_warning(name):
     assert loaded.config.telemetry.disable_hostname or name in {"compose/postgresql", "compose/mysql"}
 
 
+@pytest.mark.parametrize("name", ["raft", "postgresql"])
+def test_helm_recovery_values_add_a_second_seal_and_retain_the_volumes(name):
+    texts = [helm(name), (DEPLOY / "helm/recovery.hcl").read_text()]
+    variables = {"VAULT_API_ADDR": "http://one:8200", "VAULT_CLUSTER_ADDR": "https://one:8201"}
+    variables["VAULT_PG_CONNECTION_URL"] = "postgres://vault@database/vault"
+    loaded = merge_sources([ConfigSource(name, parse_source(name, text)) for text in texts], variables)
+    assert ([seal.effective_name for seal in loaded.config.seals], list(loaded.notices)) == (["static", "kms"], [])
+    volumes = read("helm/values-recovery.yml")["server"]["extraVolumes"]  # Helm replaces a list instead of merging it
+    assert volumes[:-1] == read(f"helm/values-{name}.yml")["server"]["extraVolumes"]
+
+
 @pytest.mark.parametrize("name", ["raft", "postgresql", "mysql"])
 def test_compose_files_reference_existing_files_volumes_and_services(name):
     whole = read(f"compose/{name}.yml")

@@ -1,5 +1,6 @@
-"""The commands at the top of `values-takeover.yml`, on the pods that Helm renders: `make full AREA=image CHART=folder`.
+"""The commands at the top of `values-takeover.yml` and `values-recovery.yml`, on the pods that Helm renders.
 
+Run them with `make full AREA=image CHART=folder`.
 A pod is a process of this machine. Its directories and ports are replaced, and it has no Kubernetes API.
 """
 
@@ -7,14 +8,17 @@ import json
 import os
 import re
 import shlex
+import shutil
 import signal
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 import trustme
+from support.servers.buckets.seaweedfs import running_s3
 from support.servers.conda import find_program
+from support.servers.moto import running_moto
 from support.servers.pods import Manifests
 from support.servers.server import BINARY, clean_environment, free_port
 from support.takeover.servers import TIMEOUT_SECONDS, Source, retry
@@ -32,6 +36,8 @@ class LocalRelease:
         self._chart, self._directory, self._secrets = chart, directory, secrets
         self._ports = {(pod, port): free_port() for pod in PODS for port in ("8200", "8201")}
         self._processes, self._environments = {}, {}
+        self.config_maps = {}
+        self.variables = {}
         (directory / "bin").mkdir()
         (directory / "bin/vault").symlink_to(BINARY)
 
@@ -42,6 +48,10 @@ class LocalRelease:
                 command = [find_program("helm", "helm"), "template", name, self._chart, *flags]
                 options = {"cwd": DEPLOY / "helm", "env": clean_environment(self._directory), "text": True}
                 self._manifests = Manifests(subprocess.check_output(command, **options), self._secrets)
+                self._manifests.all += [
+                    {"kind": "ConfigMap", "metadata": {"name": map_name}, "data": data}
+                    for map_name, data in self.config_maps.items()
+                ]
                 assert self._manifests.set["spec"]["updateStrategy"] == {"type": "OnDelete"}
                 for pod in PODS if verb == "install" else ():
                     self._start(pod)
@@ -89,7 +99,7 @@ class LocalRelease:
             "status.hostIP": "x",
         }
         variables = {name: self._localize(pod, value) for name, value in manifests.environment(fields, {}).items()}
-        variables |= {"PATH": f"{self._directory}/bin:{os.environ['PATH']}", "VAULT_WORKERS": "0"}
+        variables |= {"PATH": f"{self._directory}/bin:{os.environ['PATH']}", "VAULT_WORKERS": "0", **self.variables}
         self._environments[pod] = clean_environment(root, variables)
         command = [
             self._localize(pod, word) for word in (*manifests.container["command"], *manifests.container["args"])
@@ -107,8 +117,8 @@ class LocalRelease:
         )
 
 
-@pytest.mark.slow
-def test_procedure_turns_a_snapshot_of_vault_into_three_voters_on_hold(tmp_path):
+@pytest.fixture
+def release(tmp_path):
     if not (chart := os.environ.get("STRONGROOM_CHART")):
         pytest.skip("NOT TESTED without the chart hashicorp/vault: make full AREA=image CHART=folder")
     ca = trustme.CA()
@@ -118,14 +128,22 @@ def test_procedure_turns_a_snapshot_of_vault_into_three_voters_on_hold(tmp_path)
         "vault-tls": {name: blob.bytes().decode() for name, blob in files.items()},
         "vault-keys": {"seal-key": "ab" * 32, "admin-password": "unused"},
     }
+    with closing(LocalRelease(chart, tmp_path, secrets)) as release:
+        yield release
+
+
+def read_commands(values_file):
+    return re.findall(r"^#   (.+)", (DEPLOY / "helm" / values_file).read_text(), re.MULTILINE)
+
+
+@pytest.mark.slow
+def test_procedure_turns_a_snapshot_of_vault_into_three_voters_on_hold(tmp_path, release):
     with ExitStack() as stack:
         source = Source("vault_raft", tmp_path, stack)
         source.post("sys/mounts/kv", type="kv")
         source.post("kv/a", value="carried")
         source.freeze()
-        release = LocalRelease(chart, tmp_path, secrets)
-        stack.callback(release.close)
-        lines = re.findall(r"^#   (.+)", (DEPLOY / "helm/values-takeover.yml").read_text(), re.MULTILINE)
+        lines = read_commands("values-takeover.yml")
         results = [result for line in lines if (result := release.run(line, "\n".join(source.keys[:2])))]
         assert [result.returncode for result in results] == [0, 2, 0], results
 
@@ -139,3 +157,44 @@ def test_procedure_turns_a_snapshot_of_vault_into_three_voters_on_hold(tmp_path)
         assert retry(lambda: [server["voter"] for server in read("vault-0", path)["config"]["servers"]] == [True] * 3)
         assert read("vault-0", "sys/takeover")["state"] == "held"
         assert "userpass/" not in read("vault-0", "sys/auth"), "the initialize stanza has not run"
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_recovery_values_survive_the_loss_of_every_volume_and_of_the_kms_key(tmp_path, release):
+    _, install, schedule, recovery_keys, drill, recover = read_commands("values-recovery.yml")
+
+    def run(command, pod="vault-0"):
+        login = "vault login -token-only -method=userpass username=admin password=unused"
+        result = release.run(f"kubectl exec -i {pod} -- sh -c 'VAULT_TOKEN=$({login}) {command}'")
+        return result.stdout.decode() if result.returncode == 0 else print(result.stderr.decode())
+
+    with running_moto() as moto, running_s3() as s3:
+        key = moto.make_key("alias/vault")
+        s3.call("create_bucket", Bucket="vault-backup")
+        stanzas = (
+            (DEPLOY / "helm/recovery.hcl").read_text().replace("  region ", f'  endpoint = "{moto.address}"\n  region ')
+        )
+        release.config_maps["vault-recovery"] = {"recovery.hcl": stanzas}
+        release.variables = {**s3.environment, "AWS_REGION": "eu-west-1", "AWS_EC2_METADATA_DISABLED": "true"}
+        release.run(install)
+        assert retry(lambda: run(f"{schedule} aws_s3_endpoint={s3.tls_address}"))
+        assert run(recovery_keys)
+        assert retry(lambda: run("vault read -field=archived_time sys/storage/raft/snapshot-auto/status/daily"))
+        assert run("vault secrets enable kv")
+        assert run("vault write kv/a value=archived")
+        assert 'keys    seal "kms", seal "static"; not tried: recovery keys' in run(drill)
+
+        release.close()
+        moto.kms("ScheduleKeyDeletion", KeyId=key, PendingWindowInDays=7)
+        moto.kms("DeleteAlias", AliasName="alias/vault")
+        for pod in PODS:
+            shutil.rmtree(tmp_path / pod)
+        release.run(f"{install} -f values-takeover.yml")
+        release.run("kubectl wait --for=condition=Ready pod/vault-0")
+        result = release.run(f"kubectl exec -it vault-0 -- {recover}")
+        assert (result.returncode, b'seal "kms" failed' in result.stderr) == (0, True), result
+        release.run(install.replace("install", "upgrade"))
+        release.run(f"kubectl delete pod {' '.join(PODS)}")
+        for pod in PODS:
+            assert retry(lambda pod=pod: run("vault read -field=value kv/a", pod)).strip() == "archived"

@@ -61,6 +61,10 @@ def test_second_site_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "second-site.md"), tmp_path, build_environment("openssl", "jq"))
 
 
+def test_recovery_tutorial_runs_as_printed(tmp_path):
+    run_steps(read_steps(TUTORIALS / "recovery.md"), tmp_path, build_environment("openssl", "jq"))
+
+
 def test_single_sign_on_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "single-sign-on.md"), tmp_path, build_environment("curl", "jq"))
 
