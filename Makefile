@@ -96,6 +96,10 @@ stop-demo:
 demo-takeover: $(READY) ## Take over an OpenBao server from its snapshot, and use its clients' credentials
 	@$(BIN)/python demo/takeover.py
 
+.PHONY: demo-recovery
+demo-recovery: $(RUNS) ## Delete three nodes under load and a seal's key, recover, and print what was lost
+	@$(BIN)/python demo/recovery.py
+
 .PHONY: cluster
 cluster: $(RUNS) ## Start three auto-unsealing nodes behind a load balancer (`make stop-cluster` stops them)
 	@$(BIN)/python demo/cluster.py $(ARGS)
@@ -145,7 +149,7 @@ conformance: $(READY) ## Replay the recorded responses (needs ../shared/conforma
 # The part that CI runs: at most six minutes on two idle cores.
 INTEROP_CI := $(addprefix tests/interop/,terraform takeover test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
   test_agent.py test_agent_templates.py test_proxy.py test_vault_proxy_cache.py test_client.py test_namespaces.py \
-  test_kubernetes.py test_kubernetes_engine.py test_consul.py test_consul_engine.py test_seal_pkcs11.py \
+  test_kubernetes.py test_kubernetes_engine.py test_consul.py test_consul_engine.py test_seal_pkcs11.py test_disaster.py \
   test_database_redis.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py test_parameter_constraints.py \
   test_snapshot_buckets.py)
 

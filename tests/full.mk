@@ -51,6 +51,10 @@ full-database: $(READY) ## Run the database engine's tests at full scale: rotati
 full-deploy: $(READY) ## Test deploy/ on real clusters: rolling restarts behind load balancers, alerts and runbooks
 	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/deploy
 
+.PHONY: full-disaster
+full-disaster: $(READY) ## Recover three nodes from S3 without one key or both, on Raft and PostgreSQL (needs micromamba)
+	@$(BIN)/pytest -m "interop and slow" -rs $(ARGS) tests/interop/test_disaster.py
+
 .PHONY: full-drill-command
 full-drill-command: $(READY) ## Test `strongroom operator drill` on real clusters, on Raft, PostgreSQL and MariaDB
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/system/cluster/test_drill.py

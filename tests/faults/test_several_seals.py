@@ -19,7 +19,6 @@ from support.servers.transit_server import running_transit_server
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
-RELEASE_COMMITS = {"0.1.0": "3d9ad31", "0.2.0": "7ce299e", "0.3.0": "64e7ff1", "0.4.0": "11689e0"}
 TRANSIT_SEAL = """enable_multiseal = true
 seal "transit" {{ name = "main" priority = 1 address = "{}" token = "{}" key_name = "unseal" mount_path = "transit" }}
 """
@@ -172,7 +171,7 @@ def test_any_one_seal_or_the_recovery_keys_unseal_each_storage(tmp_path, stack, 
     assert_serves_secret(cluster)
 
 
-@pytest.mark.parametrize("commit", RELEASE_COMMITS.values(), ids=RELEASE_COMMITS)
+@pytest.mark.parametrize("commit", released.RELEASE_COMMITS.values(), ids=released.RELEASE_COMMITS)
 def test_cluster_of_a_release_gains_a_second_seal_once_its_last_node_is_upgraded(tmp_path, stack, commit):
     (tmp_path / "release").mkdir()
     old_binary = released.unpack(tmp_path / "release", commit)

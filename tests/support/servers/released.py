@@ -7,6 +7,7 @@ from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[3]
 FIRST = "3d9ad31"
+RELEASE_COMMITS = {"0.1.0": FIRST, "0.2.0": "7ce299e", "0.3.0": "64e7ff1", "0.4.0": "11689e0"}
 LAYERS = ("storage", "cluster", "node", "client")
 
 
