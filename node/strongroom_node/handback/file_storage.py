@@ -60,7 +60,7 @@ def write_storage(directory: Path, records: Iterable[tuple[str, bytes]], on_prog
             if not count % _PROGRESS_INTERVAL_RECORDS:
                 on_progress(count)
             _write_record(draft, key, value)
-        _sync_tree(draft)
+        os.sync()  # an fsync of each file takes 25 times as long
         for name in sorted((path.name for path in draft.iterdir()), key=lambda name: name == "core"):
             created.append((draft / name).rename(directory / name))
             _sync(directory)
@@ -87,14 +87,7 @@ def _write_record(root: Path, key: str, value: bytes) -> None:
         file.write(encode_json({"Value": value}) + b"\n")
 
 
-def _sync_tree(directory: str | Path) -> None:
-    with os.scandir(directory) as entries:
-        for entry in entries:
-            (_sync_tree if entry.is_dir() else _sync)(entry.path)
-    _sync(directory)
-
-
-def _sync(path: str | Path) -> None:
+def _sync(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)

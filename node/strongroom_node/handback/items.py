@@ -81,7 +81,9 @@ class HandbackItem:
 
     def decode(self, record: Record, layout: Layout[Struct]) -> Struct:
         """Claim a record, decode its MessagePack, and `check` the result."""
-        return self.check(layout.decode(self.read(record)))
+        data = self.read(record)
+        layout.require_known_fields(data)
+        return self.check(layout.decode(data))
 
     def check(self, value: T) -> T:
         """Apply the layouts of a struct and of those inside it: report changed fields, and omit unsupported ones."""

@@ -17,6 +17,7 @@ LAYOUTS: Final[dict[type, "Layout[Any]"]] = {}
 """The layout of each struct, as far as its converter has been imported."""
 
 _CONTAINERS: Final = (msgspec.Struct, tuple, list, dict)
+_decode_members: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw] | list[msgspec.Raw]).decode
 
 
 class Layout(Generic[Struct]):
@@ -68,7 +69,15 @@ class Layout(Generic[Struct]):
         self._unsupported = {name: f"its field {name} cannot return" for name in self.undeclared_fields}
         self._unsupported.update(unsupported or {})
         self.decode: Callable[[bytes], Struct] = msgspec.msgpack.Decoder(struct_type).decode
+        self._stored_names = {*struct_type.__struct_encode_fields__, struct_type.__struct_config__.tag_field} - {None}
         LAYOUTS[struct_type] = self
+
+    def require_known_fields(self, data: bytes) -> None:
+        """Raise Omitted if an encoded struct has a field that `decode` would skip."""
+        members = _decode_members(data)
+        is_known = members.keys() <= self._stored_names if isinstance(members, dict) else True
+        if not is_known or len(members) > len(self._stored_names):
+            raise Omitted("it has fields of a newer release: run that release's handback")
 
     def encode(self, value: Struct) -> dict[str, Any]:
         """Return the target's JSON fields for `copied`, `durations` and `times`. None stays null."""

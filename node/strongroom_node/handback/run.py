@@ -11,6 +11,7 @@ from typing import Any, Final
 import lmdb
 
 from strongroom_cluster.archive.layout import ArchiveContents
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.ha.snapshots.verdict import VerificationFailed
 from strongroom_node.handback.context import Handback
@@ -92,6 +93,8 @@ def _run_steps(
 ) -> HandbackResult:
     scratch_free_bytes = measure_free_bytes(str(scratch.path))
     contents = _load_snapshot(options, snapshot)
+    if contents.format > LATEST_FORMAT:
+        raise HandbackFailed(f"the snapshot has storage format {contents.format}: run a newer release's handback")
     unseal_snapshot(snapshot.barrier, contents, keys.unwrap_root_key)
     combined_key = keys.read_combined_key(snapshot.barrier)
     stored_keys = StoredKeys(snapshot.barrier.get_plain)

@@ -55,6 +55,7 @@ def shamir(tmp_path_factory):
 def handback(tmp_path, monkeypatch):
     """Run the command, and check that it leaves no scratch file, and no secret in a file or in its output."""
     monkeypatch.setattr(process_memory, "disable_core_dumps", lambda: None)
+    monkeypatch.setattr(os, "sync", lambda: None)  # it would wait for every other test's files
     (tmp_path / "tmp").mkdir()
     (tmp_path / "seal.hcl").write_text(f'seal "static" {{\n current_key_id = "k1"\n current_key = "{SEAL_KEY}"\n}}')
 
@@ -96,13 +97,11 @@ def test_storage_is_written_only_with_yes_and_consent_to_each_omission(handback,
 
 def test_no_file_holds_plaintext_while_the_command_runs(handback, shamir, tmp_path, monkeypatch):
     contents = []
-    sync_tree = file_storage._sync_tree
 
-    def inspect(directory):
+    def inspect():
         contents.extend(path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
-        monkeypatch.setattr(file_storage, "_sync_tree", sync_tree)
 
-    monkeypatch.setattr(file_storage, "_sync_tree", inspect)
+    monkeypatch.setattr(os, "sync", inspect)
     assert handback(shamir.archive, shamir.shares[:2], "-yes", "-omit=nomad/")[0] == 0
     values = [base64.b64decode(json.loads(data)["Value"]) for data in contents if data.startswith(b'{"Value"')]
     assert len(values) > 5

@@ -82,9 +82,14 @@ def convert_policies(namespace: HandbackNamespace) -> None:
             if stored.keys() - _ACL_FIELDS:
                 raise Omitted("it has settings that cannot return")
             item.put(f"sys/policy/{record.name}", _encode_policy(context, item, record.name, stored))
-        if item.omission:
-            item_path = f"sys/policies/acl/{record.name}"
-            namespace.report_change(item_path, "the policy is omitted, so its deny rules restrict no other policy")
+        if item.omission:  # it may have had a `deny` rule
+            with namespace.item(item.path) as item:
+                item.put(
+                    f"sys/policy/{record.name}", _encode_policy(context, item, record.name, {"text": DENY_ALL_TEXT})
+                )
+                item.report_change("the policy is omitted, so it denies all access")
+            if item.omission:
+                namespace.report_change(item.path, "the policy is missing, so its deny rules restrict no other policy")
 
 
 def _encode_policy(context: _PolicyContext, item: HandbackItem, name: str, stored: dict[str, Any]) -> dict[str, Any]:

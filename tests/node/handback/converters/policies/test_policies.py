@@ -14,6 +14,7 @@ from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.sdk.request import Operation
+from strongroom_storage.codec import pack
 
 PATTERNS = st.builds(
     lambda head, last: "/".join([*head, last]),
@@ -82,6 +83,16 @@ async def test_rules_that_vault_cannot_enforce_grant_nothing(node, tmp_path):
     assert returned.read_json("sys/policy/default")["Raw"] == DEFAULT_TEXT
     assert "sys/policies/acl/default" not in returned.changed
     assert "cannot enforce an expiry" in returned.changed["sys/policies/acl/expiring"]
+
+
+async def test_policy_with_an_unknown_setting_denies_everything(node, tmp_path):
+    with node.core.components.barrier.view("sys/policy/acl/").transaction() as tx:
+        tx.put("newer", pack({"name": "newer", "text": 'path "a" { capabilities = ["read"] }', "future": 1}))
+    await tx.commit()
+    returned = await hand_back_node(node, tmp_path)
+    rules = parse_policy("newer", returned.read_json("sys/policy/newer")["Raw"]).rules
+    assert rules == (deny("*"), deny("a"))
+    assert "sys/policies/acl/newer" in returned.omitted
 
 
 async def test_restriction_extends_to_openbaos_other_paths(node, tmp_path):

@@ -1,0 +1,78 @@
+"""Leases, namespaces, audit devices and unknown records in a handback: nothing is lost without a line in the report."""
+
+import json
+import time
+from datetime import datetime
+
+import msgspec
+import pytest
+from support.handback.result import hand_back_node
+
+from strongroom_node.audit.table import DeviceTable, create_device
+from strongroom_node.core.mounts.external import Executable, PluginRegistration
+from strongroom_node.handback.converters.core.leftovers import UNKNOWN_RECORD_REASON
+from strongroom_node.identity.imported_lockouts import ImportedLockout, ImportedLockouts
+from strongroom_node.lease_index.index import LeaseIndex
+from strongroom_node.lease_index.lease import Lease, PendingCreation
+from strongroom_node.sdk.mount import Mount
+
+
+async def write(node, change):
+    with node.core.components.barrier.view("").transaction() as tx:
+        change(tx)
+    await tx.commit()
+
+
+async def test_lease_expires_no_later_than_its_token_and_an_intent_at_once(node, tmp_path):
+    components = node.core.components
+    registration = PluginRegistration(versions={"": Executable(command="shop", sha256="00" * 32)})
+    await components.plugins.external.update("secret", "shop", lambda _current: registration)
+    for name in ("shop", "lost"):  # the second plugin is not in the catalog
+        await components.mounts.add(Mount(uuid=name, path=f"{name}/", type=name, accessor=name, is_external=True))
+    parent = (await node.request("update", "auth/token/create", ttl="1h")).auth.client_token
+    child = (await node.request("update", "auth/token/create", token=parent, ttl="5h")).auth.client_token
+    now = time.time()
+    for lease_id, fields in {
+        "shop/owned": {"token": components.tokens.compute_key(child)},
+        "shop/batch": {"expiry_limit": now + 36000},
+        "shop/intent": {"intent": PendingCreation()},
+        "lost/a": {},
+    }.items():
+        mount = lease_id.partition("/")[0]
+        common = {"path": mount, "kind": "k", "mount_accessor": mount, "expire_time": now + 36000, "renewable": True}
+        lease = Lease(id=lease_id, **common, **fields)
+        await write(node, lambda tx: LeaseIndex(components.scope).put(tx, lease, None))
+    returned = await hand_back_node(node, tmp_path)
+    leases = {name: returned.read_json(f"sys/expire/id/shop/{name}") for name in ("owned", "batch", "intent")}
+    ttls = {name: datetime.fromisoformat(lease["expire_time"]).timestamp() - now for name, lease in leases.items()}
+    assert ttls == pytest.approx({"owned": 3600, "batch": 36000, "intent": 0}, abs=600)
+    assert [name for name, lease in leases.items() if lease["secret"]["renewable"]] == ["owned"]
+    assert returned.omitted.keys() == {"lost/", "sys/leases/lookup/lost/"}
+    (owner,) = (json.loads(value) for key, value in returned.records.items() if key.startswith("sys/token/id/"))
+    assert (owner["id"], owner["policies"]) == (leases["owned"]["client_token"], [])
+    assert owner["id"] not in json.dumps(returned.report)
+
+
+async def test_what_cannot_return_needs_consent(node, tmp_path):
+    await node.request("update", "sys/namespaces/team")
+    await node.request("update", "sys/mounts/kv", type="kv")
+    mounts = node.core.components.mounts.all()
+    device = create_device("web/", "http", "", {"uri": "http://127.0.0.1:1"}, local=False)
+    lockout = ImportedLockout("root", mounts["auth/token/"].accessor, "ann", time.time() + 600)
+
+    def change(tx):
+        tx.put("future/hash", b"1")
+        tx.put(mounts["kv/"].storage_prefix + "future/hash", b"1")
+        tx.put("sys/quota/rate-limit/newer", msgspec.msgpack.encode({"name": "newer", "rate": 1.0, "future": 1}))
+        ImportedLockouts(node.core.components.barrier).put(tx, lockout)
+
+    await write(node, change)
+    await DeviceTable(node.core.components.barrier).add(device)
+    returned = await hand_back_node(node, tmp_path)
+    assert returned.omitted["future/"] == returned.omitted["kv/future/"] == UNKNOWN_RECORD_REASON
+    assert "-target=openbao" in returned.omitted["team/"]
+    assert "cannot return" in returned.omitted["sys/audit/web/"]
+    assert "newer release" in returned.omitted["sys/quotas/rate-limit/newer"]
+    assert returned.read_json("core/audit")["entries"] == []
+    assert not [key for key in returned.records if key.startswith("namespaces/")]
+    assert returned.read_json(f"core/login/lockedUsers/root/{lockout.accessor}/ann") >= lockout.locked_until - 900
