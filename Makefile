@@ -147,7 +147,7 @@ conformance: $(READY) ## Replay the recorded responses (needs ../shared/conforma
 	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n 4 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_conformance.py
 
 # The part that CI runs: at most six minutes on two idle cores.
-INTEROP_CI := $(addprefix tests/interop/,terraform takeover test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
+INTEROP_CI := $(addprefix tests/interop/,terraform takeover handback/test_kv.py handback/test_system.py test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
   test_agent.py test_agent_templates.py test_proxy.py test_vault_proxy_cache.py test_client.py test_namespaces.py \
   test_kubernetes.py test_kubernetes_engine.py test_consul.py test_consul_engine.py test_seal_pkcs11.py test_disaster.py \
   test_database_redis.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py test_parameter_constraints.py \
