@@ -7,6 +7,7 @@ from typing import Final
 
 from botocore import exceptions
 
+from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status
 from strongroom_storage.seal.errors import SealConfigInvalid, SealError, SealRefused, SealUnavailable, UnwrapFailed
 
 _WRONG_KEY_CODES: Final = frozenset({"IncorrectKeyException", "InvalidCiphertextException"})
@@ -70,7 +71,7 @@ def _classify_error_response(error: exceptions.ClientError) -> SealError:
     code = code if code.isascii() and code.isalnum() else str(status)
     if code in _WRONG_KEY_CODES:
         return UnwrapFailed(f"AWS KMS: {code}: the stored key was not wrapped by this key, or was changed")
-    if code in _RETRYABLE_CODES or status == 429 or status >= 500:
+    if code in _RETRYABLE_CODES or is_throttling_status(status) or is_outage_status(status):
         return SealUnavailable(f"AWS {operation} failed with {code}")
     reason = _REASONS.get(code)
     return SealRefused(f"AWS rejected {operation}: {code}" + (f": {reason}" if reason else ""))

@@ -7,6 +7,7 @@ import msgspec
 
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebClient, WebRequestFailed, WebResponse
+from strongroom_node.sdk.web._status import is_outage_status
 from strongroom_node.seals.transit.settings import TransitSettings
 from strongroom_storage.seal.errors import SealError, SealRefused, SealUnavailable
 
@@ -133,7 +134,7 @@ class TransitClient:
                 raise TransitThrottled(message)
             case 500:
                 raise TransitOperationFailed(message)
-            case _ if status >= 500 or status in _RETRYABLE_STATUSES:
+            case _ if is_outage_status(status) or status in _RETRYABLE_STATUSES:
                 raise SealUnavailable(message)
         raise SealRefused(message)
 
