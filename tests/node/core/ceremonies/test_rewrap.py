@@ -65,7 +65,7 @@ async def test_unseal_keys_become_recovery_keys(unsealed):
 
 async def test_target_that_could_not_unseal_is_rejected(start_node):
     kms = FakeKMS()
-    node = await start_node(kms.seal())
+    node = await start_node(kms.seal(), recovery_unseal=True)
     root_key = node.store.barrier.keys.root_key()
     with pytest.raises(SealConfigInvalid, match="needs an auto-unseal seal"):
         await rewrap_for_target(copy_stored_keys(node), root_key, create_seal())

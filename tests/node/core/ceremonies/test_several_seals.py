@@ -13,7 +13,7 @@ from strongroom_node.core.ceremonies.stored_keys import ROOT_KEY_PATH, StoredKey
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.seals.seal_set import NamedSeal, SealSet
 from strongroom_storage.seal.copies import encode_copies
-from strongroom_storage.seal.errors import UnwrapFailed
+from strongroom_storage.seal.errors import SealRefused, UnwrapFailed
 
 SINGLE_SEAL_PATHS = {
     "core/seal-config",
@@ -236,6 +236,23 @@ async def test_seal_that_was_added_in_the_storage_gets_no_root_key(node, start_n
     assert read_stored(node).get(ROOT_KEY_PATH) == forged_list
     await run_seal_change(node, combine_seals(main, other))
     assert (await run_rekey(node))["complete"]
+
+
+async def test_unlisted_stanza_gets_no_copy_when_the_listed_seals_are_rewrapped(node, start_node, main, other):
+    node = await start_node(combine_seals(main, other, FakeKMS("unlisted")))
+    other.rotate()
+    assert not (await check_backends(node))["fully_wrapped"]
+    assert list_wrapping_seals(node) == ["main", "other"]
+
+
+async def test_rekey_is_rejected_if_a_seal_decrypts_but_cannot_encrypt(node, other, monkeypatch):
+    async def deny(_data_key):
+        raise SealRefused("permission denied")
+
+    monkeypatch.setattr(other, "encrypt", deny)
+    with pytest.raises(Unavailable, match='seal "other": permission denied'):
+        await run_rekey(node)
+    assert list_wrapping_seals(node) == ["main", "other"]
 
 
 async def test_probe_detects_a_deleted_key_version_that_a_test_value_does_not(node, other):
