@@ -39,9 +39,9 @@ class CoreConfig:
     tracks_usage: bool = True
     undo_window: float = 0.0
     """How long removed KV v2 secrets and disabled mounts can still be restored."""
-    entry_bytes_max: int = VALUE_BYTES_MAX
-    """The largest KV secret that a client may write: `max_entry_size`."""
     plugin_settings: HostSettings = field(default_factory=HostSettings)
     pkcs11_libraries: dict[str, str] = field(default_factory=dict)
     declared_plugins: tuple[PluginBinary, ...] = ()
     """The plugins to register, as the configuration declared them at startup."""
+    entry_bytes_max: int = VALUE_BYTES_MAX
+    """The largest KV secret that a client may write: `max_entry_size`."""

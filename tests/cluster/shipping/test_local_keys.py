@@ -17,7 +17,7 @@ LOCAL = {
     *("recovery", "recovery-config", "recovery-key", "recovery-key-verifier", "recovery-public-key"),
     *("drill-recovery", "raft/drill-markers"),
     *("raft/", "raft/authorities", "raft/nodes/", "raft/snapshot-auto/", "raft/snapshot-status/"),
-    "raft/log-archive/",
+    *("raft/log-archive/", "raft/snapshot-series"),
 }
 SHARED = {
     *("audit/devices", "auth/", "mounts/", "trash/", "usage-began", "wrapping-key"),
@@ -25,7 +25,7 @@ SHARED = {
     *("continuity/", "continuity/enabled", "continuity/markers/"),
     *("config/audited-headers", "config/cors", "config/ui-headers", "config/versions"),
 }
-NEVER_STORED = {"shamir-kek"}
+NEVER_STORED = {"shamir-kek", "_keyring"}  # the second is the file by which we recognize Vault's storage
 
 MIXED_VIEWS = {
     "core/": {
