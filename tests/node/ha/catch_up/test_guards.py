@@ -10,7 +10,7 @@ from support.harness.namespaces import Accounts
 from support.harness.raft_node import Body
 from support.takeover.catch_up import LiveSource, convert_in_this_process, held_node
 from support.takeover.storage import encode_protobuf, encrypt, pack_snapshot
-from support.takeover.tokens import put_token
+from support.takeover.tokens import put_lease, put_token
 
 from strongroom_node.audit.table import DeviceTable, create_device
 from strongroom_node.ha.catch_up.ledger import CATCH_UP_PREFIX
@@ -102,6 +102,21 @@ async def test_acknowledged_writes_are_discarded_only_with_consent(node, source)
     assert isinstance(await node.expect_error("read", "kv/data/b"), NotFound)
     await node.request("read", "auth/token/lookup-self", token=source.token)
     assert (await node.catch_up(source.save_snapshot()))["applied"]
+
+
+@pytest.mark.parametrize("names_own_lease", [False, True])
+async def test_own_token_or_lease_does_not_exempt_a_write_to_carried_data(node, source, names_own_lease):
+    source.mount("db/", "database")
+    internal = {"secret_type": "creds", "username": "u", "role": "app", "db_name": "pg"}
+    carried = put_lease(source, "db/creds/app", internal, source.token)
+    assert (await node.catch_up(source.save_snapshot()))["applied"]
+    Accounts().install(node)
+    await node.request("update", "sys/mounts/accounts", type="accounts")
+    fields = {"lease_id": (await node.request("read", "accounts/own")).secret.lease_id} if names_own_lease else {}
+    assert (await node.request("update", f"sys/leases/revoke/{carried}", **fields)).status == 202
+    await node.request("update", "kv/data/b", token=await create_token(node), data={"value": "here"})
+    data = await node.catch_up(source.save_snapshot())
+    assert data["unaccepted_omissions"] == [WRITES + area for area in ("kv/", "sys/leases/", "sys/mounts/")]
 
 
 async def test_operators_own_session_needs_no_consent_and_survives(node, source):
