@@ -18,6 +18,7 @@ from support.takeover.storage import SourceStorage, encode_protobuf, pack_snapsh
 from support.takeover.tokens import put_token
 
 from strongroom_node.core.ceremonies.bodies import UnsealBody
+from strongroom_node.sdk.errors import RequestError
 from strongroom_node.system.cluster import catch_up
 from strongroom_node.takeover.catch_up.__main__ import run_task
 from strongroom_node.takeover.run import TakeoverOptions, take_over
@@ -84,6 +85,14 @@ class HeldNode(RaftNode):
         response = await self.request("update", path, upload=body, token=token)
         await wait_until(lambda: "expiration" in self.core.duties)
         return response.data
+
+    async def try_read(self, path, token=None):
+        """Return a read's data as JSON values, or the type of its error."""
+        try:
+            response = await self.request("read", path, token=token)
+        except RequestError as error:
+            return type(error)
+        return msgspec.json.decode(msgspec.json.encode(response.data))
 
     async def read_secret(self, name):
         data = (await self.request("read", f"kv/data/{name}")).data["data"]

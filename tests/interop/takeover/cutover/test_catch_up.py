@@ -14,6 +14,7 @@ import time
 from contextlib import ExitStack, closing
 from http.client import HTTPSConnection
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from support.harness.clients.agents import agent_process
@@ -23,9 +24,10 @@ from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.postgres import running_postgres
 from support.servers.debian import package
 from support.servers.server import BINARY, clean_environment, create_offline_environment, free_port, stop
+from support.takeover.catch_up import held_node
 from support.takeover.cluster import start_on_hold
 from support.takeover.cutover import TLSOnlyCluster, can_log_in, write_certificates
-from support.takeover.servers import API, retry
+from support.takeover.servers import API, Source, retry
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -234,3 +236,45 @@ def test_cutover_fails_no_request_and_loses_no_write(site):
         for tokens, status in ((writer.tokens, 200), (writer.revoked_tokens, 403)):
             assert {site.api.with_token(token).status("GET", "auth/token/lookup-self") for token in tokens} == {status}
     print(result.stdout, f"The longest request took {max(writer.longest_seconds for writer in writers):.1f} s.")
+
+
+@pytest.mark.parametrize("name", ["vault_raft", "openbao_raft"])
+async def test_catch_up_with_a_real_source_has_the_report_and_data_of_a_fresh_takeover(name, tmp_path):
+    with ExitStack() as stack:
+        source = Source(name, tmp_path, stack)
+        for path in ("kv", "moved", "gone"):
+            source.post(f"sys/mounts/{path}", type="kv", options={"version": "2"})
+            for secret in "abc":
+                retry(lambda path=path, secret=secret: source.post(f"{path}/data/{secret}", data={"value": "old"}))
+        source.post("sys/mounts/pki", type="pki")
+        source.post("pki/root/generate/internal", common_name="ca", key_type="ec", ttl="700h")
+        source.post("pki/roles/app", allow_any_name=True, key_type="ec", ttl="1h")
+        serials = [source.post("pki/issue/app", common_name="a")["data"]["serial_number"] for _ in range(2)]
+        kept, revoked = (source.post("auth/token/create", ttl="1h")["auth"]["client_token"] for _ in range(2))
+        early = source.send("GET", "sys/storage/raft/snapshot")
+        source.post("sys/rotate")
+        source.post("kv/data/a", data={"value": "new"})
+        source.delete("kv/metadata/b")
+        source.delete("sys/mounts/gone")
+        source.post("sys/remount", **{"from": "moved", "to": "here"})
+        retry(lambda: source.get("here/data/a"))
+        source.post("pki/revoke", serial_number=serials[0])
+        source.post("auth/token/revoke", token=revoked)
+        source.with_token(kept).post("cubbyhole/a", value="late")
+        final = source.send("GET", "sys/storage/raft/snapshot")
+    reads = [(f"{path}/data/{secret}", None) for path in ("kv", "moved", "here", "gone") for secret in "abc"]
+    reads += [*((f"pki/cert/{serial}", None) for serial in serials), ("cubbyhole/a", kept), ("cubbyhole/a", revoked)]
+    keys = SimpleNamespace(shares=source.keys[:3], root_token=source.token)
+    options = {"now": time.time(), "old_config": [f"{tmp_path}/old.hcl"]}
+
+    async def observe(node):
+        return [await node.try_read(*read) for read in reads], node.core.components.takeover_hold.read_report()
+
+    async with (
+        held_node(keys, early, tmp_path, **options) as node,
+        held_node(keys, final, tmp_path, **options) as fresh,
+    ):
+        data = await node.catch_up(final)
+        assert (data["applied"], await node.read_secret("a")) == (True, "new")
+        assert data["reused_records"] >= 5  # an unchanged secret, the certificates and the root token
+        assert await observe(node) == await observe(fresh)

@@ -17,7 +17,6 @@ from support.takeover.pki import CA, mount_pki
 from support.takeover.tokens import format_time, put_lease, put_token
 
 from strongroom_cluster.shipping.local_keys import is_replicated_key
-from strongroom_node.sdk.errors import RequestError
 
 pytestmark = pytest.mark.integration
 
@@ -151,7 +150,7 @@ async def observe(node, estate):
         paths += [f"{estate.plain.entry['path']}s{number}", f"team/plain/s{number}"]
         paths += [f"{estate.pki.entry['path']}cert/{number + 2:02x}"]
     reads = [(path, estate.root_token) for path in paths] + [("cubbyhole/a", token) for token in estate.tokens]
-    observations = {read: await try_read(node, *read) for read in reads}
+    observations = {read: await node.try_read(*read) for read in reads}
     keys = {components.tokens.compute_key(token): token for token in estate.tokens}
     for key, token in keys.items():
         entry = components.tokens.get_stored(key)
@@ -169,14 +168,6 @@ async def observe(node, estate):
     )
     observations["counts"] = Counter("/".join(kind if kind[0] != "cubbyhole" else kind[:1]) for kind in kinds)
     return observations | {"report": node.core.components.takeover_hold.read_report()}
-
-
-async def try_read(node, path, token):
-    try:
-        response = await node.request("read", path, token=token)
-    except RequestError as error:
-        return type(error)
-    return msgspec.json.decode(msgspec.json.encode(response.data))
 
 
 async def compare_after_each_round(rounds, directory):
@@ -202,7 +193,7 @@ async def compare_after_each_round(rounds, directory):
 
 async def try_renewal(node, token):
     """Change a carried token on hold, which the catch-up must undo."""
-    if not isinstance(await try_read(node, "auth/token/lookup-self", token), type):
+    if not isinstance(await node.try_read("auth/token/lookup-self", token), type):
         await node.request("update", "auth/token/renew-self", token=token, increment=9000)
 
 
