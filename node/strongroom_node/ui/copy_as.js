@@ -9,8 +9,8 @@ import { formatURL } from "./api.js";
 export const VERBS = { GET: "read", LIST: "list", POST: "write", DELETE: "delete" };
 export const OPERATIONS = { ...VERBS, POST: "update" };
 
-// Quote a word for a POSIX shell. A terminal acts on pasted control characters even within quotes.
-const quote = (word) =>
+/** Quote a word for a POSIX shell. A terminal acts on pasted control characters even within quotes. */
+export const quoteShell = (word) =>
 	/^[\w@%+=:,./-]+$/.test(word)
 		? word
 		: `'${word.replaceAll("'", "'\\''").replace(/[\0-\x08\v-\x1f\x7f]/g, "\uFFFD")}'`;
@@ -39,7 +39,7 @@ function formatArgument(name, value) {
 	const text = isWordList ? value.join(",") : String(value);
 	const isPlain =
 		(isWordList || typeof value !== "object") && !/^(@|-$|\\)|[\0-\x1f]/.test(text) && /^[^-@=][^=]*$/.test(name);
-	return isPlain ? quote(`${name}=${text}`) : null;
+	return isPlain ? quoteShell(`${name}=${text}`) : null;
 }
 
 export function formatCLI(request, namespace) {
@@ -50,10 +50,14 @@ export function formatCLI(request, namespace) {
 	const words = request.cli ?? [VERBS[method], ...(method === "POST" && !entries.length ? ["-force"] : []), path];
 	// The last word can come from a link. As a flag, such as -address, it would send the token to another server.
 	const safe = words.at(-1).startsWith("-") ? words.toSpliced(-1, 0, "--") : words;
-	const start = [...(namespace ? [`VAULT_NAMESPACE=${quote(namespace)}`] : []), "strongroom", ...safe.map(quote)];
+	const start = [
+		...(namespace ? [`VAULT_NAMESPACE=${quoteShell(namespace)}`] : []),
+		"strongroom",
+		...safe.map(quoteShell),
+	];
 	const hidden = entries.filter(([name]) => secrets.includes(name));
 	const rest = entries.map(([name, value]) =>
-		secrets.includes(name) ? formatArgument(name, "") && quote(`${name}=-`) : formatArgument(name, value),
+		secrets.includes(name) ? formatArgument(name, "") && quoteShell(`${name}=-`) : formatArgument(name, value),
 	);
 	// Standard input can supply only one value.
 	if (hidden.length > 1 || rest.includes(null)) return `${start.join(" ")} - ${formatDocument(mask(fields, secrets))}`;
@@ -63,10 +67,10 @@ export function formatCLI(request, namespace) {
 export function formatCurl(request, origin, namespace) {
 	const { method, body, secrets } = request;
 	const lines = ['curl --header "X-Vault-Token: $VAULT_TOKEN"'];
-	if (namespace) lines.push(`--header ${quote(`X-Vault-Namespace: ${namespace}`)}`);
-	if (request.wrapTTL) lines.push(`--header ${quote(`X-Vault-Wrap-TTL: ${request.wrapTTL}`)}`);
+	if (namespace) lines.push(`--header ${quoteShell(`X-Vault-Namespace: ${namespace}`)}`);
+	if (request.wrapTTL) lines.push(`--header ${quoteShell(`X-Vault-Wrap-TTL: ${request.wrapTTL}`)}`);
 	if (method !== "GET" && method !== "LIST") lines.push(`--request ${method}`);
-	lines.push(quote(origin + formatURL(request)));
+	lines.push(quoteShell(origin + formatURL(request)));
 	if (body && Object.keys(body).length) {
 		const isNested = request.data && request.data === body.data;
 		lines.push(

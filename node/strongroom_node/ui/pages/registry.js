@@ -14,6 +14,7 @@ import { PREVIEW, read } from "../api.js";
 import { catalog, findMount, hasEndpoint } from "../catalog.js";
 import { link } from "../router.js";
 import { session } from "../session.js";
+import { CONNECTIONS } from "./connect/connections.js";
 
 /** The paths of `sys/` that have generic pages. The others have a page of their own, or are no use in a browser. */
 export const SYSTEM_TOOLS =
@@ -30,6 +31,15 @@ export const PAGES = [
 		path: "sys/mounts/",
 		menu: { group: "Secrets", title: "All engines", icon: "menu" },
 		load: () => import("./mounts.js"),
+	},
+	{
+		id: "connect",
+		path: "sys/connect/",
+		matches: (path) => `${path}/`.startsWith("sys/connect/"),
+		menu: { group: "Access", title: "Connect", icon: "link" },
+		needs: ["sys/policies/acl/", "list"],
+		load: () => import("./connect/index.js"),
+		examples: CONNECTIONS.map(({ id }) => `sys/connect/${id}`),
 	},
 	{
 		id: "auth-methods",
