@@ -208,14 +208,14 @@ def create_static_seal(tmp_path: Path) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("suffix", ["", "-force"])
-def test_snapshot_of_another_cluster_with_the_same_seal_is_auto_unsealed(tmp_path: Path, suffix: str) -> None:
+def test_snapshot_of_another_cluster_with_the_same_seal_needs_force_and_is_auto_unsealed(tmp_path: Path) -> None:
     seal = create_static_seal(tmp_path)
     with running_kv_cluster(tmp_path / "a", 1, seal) as first, running_kv_cluster(tmp_path / "b", 3, seal) as second:
         first.leader().put("moved", value="from a")
         archive = save(first.leader())
         leader = second.leader()
-        assert leader.request("PUT", SNAPSHOT + suffix, archive).status == 204
+        assert leader.request("PUT", SNAPSHOT, archive).status == 400
+        assert leader.request("PUT", SNAPSHOT + "-force", archive).status == 204
         second.token = first.token
         second.eventually(lambda: all(node.get("moved") == {"value": "from a"} for node in second), "all have it")
         assert second.voters() == {node.name for node in second}
