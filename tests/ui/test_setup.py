@@ -58,12 +58,13 @@ def test_downloaded_shares_unseal_a_new_node_after_the_unseal_progress_is_reset(
 def test_init_keys_stay_visible_after_auto_unseal_and_a_downloaded_snapshot_is_restored(start_node):
     tab, cluster = start_node(STATIC_SEAL)
     tab.click("Initialize")
-    tab.expect_text("Download root token")  # "Save the keys" is also a step's label, which shows before init ends
+    tab.expect_text("Save the keys")  # also a step's label, which shows before init ends
+    expect(tab.page.get_by_role("button", name="Download root token")).to_be_visible()
     assert not tab.page.evaluate("import('/ui/session.js').then((module) => module.refreshSeal())")["sealed"]
     api = API(cluster.leader().address, download(tab, "Download root token").read_text().strip())
     tab.click("Continue to log in")
     tab.click("Continue")
-    expect(tab.page.get_by_label("Token")).to_be_visible()
+    expect(tab.page.get_by_label("Token", exact=True)).to_be_visible()
     api.write("sys/policies/acl/before", policy="# saved")
     tab.log_in(api.token, "sys/storage/raft/snapshot-auto/")
     snapshot = download(tab, "Download a snapshot").read_bytes()
