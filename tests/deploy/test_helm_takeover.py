@@ -186,7 +186,7 @@ def test_recovery_values_survive_the_loss_of_every_volume_and_of_the_kms_key(tmp
         assert 'keys    seal "kms", seal "static"; not tried: recovery keys' in run(drill)
 
         release.close()
-        moto.kms("ScheduleKeyDeletion", KeyId=key, PendingWindowInDays=7)
+        moto.kms("ScheduleKeyDeletion", KeyId=key.rpartition("/")[2], PendingWindowInDays=7)
         moto.kms("DeleteAlias", AliasName="alias/vault")
         for pod in PODS:
             shutil.rmtree(tmp_path / pod)

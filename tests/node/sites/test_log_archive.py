@@ -7,6 +7,7 @@ from support.fakes.object_store import MemoryObjectStore
 from support.harness.clusters.log_archive import AUTO, SCHEDULE, read_state, recover, use_object_store
 
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
+from strongroom_node.ha.log_archive.drill import RecoveryDrillStore
 
 pytestmark = pytest.mark.integration
 
@@ -39,3 +40,14 @@ async def test_secondarys_timeline_ignores_an_idle_primary_and_survives_a_rotati
         recovery = await recover(bucket, lambda get: StoredKeys(get).unwrap_with_shares(unseal_key), index=index)
         assert (recovery.state, bool(recovery.decrypt())) == (state, True)
     assert sum(name.endswith(".snap") for name in bucket.objects) == 1
+
+
+async def test_each_site_has_its_own_drill_markers_and_result(pair):
+    await pair.link()
+    for site, other in ((pair.east, pair.west), (pair.west, pair.east)):
+        assert (await site.request("read", "sys/drill/recovery")).data["latest"] is None
+        marker_id = (await site.request("update", "sys/drill/recovery/marker")).data["id"]
+        await site.request("update", "sys/drill/recovery", id=marker_id, recovered_with=["unseal keys"])
+        await pair.converge(pair.east, pair.west)
+        assert (await site.request("read", "sys/drill/recovery")).data["latest"]["passed"]
+        assert not RecoveryDrillStore(other.store.barrier).has_marker(marker_id)
