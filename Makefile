@@ -93,11 +93,11 @@ stop-demo:
 	@if test -x $(BIN)/python; then $(BIN)/python demo/demo.py --stop; else echo "no demo server is running"; fi
 
 .PHONY: demo-takeover
-demo-takeover: $(READY) ## Take over an OpenBao server from its snapshot, and use its clients' credentials
+demo-takeover: $(READY) ## Take over an OpenBao server (`make demo-recovery` recovers from the loss of all nodes and a key)
 	@$(BIN)/python demo/takeover.py
 
 .PHONY: demo-recovery
-demo-recovery: $(RUNS) ## Delete three nodes under load and a seal's key, recover, and print what was lost
+demo-recovery: $(RUNS)
 	@$(BIN)/python demo/recovery.py
 
 .PHONY: cluster

@@ -127,7 +127,7 @@ def run(directory: Path, nodes: Nodes) -> None:
 
     print_step(1, "Start three nodes with two seals, either of which unseals")
     token = start_cluster(nodes)
-    print_step(2, "Archive the log every second. A directory stands in for the bucket")
+    print_step(2, "Archive the log every second. The bucket is a directory here")
     start_archive(nodes, token, bucket)
     print_step(3, "Prove the backup with a drill")
     flags = (f"-config={nodes.nodes[0].folder}/server.hcl", f"-from={bucket}", "-yes")

@@ -15,7 +15,7 @@ UNAUTHENTICATED = """
     replication/dr/secondary/generate-operation-token/attempt:read,update,delete
     replication/dr/secondary/generate-operation-token/update:update replication/dr/status:read replication/status:read
     storage/raft/bootstrap/answer:update storage/raft/bootstrap/challenge:update wrapping/lookup:read,update
-    wrapping/pubkey:read
+    seal-backend-status:read wrapping/pubkey:read
 """
 ANY_TOKEN = """
     control-group/deny:update control-group/pending:read
@@ -41,6 +41,8 @@ SUDO = """
     rotate/keyring:update rotate:update seal-change/init:read,update,delete seal-change/update:update seal:update
     step-down:update storage/raft/authority:read,update storage/raft/snapshot-auto/config/{name}:read,update,delete
     storage/raft/snapshot-auto/config:list storage/raft/snapshot-auto/status/{name}:read
+    takeover/activate/{mount+}:update takeover/catch-up/plan:update takeover/catch-up:update
+    takeover/try/{mount+}:update
     takeover/activate:update events/webhooks:list events/webhooks/{name}:read,update,delete
     events/webhooks/{name}/rotate-secret:update events/webhooks/{name}/status:read events/webhooks/{name}/test:update
     trash/mounts/{path+}:update,delete undo/snapshot:update usage/callers:read usage/counters:delete usage/denials:read
