@@ -180,7 +180,7 @@ full-auto-join: $(READY) ## Form clusters through a real Kubernetes API server, 
 
 .PHONY: full-takeover-legacy
 full-takeover-legacy: $(READY) ## Take over a Vault 1.1.3 after its upgrade to 2.0.1, and try every credential on both servers
-	@$(BIN)/pytest -m interop -rs $(ARGS) -k upgraded tests/interop/takeover/legacy
+	@$(BIN)/pytest -m interop -rs $(ARGS) -k "upgraded] or upgraded-" tests/interop/takeover/legacy
 
 .PHONY: full-catch-up
 full-catch-up: $(READY) ## Compare catch-ups with takeovers, kill the leader in one, and cut over from Vault behind HAProxy
