@@ -414,12 +414,14 @@ class RootKeyStore:
     async def _find_only_seal(self) -> NamedSeal:
         """Return the configured seal that unwraps the root key of a store with one seal. Raises SealError.
 
-        Any other stanza has not been approved by the key holders, and must not get a key.
+        Any other stanza has not been approved by the key holders, and must not get a key. The record has no MAC, so
+        only its content shows that a holder of the root key wrote it.
         """
         members = list_members(self.seal)
 
         async def identify(seal: Seal, blob: bytes) -> NamedSeal:
-            await unwrap_key(blob, ROOT_PURPOSE, seal)
+            if not self.barrier.keys.is_root_key(await unwrap_key(blob, ROOT_PURPOSE, seal)):
+                raise UnwrapFailed("the stored key is not the root key: replace it with operator change-seal")
             return next(member for member in members if member.seal is seal)
 
         return await unwrap_any_copy(self.seal, self.stored.list_copies(), identify)

@@ -7,6 +7,7 @@ from support.samples.seal_sets import UNREACHABLE, combine_seals, run_rekey, run
 
 from strongroom_cluster.forwarding.outcome import ForwardedRequest
 from strongroom_cluster.network.join import derive_join_key
+from strongroom_node.core.ceremonies.key_records import encode_root_records, wrap_copy
 from strongroom_node.core.ceremonies.seal_peers import Peer, handle_peer_request
 from strongroom_node.core.ceremonies.seal_status import build_backend_status
 from strongroom_node.core.ceremonies.stored_keys import ROOT_KEY_PATH, StoredKeys
@@ -284,3 +285,15 @@ async def test_shamir_cluster_migrates_to_several_seals(unsealed, main, other):
     assert (await node.unseal(*unsealed.keys[:3], migrate=True))["migration"] is False
     assert list_wrapping_seals(node) == ["main", "other"]
     await node.seal_manager.stop()
+
+
+@pytest.mark.parametrize("path", ["rekey", "rekey-recovery-key"])
+async def test_list_that_was_replaced_by_one_seals_record_gives_that_seal_no_key(node, start_node, main, other, path):
+    intruder = FakeKMS("intruder")
+    node = await start_node(combine_seals(main, other, intruder))
+    forged_copy = await wrap_copy(NamedSeal("intruder", intruder.seal()), bytes(32))
+    await node.store.barrier.put_plain(encode_root_records([forged_copy], bytes(32)))
+    records = read_stored(node).export()
+    with pytest.raises(BadRequest, match="is not the root key"):
+        await run_rekey(node, path)
+    assert read_stored(node).export() == records
