@@ -41,7 +41,7 @@ def load_bundle(store: ScratchStore, directory: Path, bundle: BinaryIO, get_keys
             keyring = Keyring.decrypt(keys.root_key, KEYRING_KEY, keys.keyring_record[BODY_OFFSET:])
             reader = LogReader(read_segment, plan, keyring)
             asyncio.run(reader.verify_snapshot(contents))
-            asyncio.run(replay_log(reader, store.backend, None, lambda _fraction: store.require_space()))
+            asyncio.run(replay_log(reader, store.backend, lambda _fraction: store.require_space()))
         except ArchiveError as error:
             raise VerificationFailed(FailureReason.CORRUPT, str(error)) from error
     store.backend.apply([(KEYRING_KEY, keys.keyring_record)])

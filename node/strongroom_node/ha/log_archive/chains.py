@@ -17,11 +17,12 @@ class SegmentChains:
         self.anchors = {segment.snapshot_tag: segment for segment in self.segments if segment.snapshot_tag}
         """The segments that authenticate a snapshot, by its tag."""
         self.leaves: list[SegmentName] = []
-        """The leaves that no sibling supersedes, latest first."""
+        """The leaves that no sibling supersedes, latest first; see also `_reinstate_hidden_end`."""
         self._by_id = {segment.id: segment for segment in self.segments}
         self._next: dict[SegmentName, SegmentName] = {}
         self._leaf_of: dict[SegmentName, SegmentName] = {}
         self._link_segments()
+        self._reinstate_hidden_end()
 
     def find_parent(self, segment: SegmentName) -> SegmentName | None:
         """Return the segment that this one continues, if it is listed."""
@@ -64,3 +65,15 @@ class SegmentChains:
             if parent is not None and leaf > self.find_leaf(parent):
                 self._next[parent] = segment
                 self._leaf_of[parent] = leaf
+
+    def _reinstate_hidden_end(self) -> None:
+        """Count a segment after the latest leaf as a leaf, unless that leaf's term shows that its writer was deposed.
+
+        A reader authenticates only the chain that it follows. So an added name, which object lock does not prevent,
+        could otherwise supersede the end of the log without ever being read.
+        """
+        for segment in reversed(self.segments):
+            if segment.time_micros <= self.leaves[0].time_micros:
+                return
+            if segment.term >= self.leaves[0].term:
+                self.leaves.insert(0, segment)

@@ -15,15 +15,9 @@ from strongroom_storage.entry import APPLIED_KEY, INDEX, KEYRING_KEY
 
 
 async def replay_log(
-    reader: LogReader,
-    backend: Backend,
-    keys: ArchiveKeys | None,
-    on_progress: Callable[[float], None] = lambda _fraction: None,
-) -> list[str]:
-    """Apply the reader's entries to the backend that holds its snapshot, and return warnings. Raises ArchiveError.
-
-    With `keys`, the state then gets their key records, so that `keys.root_key` unseals it.
-    """
+    reader: LogReader, backend: Backend, on_progress: Callable[[float], None] = lambda _fraction: None
+) -> None:
+    """Apply the reader's entries to the backend that holds its snapshot. Raises ArchiveError."""
     machine = StateMachine(backend)
     reported_count = -1
     async with aclosing(reader.read_entries()) as entries:
@@ -38,10 +32,15 @@ async def replay_log(
                 on_progress(reported_count / len(reader.plan.segments))
     backend.apply([(APPLIED_KEY, None)])  # like a snapshot, the result has no log position
     on_progress(1.0)
-    return [] if keys is None else _install_keys(reader, backend, keys)
 
 
-def _install_keys(reader: LogReader, backend: Backend, keys: ArchiveKeys) -> list[str]:
+def has_root_key(backend: Backend, root_key: bytes) -> bool:
+    """Return whether a root key decrypts a state's keyring."""
+    return KeySet("", 0, read_key_records(backend)).decrypt_keyring(root_key) is not None
+
+
+def install_keys(reader: LogReader, backend: Backend, keys: ArchiveKeys) -> list[str]:
+    """Replace the key records of a replayed state, so that `keys.root_key` unseals it. Return warnings."""
     own_set = KeySet("", 0, read_key_records(backend))
     new_set = KeySet("", 0, dict(keys.records))
     own_keyring = own_set.decrypt_keyring(keys.root_key)

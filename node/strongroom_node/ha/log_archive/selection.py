@@ -63,27 +63,10 @@ class RecoveryPlan(msgspec.Struct, frozen=True):
         return _get_log_prefix(self.snapshot.series)
 
     @property
-    def timeline(self) -> str:
-        """Return the ID of the segments' timeline, or "" if there are none."""
-        return self.segments[0].timeline if self.segments else ""
-
-    @property
     def anchor(self) -> SegmentName | None:
         """Return the segment that authenticates the snapshot."""
         tag = compute_snapshot_tag(self.snapshot.name)
         return next((segment for segment in self.segments if segment.snapshot_tag == tag), None)
-
-
-async def list_series(store: ObjectStore, target: RecoveryTarget) -> list[Series | None]:
-    """List the series with a snapshot before the target. None stands for the snapshots that have no series.
-
-    The series that started last is first, because a recovered copy of a cluster supersedes its source.
-    """
-    starts: dict[Series | None, tuple[str, int]] = {}
-    for snapshot in await list_snapshots(store):
-        if _precedes(snapshot, target):
-            starts[snapshot.series] = (snapshot.series.series_id if snapshot.series else "", snapshot.started_at)
-    return sorted(starts, key=starts.__getitem__, reverse=True)
 
 
 async def find_plans(store: ObjectStore, series: Series | None, target: RecoveryTarget) -> AsyncGenerator[RecoveryPlan]:
@@ -188,6 +171,8 @@ def _build_snapshot_plan(
 def _describe_gap(chains: SegmentChains, prefix: str, reachable_time: float) -> str:
     later = (segment for segment in chains.segments if segment.time > reachable_time)
     resumed = next((segment for segment in later if chains.find_parent(segment) is None), None)
+    if resumed is None and chains.leaves and chains.leaves[0].time > reachable_time:
+        return f"no snapshot leads to {prefix}{chains.leaves[0].path}, or another object claims to replace it"
     if resumed is None:
         return "the archived log does not lead from a snapshot to the target"
     if resumed.parent_id == NO_PARENT:

@@ -77,6 +77,23 @@ async def repeat_revocations(recovered: TargetStore, later: TargetStore, changed
     }
 
 
+async def repeat_rekey(recovered: TargetStore) -> str:
+    """Replace the signing keys that a later rekey replaced, and return a warning.
+
+    That rekey may have locked out a compromised node, which could otherwise forge batch tokens again.
+    """
+    components = recovered.namespaces.root.components
+    records = components.tokens.build_rekey_records() | components.wrapping.build_rekey_records()
+    with recovered.barrier.root_view.transaction() as tx:
+        for path, value in records.items():
+            if value is None:
+                tx.delete(path)
+            else:
+                tx.put(path, value)
+    await tx.commit()
+    return "a later rekey was repeated, so all batch tokens and JWT wrapping tokens are revoked"
+
+
 def _count_stored_tokens(state: TargetStore, report: LossReport) -> int:
     return sum(
         state.barrier.backend.get(_build_key(namespace_id, f"token/id/{key}")) is not None

@@ -16,7 +16,7 @@ from strongroom_node.ha.log_archive.backups import choose_backup
 from strongroom_node.ha.log_archive.errors import ArchiveError, SnapshotRejected
 from strongroom_node.ha.log_archive.keys import ArchiveKeys, unlock_archive
 from strongroom_node.ha.log_archive.reader import LogReader
-from strongroom_node.ha.log_archive.replay import replay_log
+from strongroom_node.ha.log_archive.replay import has_root_key, install_keys, replay_log
 from strongroom_node.ha.log_archive.selection import RecoveryPlan
 from strongroom_node.ha.object_stores.store import ObjectStore, read_object
 from strongroom_node.ha.snapshots.verdict import VerificationFailed
@@ -39,7 +39,7 @@ class RebuiltState:
     """The origin of a rebuilt store, and its position: a log index and a Unix time.
 
     `reader` can continue with the later entries, and is None if no log was replayed. `is_log_complete` is false if the
-    archive has entries that the reader cannot reach.
+    archive has entries that the reader cannot reach. `is_rekeyed` means that `root_key` has replaced the state's own.
     """
 
     root_key: bytes = field(repr=False)
@@ -49,6 +49,7 @@ class RebuiltState:
     time: float
     reader: LogReader | None = None
     is_log_complete: bool = False
+    is_rekeyed: bool = False
     warnings: tuple[str, ...] = ()
 
 
@@ -134,8 +135,7 @@ class StateBuilder:
                 raise SnapshotRejected(f"the snapshot {url} was replaced by one of another cluster")
             run(reader.verify_snapshot(contents))
             root_key = self._unlock_snapshot(state, contents, url) if keys is None else keys.root_key
-        if keys is not None:
-            warnings += self._replay_log(reader, keys)
+        is_rekeyed, key_warnings = (False, []) if keys is None else self._replay_log(reader, keys)
         return RebuiltState(
             root_key=root_key,
             snapshot_url=url,
@@ -144,17 +144,22 @@ class StateBuilder:
             time=reader.reached_time,
             reader=reader if plan.segments else None,
             is_log_complete=bool(plan.segments) and not plan.warnings,
-            warnings=(*warnings, *plan.warnings),
+            is_rekeyed=is_rekeyed,
+            warnings=(*warnings, *key_warnings, *plan.warnings),
         )
 
-    def _replay_log(self, reader: LogReader, keys: ArchiveKeys) -> list[str]:
+    def _replay_log(self, reader: LogReader, keys: ArchiveKeys) -> tuple[bool, list[str]]:
+        """Replay the log and install the keys. Return whether that replaced the root key, and warnings."""
+
         def show_progress(_fraction: float) -> None:
             self._options.on_progress("Replaying", reader.segments_read, len(reader.plan.segments))
 
         with closing(self._scratch.create_store(STORE_NAME)) as store:
-            warnings = self._runner.run(replay_log(reader, store, keys, show_progress))
+            self._runner.run(replay_log(reader, store, show_progress))
+            is_rekeyed = not has_root_key(store, keys.root_key)
+            warnings = install_keys(reader, store, keys)
             store.flush()
-        return warnings
+        return is_rekeyed, warnings
 
     @contextmanager
     def _create_store(self) -> Iterator[ScratchStore]:

@@ -25,7 +25,7 @@ from strongroom_node.server.seals import create_seals
 from strongroom_node.takeover.destination import Destination, DiskSpace, measure_free_bytes
 from strongroom_node.takeover.recovery.detach import detach_from_old_cluster, wrap_for_new_seal
 from strongroom_node.takeover.recovery.errors import RecoveryFailed
-from strongroom_node.takeover.recovery.later import LaterLog, read_later_log, repeat_revocations
+from strongroom_node.takeover.recovery.later import LaterLog, read_later_log, repeat_rekey, repeat_revocations
 from strongroom_node.takeover.recovery.options import RecoveryOptions
 from strongroom_node.takeover.recovery.rebuild import STORE_NAME, RebuiltState, StateBuilder
 from strongroom_node.takeover.recovery.unlock import RootKeyUnlocker
@@ -140,6 +140,8 @@ class _Recovery:
             if not self._options.is_drill:  # a drill omits the other seals on purpose
                 report["warnings"] += seal_warnings
             run(detach_from_old_cluster(state))
+            if rebuilt.is_rekeyed:
+                report["warnings"].append(run(repeat_rekey(state)))
             if later_log is not None:
                 with self._open_store(_LATER_STORE_NAME, rebuilt, later_log) as later_state:
                     report |= run(repeat_revocations(state, later_state, later_log.changed))

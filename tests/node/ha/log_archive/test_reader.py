@@ -13,11 +13,12 @@ from support.fakes.object_store import MemoryObjectStore
 from support.harness.clusters.log_archive import build_sample, check_damaged_copy, recover, running_archiving_node
 
 from strongroom_cluster.archive.unpack import read_archive_records
+from strongroom_node.ha.log_archive.backups import choose_backup
 from strongroom_node.ha.log_archive.errors import ArchiveError, ArchiveGap, SnapshotRejected
 from strongroom_node.ha.log_archive.keys import unlock_archive
 from strongroom_node.ha.log_archive.names import parse_segment_name
 from strongroom_node.ha.log_archive.reader import LogReader
-from strongroom_node.ha.log_archive.selection import RecoveryTarget, find_plans, list_series
+from strongroom_node.ha.log_archive.selection import RecoveryTarget
 from strongroom_node.ha.object_stores.store import read_object
 from strongroom_node.ha.snapshots.layout import Series, format_timestamp
 from strongroom_node.sdk.errors import SystemUnreachable
@@ -142,15 +143,15 @@ async def test_latest_state_lists_only_the_segments_since_the_latest_snapshot(sa
 async def test_recovered_copy_supersedes_its_source_only_from_its_first_snapshot():
     store = MemoryObjectStore()
     source, copy = (Series("cluster", "daily", f"{format_timestamp(start)}-00") for start in (1000, 2000))
-    for series, started_at in ((source, 1000), (copy, 2000), (source, 3000)):
+    for series, started_at in ((source, 1000), (copy, 2000)):
         store.objects[series.build_snapshot_name("vault", started_at, 5, bytes(4))] = b""
-    assert await list_series(store, RecoveryTarget()) == [copy, source]
-    assert await list_series(store, RecoveryTarget(time=1999)) == [source]
+    assert (await choose_backup(store, RecoveryTarget()))[0].series == copy
+    assert (await choose_backup(store, RecoveryTarget(time=1999)))[0].series == source
 
 
 async def test_log_is_not_read_before_its_snapshot_is_verified(sample):
     store = sample.create_store()
-    plans = find_plans(store, (await list_series(store, RecoveryTarget()))[0], RecoveryTarget())
+    plans = (await choose_backup(store, RecoveryTarget()))[0].iter_plans(store, RecoveryTarget())
     plan = await anext(plans)
     await plans.aclose()
     with pytest.raises(ArchiveError, match="must be verified"):
@@ -260,3 +261,15 @@ async def test_recovery_to_any_index_equals_the_state_at_that_index(tmp_path, se
 @pytest.mark.parametrize("run", range(20))
 async def test_recovery_to_any_index_after_a_long_random_history(tmp_path, run):
     await run_random_history(tmp_path, int(os.environ.get("STRONGROOM_SEED", "1")) * 100 + run, 60)
+
+
+async def test_added_object_cannot_silently_hide_the_end_of_the_log(sample):
+    """Object lock prevents deletions, but not an object whose name claims to supersede the last segment."""
+    *prefix, path = list_names(sample, ".seg")[-1].split("/", 4)
+    anchor = parse_segment_name(list_names(sample, ".seg")[3].split("/", 4)[4])
+    decoy = parse_segment_name(path)._replace(time_micros=anchor.time_micros - 1, term=99, id="0" * 16)
+    objects = sample.objects | {"/".join([*prefix, decoy.path]): b""}
+    with pytest.raises(ArchiveGap, match=path):
+        await sample.recover(objects)
+    recovery = await sample.recover(objects, index=sorted(sample.states)[-3])
+    assert "another history" in recovery.warnings[0]

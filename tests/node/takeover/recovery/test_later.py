@@ -102,3 +102,18 @@ async def test_report_names_changed_credentials_and_missing_key_versions_unless_
         assert (await new.request("read", "sys/takeover")).data["later_changes"] == report["later_changes"]
         changes = (await new.request("read", "sys/takeover", token=reader)).data["later_changes"]
         assert changes == [change for change in report["later_changes"] if not change["path"].startswith("kv/")]
+
+
+@pytest.mark.parametrize("is_rekeyed", [False, True])
+async def test_later_rekey_is_repeated_for_the_key_that_signs_batch_tokens(rig, is_rekeyed):
+    async with rig.run_source(is_shamir=True) as old:
+        batch = (await old.request("update", "auth/token/create", type="batch", policies=["default"])).auth.client_token
+        index = await old.put("a")
+        if is_rekeyed:
+            await old.rekey()
+        await old.put("b")
+        await old.archive()
+    report = await rig.recover(f"-to-index={index}", seal="", keys=[old.share])
+    assert any("batch tokens" in warning for warning in report["warnings"]) == is_rekeyed
+    async with rig.run_recovered(old, share=old.share) as new:
+        assert (new.core.components.tokens.lookup(batch) is None) == is_rekeyed

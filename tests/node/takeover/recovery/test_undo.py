@@ -84,3 +84,14 @@ async def test_bundle_of_another_cluster_is_rejected_and_a_malformed_one_is_not_
     ):
         with pytest.raises(ArchiveError, match=message):
             list(iter_segments(stream := io.BytesIO(data), read_plan(stream)))
+
+
+async def test_download_warns_of_a_history_that_it_does_not_use(rig):
+    async with rig.run_source() as node:
+        snapshot = await node.save()
+        index = await node.put("a")
+        await node.archive()
+        await node.restore(snapshot)
+        await node.take_snapshot()
+    _, warnings = await asyncio.to_thread(download_backup, str(rig.backup), "", node.times[index], io.BytesIO(), bool)
+    assert "another history" in warnings[0]

@@ -15,11 +15,12 @@ from strongroom_cluster.archive.layout import is_authenticated_by
 from strongroom_cluster.archive.tar import ArchiveInvalid
 from strongroom_cluster.archive.unpack import read_archive_records
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
+from strongroom_node.ha.log_archive.backups import choose_backup
 from strongroom_node.ha.log_archive.errors import ArchiveError, ArchiveGap, SnapshotRejected
 from strongroom_node.ha.log_archive.keys import unlock_archive
 from strongroom_node.ha.log_archive.reader import LogReader
-from strongroom_node.ha.log_archive.replay import replay_log
-from strongroom_node.ha.log_archive.selection import RecoveryTarget, find_plans, list_series
+from strongroom_node.ha.log_archive.replay import install_keys, replay_log
+from strongroom_node.ha.log_archive.selection import RecoveryTarget
 from strongroom_node.ha.object_stores.store import read_object
 from strongroom_node.ha.snapshots.destination import Destination
 from strongroom_node.ha.snapshots.verdict import Verdict
@@ -205,9 +206,9 @@ class Recovery:
 async def recover(store, unwrap, **target) -> Recovery:
     """Recover from the first usable snapshot. Raises ArchiveError or SealError."""
     recovery_target = RecoveryTarget(**target)
-    series = next(iter(await list_series(store, recovery_target)), None)
+    backup, _ = await choose_backup(store, recovery_target)
     rejections = []
-    async for plan in find_plans(store, series, recovery_target):
+    async for plan in backup.iter_plans(store, recovery_target):
         try:
             return await _recover_plan(store, unwrap, plan, rejections)
         except SnapshotRejected as error:
@@ -228,7 +229,8 @@ async def _recover_plan(store, unwrap, plan, rejections) -> Recovery:
         raise SnapshotRejected(f"{plan.snapshot.name} failed authentication")
     reader = LogReader(partial(read_object, store), plan, keys and keys.keyring)
     await reader.verify_snapshot(contents)
-    warnings = await replay_log(reader, backend, keys)
+    await replay_log(reader, backend)
+    warnings = install_keys(reader, backend, keys) if keys else []
     return Recovery(backend, root_key, reader, [*plan.warnings, *warnings], rejections)
 
 
@@ -272,7 +274,7 @@ async def check_damaged_copy(sample: Sample, objects: dict[str, bytes]) -> None:
     markers = changed | {name.removesuffix(".seg").split("-")[-1] for name in changed if name not in objects}
     markers |= {name.split("/")[-1].split("-")[6][:16] for name in changed if name.endswith(".seg")}
     if any(name not in objects and not name.endswith(".seg") for name in changed):
-        markers |= {"needs key term", "no snapshot"}
+        markers |= {"needs key term", "no snapshot", "no scheduled snapshot"}
     indexes = sorted(sample.states)
     for target in ({}, {"index": indexes[3]}, {"time": sample.times[indexes[-2]]}):
         try:
