@@ -55,7 +55,8 @@ class RestoreContext:
     writes get the higher indexes, and caches and clients identify record versions by index. Records under
     `local_prefixes` belong to this cluster and are not taken from the archive. `overrides` maps paths to plaintext
     values that replace the archive's, if the archive uses the current keys. `format` is the latest storage format
-    version that all members can read. `term_keys` are the keys of the current keyring, by term.
+    version that all members can read. `term_keys` are the keys of the current keyring, by term. `backup_overrides`
+    apply like `overrides`, and also to the cluster's own archive from before a rekey.
     """
 
     root_key: bytes = field(repr=False)
@@ -64,6 +65,7 @@ class RestoreContext:
     overrides: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     format: int = LATEST_FORMAT
     term_keys: Mapping[int, bytes] = field(default_factory=dict, repr=False)
+    backup_overrides: Mapping[str, bytes] = field(default_factory=dict, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,9 +105,11 @@ def unpack_archive(
     if contents.format > context.format:
         raise ArchiveInvalid("some nodes run a version that is too old for this snapshot: upgrade all of them first")
     keyring = _decrypt_keyring(draft.store.get, context.root_key)
+    has_same_keys = keyring is not None
     if not is_forced:
-        root_key = context.root_key if keyring is not None else unwrap_root_key(draft.store.get)
-        if root_key is None or (keyring is None and not _shares_key_term(draft.store.get, root_key, context)):
+        root_key = context.root_key if has_same_keys else unwrap_root_key(draft.store.get)
+        keyring = None if root_key is None else _decrypt_keyring(draft.store.get, root_key)
+        if root_key is None or keyring is None or not (has_same_keys or _shares_key_term(keyring, context)):
             raise ArchiveKeysMismatch("the snapshot was created with different keys")
         if not layout.is_authenticated_by(root_key, contents.sums, contents.sealed_sums):
             raise ArchiveInvalid(
@@ -113,9 +117,10 @@ def unpack_archive(
             )
     validate(draft.store.get)
     if keyring is not None:
-        _add_overrides(draft, keyring, context)
+        overrides = {**context.backup_overrides, **(context.overrides if has_same_keys else {})}
+        _add_overrides(draft, keyring, overrides, context.index)
     draft.finish()
-    return UnpackedArchive(contents, keyring is not None)
+    return UnpackedArchive(contents, has_same_keys)
 
 
 # The generation counters (change counts per class of records) that an archive may contain, and their maximum value.
@@ -193,23 +198,20 @@ def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:
         raise ArchiveInvalid(f"the keyring in the snapshot cannot be used: {error}") from error
 
 
-def _shares_key_term(get: Get, root_key: bytes, context: RestoreContext) -> bool:
+def _shares_key_term(keyring: Keyring, context: RestoreContext) -> bool:
     """Return whether the archive's keyring has one of the cluster's keys, which proves that the cluster wrote it.
 
     That the seal unwraps the root key proves nothing: the public half of an RSA seal is enough to wrap any key.
     """
-    keyring = _decrypt_keyring(get, root_key)
-    return keyring is not None and any(
-        hmac.compare_digest(term.key.reveal(), context.term_keys.get(term.term, b"")) for term in keyring.terms
-    )
+    return any(hmac.compare_digest(term.key.reveal(), context.term_keys.get(term.term, b"")) for term in keyring.terms)
 
 
-def _add_overrides(draft: StageDraft, keyring: Keyring, context: RestoreContext) -> None:
+def _add_overrides(draft: StageDraft, keyring: Keyring, overrides: Mapping[str, bytes], index: int) -> None:
     """Add the overriding records to the draft, encrypted with the archive's active key."""
     active_key = keyring.active
     cipher = AEAD(active_key.key.reveal(), active_key.encryptions)
-    record_header = INDEX.pack(context.index) + bytes([FLAGS_BARRIER])
+    record_header = INDEX.pack(index) + bytes([FLAGS_BARRIER])
     draft.put(
         (path.encode(), record_header + seal_frame(cipher, active_key.term, path.encode(), value))
-        for path, value in context.overrides.items()
+        for path, value in overrides.items()
     )

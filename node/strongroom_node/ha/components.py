@@ -110,7 +110,13 @@ class ClusterComponents(ABC):
             store.barrier, directories, lambda: hooks.get_snapshot_source().cluster_id, hooks.get_hold_state, now
         )
         self.auto_snapshots = AutoSnapshots(
-            store.barrier, self.snapshots, auto_verifier, destinations, hooks.get_snapshot_observer, now
+            store.barrier,
+            self.snapshots,
+            auto_verifier,
+            destinations,
+            hooks.get_snapshot_observer,
+            lambda: hooks.seal_info.seal_record_keys,
+            now,
         )
         self.log_archives = LogArchiveService(store.barrier, store.log, store.history, self.auto_snapshots, now)
         self._certificate = NodeCertificate(self.ca_store, node_info.node_id, store.connect, now)

@@ -1,9 +1,10 @@
 """Automated snapshots: the active node saves them on a schedule, verifies them, and deletes the oldest ones."""
 
 import asyncio
+import hashlib
 import re
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
@@ -15,13 +16,16 @@ from msgspec.structs import replace
 from strongroom_node.ha.snapshots.destination import Destination
 from strongroom_node.ha.snapshots.directory import DirectoryNotAllowed
 from strongroom_node.ha.snapshots.flat_files import FlatFiles
-from strongroom_node.ha.snapshots.layout import Series
+from strongroom_node.ha.snapshots.layout import SCHEDULE_PREFIX, STATUS_PREFIX, Series
 from strongroom_node.ha.snapshots.opener import DestinationOpener
 from strongroom_node.ha.snapshots.schedule import (
+    SCHEDULES_MAX,
     ScheduleStatus,
     SnapshotSchedule,
     apply_changes,
     compute_next_start,
+    compute_next_verification,
+    decode_schedule,
     list_inapplicable_fields,
 )
 from strongroom_node.ha.snapshots.stream import ArchiveStream, SnapshotStreamer
@@ -29,12 +33,13 @@ from strongroom_node.ha.snapshots.verdict import GOOD, FailureReason, Verdict, V
 from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.entry import FLAGS_OFFSET
 from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.snapshot")
 
-SCHEDULES_MAX: Final = 64
 POLL_INTERVAL_SECONDS_MAX: Final = 60.0
+_SEAL_POLL_INTERVAL_SECONDS: Final = 5.0
 _HOLD_POLL_INTERVAL_SECONDS: Final = 1.0
 _SERIES_FORMAT: Final = 5
 _ERROR_CHARACTERS_MAX: Final = 500
@@ -82,10 +87,13 @@ class AutoSnapshots:
         verifier: SnapshotVerifier,
         destinations: DestinationOpener,
         observer: Callable[[], SnapshotObserver],
+        list_seal_record_keys: Callable[[], Sequence[bytes]],
         now: Callable[[], float],
     ) -> None:
-        self._schedules = barrier.view("core/raft/snapshot-auto/")
-        self._statuses = barrier.view("core/raft/snapshot-status/")
+        self._barrier = barrier
+        self._list_seal_record_keys = list_seal_record_keys
+        self._schedules = barrier.view(SCHEDULE_PREFIX)
+        self._statuses = barrier.view(STATUS_PREFIX)
         self._snapshots = snapshots
         self._verifier = verifier
         self.destinations = destinations
@@ -109,7 +117,7 @@ class AutoSnapshots:
 
     def get_schedule(self, name: str) -> SnapshotSchedule | None:
         """Return the named schedule, or None if it does not exist."""
-        return self._schedules.get_cached(name, _decode_schedule) if _NAME.fullmatch(name) else None
+        return self._schedules.get_cached(name, decode_schedule) if _NAME.fullmatch(name) else None
 
     def get_status(self, name: str) -> ScheduleStatus:
         """Return the status of a schedule's latest attempts."""
@@ -148,7 +156,7 @@ class AutoSnapshots:
         if tested.bucket is None or not _TIMING_FIELDS.issuperset(changes):
             warnings = await self.destinations.check(tested)
         with self._schedules.transaction() as tx:
-            stored = tx.get_cached(name, _decode_schedule)
+            stored = tx.get_cached(name, decode_schedule)
             if stored is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
                 raise BadRequest(f"the limit of {SCHEDULES_MAX} snapshot schedules has been reached")
             schedule = apply_changes(stored or SnapshotSchedule(), changes)
@@ -211,7 +219,7 @@ class AutoSnapshots:
             self._changed.clear()
             if delay := await self.run_next_step():
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(delay):
+                    async with asyncio.timeout(min(delay, _SEAL_POLL_INTERVAL_SECONDS) if self.list_names() else delay):
                         await self._changed.wait()
             else:
                 await asyncio.sleep(0)  # a step is repeated until a deletion in flight commits, and may not yield
@@ -229,11 +237,12 @@ class AutoSnapshots:
                 delay = _HOLD_POLL_INTERVAL_SECONDS
                 continue
             status = self.get_status(name)
-            is_requested = name in self._requested_names and not status.consecutive_errors
-            next_starts.append((now if is_requested else compute_next_start(schedule, status, now), name))
+            is_needed = name in self._requested_names or self._needs_current_seals(schedule, status)
+            is_immediate = is_needed and not status.consecutive_errors
+            next_starts.append((now if is_immediate else compute_next_start(schedule, status, now), name))
         due = [name for start, name in sorted(next_starts) if start <= now]
         healthy = [name for name in due if not self.get_status(name).consecutive_errors]
-        unverified = [name for _, name in next_starts if self.get_status(name).is_unverified]
+        unverified = [name for _, name in next_starts if compute_next_verification(self.get_status(name)) <= now]
         if unverified and not healthy:
             await self.verify_snapshot(unverified[0])
         elif due:
@@ -242,6 +251,14 @@ class AutoSnapshots:
             return min([delay, *(start - now for start, _ in next_starts)])
         return 0.0
 
+    def _needs_current_seals(self, schedule: SnapshotSchedule, status: ScheduleStatus) -> bool:
+        """Return whether only an earlier seal or key, which may soon be deleted, opens a schedule's backups."""
+        return not schedule.archive_log and status.seal_digest not in {b"", self._compute_seal_digest()}
+
+    def _compute_seal_digest(self) -> bytes:
+        records = map(self._barrier.backend.get, self._list_seal_record_keys())
+        return hashlib.sha256(msgpack.encode([record and record[FLAGS_OFFSET:] for record in records])).digest()
+
     async def take_snapshot(self, name: str) -> None:
         """Save a schedule's snapshot now and record the outcome."""
         schedule, previous_status = self.get_schedule(name), self.get_status(name)
@@ -249,6 +266,7 @@ class AutoSnapshots:
             return
         self._requested_names.discard(name)
         started_at = self._now()
+        seal_digest = self._compute_seal_digest()
         try:
             with closing(await self.destinations.open(name, schedule)) as target:
                 status = ScheduleStatus(
@@ -258,6 +276,7 @@ class AutoSnapshots:
                     finished_at=self._now(),
                     verification_passed_at=previous_status.verification_passed_at,
                     passed_url=previous_status.passed_url,
+                    seal_digest=seal_digest,
                 )
                 if not schedule.has_series:  # first, because the status needs space on the same disk
                     await self._rotate(name, target, status)
@@ -312,7 +331,7 @@ class AutoSnapshots:
     async def _store_status(self, name: str, schedule: SnapshotSchedule, status: ScheduleStatus) -> bool:
         """Store a status, and return whether it was committed, which a deposed leader cannot achieve."""
         with self._statuses.transaction() as tx:
-            current_schedule = tx.for_view(self._schedules).get_cached(name, _decode_schedule)
+            current_schedule = tx.for_view(self._schedules).get_cached(name, decode_schedule)
             if current_schedule is None or _has_moved(schedule, current_schedule):
                 return False
             tx.put(name, msgpack.encode(status))
@@ -367,10 +386,6 @@ def _has_moved(before: SnapshotSchedule, after: SnapshotSchedule) -> bool:
 
 def _describe_failure(error: Exception) -> str:
     return ("; ".join(error.messages) if isinstance(error, RequestError) else str(error))[:_ERROR_CHARACTERS_MAX]
-
-
-def _decode_schedule(packed: bytes) -> SnapshotSchedule:
-    return msgpack.decode(packed, type=SnapshotSchedule)
 
 
 def _decode_status(packed: bytes) -> ScheduleStatus:

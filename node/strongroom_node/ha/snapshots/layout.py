@@ -20,6 +20,9 @@ from strongroom_node.ha.object_stores.store import ObjectStore, StoredObject
 SERIES_KEY: Final = "core/raft/snapshot-series"
 """The record with the ID of this cluster's series. Whatever creates a copy of the cluster must omit it."""
 
+SCHEDULE_PREFIX: Final = "core/raft/snapshot-auto/"
+STATUS_PREFIX: Final = "core/raft/snapshot-status/"
+
 PROGRESS_PREFIX: Final = "core/raft/log-archive/"
 """The records with the progress of each schedule's log archive."""
 

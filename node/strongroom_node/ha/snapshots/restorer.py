@@ -29,11 +29,13 @@ from strongroom_cluster.snapshots.staging import (
 from strongroom_node.ha.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY_MARKER_PREFIX
 from strongroom_node.ha.io_thread import IOThread
 from strongroom_node.ha.join.admission import ClusterSealInfo
-from strongroom_node.ha.snapshots.layout import PROGRESS_PREFIX, SERIES_KEY
+from strongroom_node.ha.snapshots.layout import PROGRESS_PREFIX, SCHEDULE_PREFIX, SERIES_KEY, STATUS_PREFIX
+from strongroom_node.ha.snapshots.schedule import decode_schedule
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestTooLarge, Unavailable
 from strongroom_node.sdk.request import Upload
 from strongroom_storage.backend import Get
 from strongroom_storage.backends.lmdb import LMDBBackend
+from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import INDEX, KEYRING_KEY
 
@@ -407,13 +409,13 @@ class SnapshotRestorer:
             raise ProposalRejected(str(error)) from error  # the write was empty, so nothing changed
 
     def _collect_preserved_state(self, index: int) -> RestoreContext:
-        """Collect the current state that survives the restore: node records, CAs and replication settings."""
+        """Collect the current state that survives the restore: node records, CAs, replication and backup settings."""
         barrier = self._store.barrier
         view = barrier.view(_PREFIX)
         names = [*_PRESERVED_RECORDS, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
         overrides = {_PREFIX + name: value for name in names if (value := view.get(name)) is not None}
         site_paths = [SITE_PREFIX.decode() + name for name in barrier.view(SITE_PREFIX.decode()).walk()]
-        for path in (SITE_STATE_KEY.decode(), SERIES_KEY, *site_paths):
+        for path in (SITE_STATE_KEY.decode(), *site_paths):
             if (value := barrier.root_view.get(path)) is not None:
                 overrides[path] = value
         # The archive's replication keys are discarded, because they would let this cluster impersonate the site that
@@ -428,8 +430,24 @@ class SnapshotRestorer:
         overrides[CONTINUITY_ENABLED_KEY] = b"1"
         term_keys = {term.term: term.key.reveal() for term in barrier.keys.require_keyring().terms}
         return RestoreContext(
-            barrier.keys.root_key(), index, local_prefixes, overrides, self._store.log.members.format, term_keys
+            barrier.keys.root_key(),
+            index,
+            local_prefixes,
+            overrides,
+            self._store.log.members.format,
+            term_keys,
+            _read_backup_records(barrier),
         )
+
+
+def _read_backup_records(barrier: Barrier) -> dict[str, bytes]:
+    """Return the series and the schedules that write to it. An older snapshot must not stop or redirect the backups."""
+    schedules = barrier.view(SCHEDULE_PREFIX)
+    paths = [SERIES_KEY]
+    for name in schedules.walk():
+        if (schedule := schedules.get_cached(name, decode_schedule)) is not None and schedule.has_series:
+            paths += (SCHEDULE_PREFIX + name, STATUS_PREFIX + name)
+    return {path: value for path in paths if (value := barrier.root_view.get(path)) is not None}
 
 
 def _list_local_records(live: LMDBBackend, index: int) -> list[tuple[bytes, bytes]]:

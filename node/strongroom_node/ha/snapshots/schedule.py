@@ -1,18 +1,21 @@
 """A snapshot schedule and its status, and the rules for changing it, for its next start and for retention."""
 
+import math
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from msgspec import Struct, field
+from msgspec import Struct, field, msgpack
 from msgspec.structs import replace
 
 from strongroom_node.ha.object_stores.buckets import BUCKET_TYPES, SECRET_FIELDS, Bucket
 from strongroom_node.ha.snapshots.layout import StoredSnapshot
+from strongroom_node.ha.snapshots.verdict import NOT_VERIFIED
 from strongroom_node.sdk.errors import BadRequest
 
 LOCAL: Final = "local"
 STORAGE_TYPES: Final = (LOCAL, *BUCKET_TYPES)
+SCHEDULES_MAX: Final = 64
 INTERVAL_SECONDS_MIN: Final = 60
 RETAINED_MAX: Final = 1000
 RETRY_DELAY_SECONDS: Final = 300.0
@@ -82,7 +85,8 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     """The status of a schedule's latest attempts. Times are Unix seconds; 0 means never.
 
     The `verified` fields describe the snapshot at `url`, and are empty until its verification has finished.
-    `passed_url` is the last snapshot that passed verification, at `verification_passed_at`.
+    `passed_url` is the last snapshot that passed verification, at `verification_passed_at`. `seal_digest` identifies
+    the seals and key holders that can open the snapshot at `url`.
     """
 
     consecutive_errors: int = field(name="errors", default=0)
@@ -96,11 +100,12 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     verified_error: str = ""
     verification_passed_at: float = field(name="passed", default=0.0)
     passed_url: str = ""
+    seal_digest: bytes = b""
 
-    @property
-    def is_unverified(self) -> bool:
-        """Return whether the latest snapshot still awaits its verification."""
-        return bool(self.url) and not self.verified_result
+
+def decode_schedule(packed: bytes) -> SnapshotSchedule:
+    """Decode a stored schedule."""
+    return msgpack.decode(packed, type=SnapshotSchedule)
 
 
 def list_storage_fields(storage_type: str) -> tuple[str, ...]:
@@ -157,6 +162,18 @@ def compute_next_start(schedule: SnapshotSchedule, status: ScheduleStatus, now: 
         return now
     delay = min(schedule.interval, RETRY_DELAY_SECONDS) if status.consecutive_errors else schedule.interval
     return status.attempted_at + delay
+
+
+def compute_next_verification(status: ScheduleStatus) -> float:
+    """Return when the latest snapshot is to be verified, or infinity if it has a result.
+
+    An attempt without a result, as in an outage, is repeated after a delay that doubles: each one reads the snapshot.
+    """
+    if status.url and not status.verified_result:
+        return 0.0
+    if status.verified_result != NOT_VERIFIED:
+        return math.inf
+    return status.verified_at + max(RETRY_DELAY_SECONDS, status.verified_at - status.finished_at)
 
 
 def select_expired(snapshots: Sequence[StoredSnapshot], retain: int, latest: str, passed: str) -> list[StoredSnapshot]:

@@ -5,6 +5,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
+from strongroom_node.ha.snapshots.layout import SCHEDULE_PREFIX
+from strongroom_node.ha.snapshots.schedule import SCHEDULES_MAX
+from strongroom_storage.backend import Backend
 
 if TYPE_CHECKING:
     from strongroom_node.runtime.core import Core
@@ -48,7 +51,7 @@ def describe_changes(before: ClusterModes, after: ClusterModes) -> Iterator[str]
         yield "The snapshot has ended the hold: the cluster now revokes and rotates external credentials."
     if before.is_sync_disabled != after.is_sync_disabled:
         yield f"Secret sync is now {'disabled' if after.is_sync_disabled else 'enabled'} (sys/sync/config)."
-    for text, names in (
+    yield from _describe_names(
         (
             "Audit devices that the snapshot lacks are disabled, unless declared",
             before.audit_devices - after.audit_devices,
@@ -56,7 +59,25 @@ def describe_changes(before: ClusterModes, after: ClusterModes) -> Iterator[str]
         ("Audit devices that are enabled again", after.audit_devices - before.audit_devices),
         ("Namespaces that are no longer locked", before.locked_namespaces - after.locked_namespaces),
         ("Namespaces that are locked again", after.locked_namespaces - before.locked_namespaces),
-    ):
+    )
+
+
+def list_schedule_names(backend: Backend) -> set[str]:
+    """Return the names of the snapshot schedules. This also works after a restore has sealed the node."""
+    prefix = SCHEDULE_PREFIX.encode()
+    records = backend.scan_records(prefix)(SCHEDULES_MAX)
+    return {key.removeprefix(prefix).decode(errors="replace") for key, _ in records if key.startswith(prefix)}
+
+
+def describe_schedule_changes(before: set[str], after: set[str]) -> Iterator[str]:
+    """Yield a sentence for the backups that the restore has stopped, and for those that it has resumed."""
+    return _describe_names(
+        ("Snapshot schedules that were removed", before - after), ("Snapshot schedules that run again", after - before)
+    )
+
+
+def _describe_names(*groups: tuple[str, set[str]]) -> Iterator[str]:
+    for text, names in groups:
         if names:
             remainder = f" and {len(names) - _NAMES_MAX} more" if len(names) > _NAMES_MAX else ""
             yield f"{text}: {', '.join(sorted(names)[:_NAMES_MAX])}{remainder}."

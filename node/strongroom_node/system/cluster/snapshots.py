@@ -1,5 +1,6 @@
 """`sys/storage/raft/snapshot`: save, verify and restore snapshots of the cluster's state."""
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -12,7 +13,12 @@ from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Stream, build_warning_response
 from strongroom_node.sdk.treatment import OnSecondary
-from strongroom_node.system.cluster.restore_warnings import describe_changes, read_modes
+from strongroom_node.system.cluster.restore_warnings import (
+    describe_changes,
+    describe_schedule_changes,
+    list_schedule_names,
+    read_modes,
+)
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
@@ -51,12 +57,14 @@ async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forc
     if request.upload is None:
         raise BadRequest("no snapshot provided: send it as the request body")
     modes_before = await read_modes(engine.core)
+    barrier = engine.components.barrier
+    schedules_before = list_schedule_names(barrier.backend)
     await snapshot_services.restorer.restore(request.upload, is_forced=is_forced)
-    try:
-        warning = " ".join(describe_changes(modes_before, await read_modes(engine.core)))
-    except StorageError:  # the snapshot has other keys, so the node is sealed; its status shows a hold after the unseal
-        return None
-    if not warning:
+    sentences: list[str] = []
+    with suppress(StorageError):  # the snapshot has other keys, so the node is sealed; its status will show a hold
+        sentences += describe_changes(modes_before, await read_modes(engine.core))
+    sentences += describe_schedule_changes(schedules_before, list_schedule_names(barrier.backend))
+    if not (warning := " ".join(sentences)):
         return None
     _log.warning("the restore changed the cluster's mode", changes=warning)
     return build_warning_response(warning)

@@ -6,7 +6,7 @@ from strongroom_cluster.shipping.local_keys import SITE_PREFIX, SITE_STATE_KEY
 from strongroom_node.core.ceremonies.rewrap import rewrap_for_target
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.ha.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY_MARKER_PREFIX
-from strongroom_node.ha.snapshots.layout import SERIES_KEY
+from strongroom_node.ha.snapshots.layout import PROGRESS_PREFIX, SERIES_KEY, STATUS_PREFIX
 from strongroom_node.takeover.recovery.errors import RecoveryFailed
 from strongroom_node.takeover.target import TargetStore
 from strongroom_storage.seal.errors import SealError
@@ -21,8 +21,8 @@ _DROPPED_PREFIXES: Final = (
     SITE_PREFIX,
     # With the series, the copy would append to the old cluster's backups, and delete them.
     SERIES_KEY.encode(),
-    b"core/raft/snapshot-status/",
-    b"core/raft/log-archive/",
+    STATUS_PREFIX.encode(),
+    PROGRESS_PREFIX.encode(),
     b"core/drill",
     # The missing markers signal to webhooks and secret sync that history was discarded.
     CONTINUITY_MARKER_PREFIX.encode(),

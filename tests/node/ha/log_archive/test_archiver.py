@@ -339,3 +339,16 @@ async def test_deleted_schedule_releases_the_log_and_its_progress(tmp_path):
         await node.request("delete", f"{AUTO}/config/daily")
         await wait_until(lambda: key not in read_state(node.store.backend) and not node.store.history.keep_bytes)
         assert list(collect_archive_metrics(node.cluster.log_archives)) == []
+
+
+async def test_archive_continues_after_the_restore_of_a_snapshot_from_before_its_schedule(node):
+    await node.request("delete", f"{AUTO}/config/daily")
+    snapshot = await node.save()
+    await node.configure()
+    await node.take_snapshot()
+    await node.restore(snapshot)
+    await node.archive()
+    await node.cluster.auto_snapshots.run_next_step()
+    index = await node.put("a")
+    await node.archive()
+    assert (await node.recover()).state == node.states[index]

@@ -1,6 +1,7 @@
 """Automated snapshots in a bucket: its test, verification, retention, other writers, faults and the hold."""
 
 import asyncio
+import base64
 import io
 import json
 import tarfile
@@ -8,14 +9,17 @@ from contextlib import asynccontextmanager
 
 import pytest
 from support.fakes.object_store import MemoryObjectStore
+from support.harness.polling import wait_until
 from support.harness.raft_node import Body, running_raft_node
+from support.samples.snapshot import create_static_seal
 
+from strongroom_cluster.archive.unpack import read_archive_records
+from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.ha.object_stores import address
 from strongroom_node.ha.snapshots import destination, opener
 from strongroom_node.ha.snapshots.layout import list_snapshots
 from strongroom_node.ha.snapshots.verdict import BAD, Verdict
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
-from strongroom_node.seals.registry import create_seal
 from strongroom_node.telemetry.consensus import collect_snapshot_metrics
 from strongroom_storage.errors import CommitUnknown
 from strongroom_storage.transaction import Transaction
@@ -126,9 +130,6 @@ async def test_last_verified_snapshot_outlives_corrupt_missing_and_replaced_ones
 
 
 async def test_other_clusters_schedules_and_restored_copies_keep_their_snapshots(tmp_path, bucket):
-    def create_static_seal():
-        return create_seal("static", {"current_key_id": "1", "current_key": "ab" * 32})
-
     async with (
         running_node(tmp_path / "original", seal=create_static_seal()) as original,
         running_node(tmp_path / "other", seal=create_static_seal()) as other,
@@ -309,3 +310,82 @@ async def test_local_schedule_with_an_archive_has_a_series_and_its_space_limit(n
     await run_scheduler(node)
     assert "local_max_space" in (await read_status(node))["last_snapshot_error"]
     assert list(directory.iterdir()) == [file]
+
+
+async def restore(node, content, path="snapshot"):
+    response = await node.request("update", f"sys/storage/raft/{path}", upload=Body(content))
+    await wait_until(lambda: not node.store.barrier.is_sealed and "snapshots" in node.core.duties)
+    await node.core.duties.stop()
+    return response
+
+
+async def save(node):
+    response = await node.request("read", "sys/storage/raft/snapshot")
+    return b"".join([chunk async for chunk in response.stream.pieces])
+
+
+async def rekey(node):
+    nonce = (await node.request("update", "sys/rekey/init", secret_shares=1, secret_threshold=1)).data["nonce"]
+    await node.request("update", "sys/rekey/update", key=node.share, nonce=nonce)
+
+
+@pytest.mark.parametrize("is_rekeyed", [False, True])
+async def test_restore_of_an_older_snapshot_keeps_the_buckets_schedules_and_series(tmp_path, bucket, is_rekeyed):
+    async with running_node(tmp_path / "n0", seal=create_static_seal()) as node:
+        await configure(node, "moved", aws_s3_bucket="retired")
+        content = await save(node)
+        await configure(node, "moved")
+        await configure(node)
+        await run_scheduler(node)
+        before = (dict(node.auto.iter_schedules()), node.auto.get_series("daily"), node.auto.get_status("daily"))
+        if is_rekeyed:
+            await rekey(node)
+        assert await restore(node, content) is None
+        assert (
+            dict(node.auto.iter_schedules()),
+            node.auto.get_series("daily"),
+            node.auto.get_status("daily"),
+        ) == before
+
+
+async def test_restore_warns_of_schedules_that_it_removes_or_brings_back(tmp_path, node, bucket):
+    await configure(node, "retired")
+    content = await save(node)
+    await node.request("delete", CONFIG + "retired")
+    await node.request("update", CONFIG + "local", **LOCAL)
+    assert (await restore(node, content)).warnings == [
+        "Snapshot schedules that were removed: local. Snapshot schedules that run again: retired."
+    ]
+    async with running_node(tmp_path / "other") as other:
+        await configure(other)
+        response = await other.request("update", "sys/storage/raft/snapshot-force", upload=Body(content))
+        assert "were removed: daily." in response.warnings[0]
+
+
+async def test_read_back_that_fails_is_retried_with_growing_delays(node, bucket):
+    await configure(node, interval="24h")
+    await node.auto.take_snapshot("daily")
+    bucket.is_down = True
+    await run_scheduler(node, after_seconds=600)
+    bucket.is_down = False
+    await run_scheduler(node, after_seconds=599)
+    assert (await read_status(node))["verified_result"] == "not_verified"
+    await run_scheduler(node, after_seconds=1)
+    assert ((await read_status(node))["verified_result"], len(bucket.objects)) == ("good", 1)
+
+
+async def test_seal_change_is_followed_by_a_snapshot_that_the_new_seal_opens(node, bucket):
+    await configure(node, interval="24h")
+    await run_scheduler(node)
+    new_seal = create_static_seal()
+    node.core.seal_manager.stage_seal(new_seal)
+    change = node.core.seal_manager.seal_change
+    await change.submit_share(base64.b64decode(node.share), (await change.start())["nonce"])
+    await run_scheduler(node, after_seconds=1)
+    name = await get_latest_name(node, bucket)
+    records = {}
+    read_archive_records(io.BytesIO(bucket.objects[name]), records.update, 1 << 30, bool)
+    assert await StoredKeys.from_backend(records.get).unwrap_with_seal(new_seal) == node.store.barrier.keys.root_key()
+    await node.request("update", "sys/rotate")
+    await run_scheduler(node, after_seconds=1)
+    assert await get_latest_name(node, bucket) == name
