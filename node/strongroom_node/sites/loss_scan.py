@@ -34,6 +34,7 @@ T = TypeVar("T")
 
 _READ_BYTES_MAX: Final = 256 << 10
 _CERTIFICATE_REVOCATION_KEY: Final = re.compile(r"logical/([^/]+)/revoked/([^/]+)")
+_ISSUER_KEY: Final = re.compile(r"logical/[^/]+/issuer/[^/]+")
 _SLICE_KEYS: Final = 500
 """Keys processed between yields to the event loop. Like one read of the log, a slice takes a few milliseconds."""
 
@@ -50,7 +51,7 @@ async def iter_yielding(items: Iterable[T]) -> AsyncIterator[T]:
 class ChangedKeys:
     """The replicated storage keys that a part of the log changed.
 
-    `payloads` has the last encrypted value of each request that needs approval and of each certificate revocation,
+    `payloads` has the last encrypted value of each request that needs approval, certificate revocation and issuer,
     because these matter even if a later entry deleted them.
     """
 
@@ -64,7 +65,8 @@ class ChangedKeys:
             self.keys[key] = None
             if payload is not None:
                 relative_key = split_namespace(key.decode())[1]
-                if parse_record_key(relative_key) or _CERTIFICATE_REVOCATION_KEY.fullmatch(relative_key):
+                is_pki = _CERTIFICATE_REVOCATION_KEY.fullmatch(relative_key) or _ISSUER_KEY.fullmatch(relative_key)
+                if is_pki or parse_record_key(relative_key):
                     self.payloads[key] = payload
 
     def read_last_value(self, barrier: Barrier, key: bytes) -> bytes | None:

@@ -15,10 +15,10 @@ from strongroom_node.engines.pki.crl_publisher import (
     publish_if_pending,
     put_pending_entry,
 )
-from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, PKIEngine
+from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, ISSUING_CERTIFICATES, PKIEngine
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
 from strongroom_node.engines.pki.issuer_store import NO_CRL_SIGN_WARNING, has_crl_sign
-from strongroom_node.engines.pki.records import RevocationRecord
+from strongroom_node.engines.pki.records import Issuer, RevocationRecord
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.crl_builder import encode_entry
 from strongroom_node.engines.pki.x509.serials import format_serial, format_serial_key
@@ -129,6 +129,12 @@ def record_revocation(tx: Transaction, serial_number: int, revocation: Revocatio
         serial,
         encode_entry(serial_number, revocation.time, revocation.reason),
     )
+
+
+def mark_issuer_revoked(issuer: Issuer, revoked_at: int) -> Issuer:
+    """Return an issuer's record as revoked, so that it can no longer issue."""
+    usage = tuple(allowed_usage for allowed_usage in issuer.usage if allowed_usage != ISSUING_CERTIFICATES)
+    return msgspec.structs.replace(issuer, revoked_at=revoked_at, usage=usage)
 
 
 def export_revocation(read: Callable[[str], bytes | None], serial: str) -> tuple[bytes, bytes] | None:

@@ -117,3 +117,22 @@ async def test_later_rekey_is_repeated_for_the_key_that_signs_batch_tokens(rig, 
     assert any("batch tokens" in warning for warning in report["warnings"]) == is_rekeyed
     async with rig.run_recovered(old, share=old.share) as new:
         assert (new.core.components.tokens.lookup(batch) is None) == is_rekeyed
+
+
+async def test_issuer_that_was_revoked_later_cannot_issue(rig):
+    async with rig.run_source() as old:
+        write = partial(old.request, "update")
+        await write("sys/mounts/pki", type="pki")
+        await write("pki/roles/r", allow_any_name=True, key_type="ec", ttl="1h")
+        for name in ("leaked", "renamed"):
+            await write("pki/root/generate/internal", common_name=name, issuer_name=name, key_type="ec", ttl="24h")
+        index = await old.put("a")
+        await write("pki/issuer/leaked/revoke")
+        await write("pki/issuer/renamed", issuer_name="other", leaf_not_after_behavior="truncate")
+        await old.request("delete", "sys/mounts/pki")
+        await old.archive()
+    await rig.recover(f"-to-index={index}")
+    async with rig.run_recovered(old) as new:
+        assert (await new.request("read", "pki/issuer/leaked")).data["revoked"]
+        assert await new.expect_error("update", "pki/issuer/leaked/issue/r", common_name="a")
+        assert await new.request("update", "pki/issuer/renamed/issue/r", common_name="a")

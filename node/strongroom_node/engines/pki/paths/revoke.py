@@ -2,7 +2,6 @@
 
 from typing import Final
 
-import msgspec
 import structlog
 
 from strongroom_node.engines.pki import records, responses
@@ -12,7 +11,6 @@ from strongroom_node.engines.pki.crl_publisher import (
 from strongroom_node.engines.pki.engine import (
     CERTIFICATE_PREFIX,
     ISSUER_DIRECTORY,
-    ISSUING_CERTIFICATES,
     LoadedIssuer,
     PKIEngine,
     find_issuer,
@@ -29,6 +27,7 @@ from strongroom_node.engines.pki.revocation import (
     ensure_on_crl,
     find_signing_issuer,
     find_stored_certificate,
+    mark_issuer_revoked,
     record_revocation,
     revoke_certificate,
 )
@@ -153,10 +152,7 @@ async def revoke_issuer(engine: PKIEngine, request: Request) -> Response | None:
         issuer = load_issuer(tx, issuer_id)
         revoked_at = issuer.stored.revoked_at or engine.now()
         if not issuer.stored.revoked_at:
-            usage = tuple(
-                allowed_usage for allowed_usage in issuer.stored.usage if allowed_usage != ISSUING_CERTIFICATES
-            )
-            put_issuer(tx, issuer_id, msgspec.structs.replace(issuer.stored, revoked_at=revoked_at, usage=usage))
+            put_issuer(tx, issuer_id, mark_issuer_revoked(issuer.stored, revoked_at))
         parent_ca_id, warnings = _revoke_with_parent(tx, issuer, revoked_at)
     await tx.commit()
     if parent_ca_id:
