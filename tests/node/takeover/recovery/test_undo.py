@@ -95,3 +95,20 @@ async def test_download_warns_of_a_history_that_it_does_not_use(rig):
         await node.take_snapshot()
     _, warnings = await asyncio.to_thread(download_backup, str(rig.backup), "", node.times[index], io.BytesIO(), bool)
     assert "another history" in warnings[0]
+
+
+async def test_bundle_with_any_modified_byte_in_its_plan_is_parsed_or_rejected(rig):
+    file = io.BytesIO()
+    async with rig.run_source():
+        await asyncio.to_thread(download_backup, str(rig.backup), "", None, file, bool)
+    bundle = file.getvalue()
+    start = len(MAGIC) + 4
+    rejected_count = 0
+    for position in range(start + int.from_bytes(bundle[start - 4 : start])):
+        for value in (0x00, 0x7F, 0x91, 0xC0, 0xCB, 0xCF, 0xD3, 0xFF):
+            stream = io.BytesIO(bundle[:position] + bytes([value]) + bundle[position + 1 :])
+            try:
+                list(iter_segments(stream, read_plan(stream)))
+            except ArchiveError:
+                rejected_count += 1
+    assert rejected_count > 1000
