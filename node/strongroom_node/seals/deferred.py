@@ -14,10 +14,14 @@ class DeferredSeal:
 
     stores_keys = True
 
-    def __init__(self, kind: str, create: Callable[[], Seal], error: SealConfigInvalid) -> None:
+    def __init__(
+        self, kind: str, create: Callable[[], Seal], error: SealConfigInvalid, *, reveals_error: bool = False
+    ) -> None:
+        """Wrap `create`. With `reveals_error`, errors include its reason, for an offline command that has no log."""
         self.kind = kind
         self.error = error
         """Why the seal could not be initialized. It may name a file, so it must not reach the seal status."""
+        self._reveals_error = reveals_error
         self._create = create
         self._seal: Seal | None = None
         self._created = asyncio.Event()
@@ -51,7 +55,8 @@ class DeferredSeal:
             try:
                 self._seal = self._create()
             except SealConfigInvalid as error:
-                raise SealUnavailable("the seal could not be initialized; the log has the reason") from error
+                detail = f": {error}" if self._reveals_error else "; the log has the reason"
+                raise SealUnavailable(f"the seal could not be initialized{detail}") from error
             self._created.set()
         return self._seal
 

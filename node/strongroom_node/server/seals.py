@@ -18,14 +18,18 @@ _log = structlog.get_logger("server")
 
 
 def create_seals(
-    stanzas: Sequence[SealConfig], metrics: Metrics, *, defer_errors: bool = False
+    stanzas: Sequence[SealConfig], metrics: Metrics, *, defer_errors: bool = False, is_offline: bool = False
 ) -> tuple[Seal, Seal | None]:
     """Create the enabled seals as one seal, which is Shamir by default, and the disabled seal if there is one.
 
-    Raises SealConfigInvalid. With `defer_errors`, an enabled seal that cannot be initialized is unreachable instead.
+    Raises SealConfigInvalid. With `defer_errors`, an enabled seal that cannot be initialized is unreachable instead,
+    and with `is_offline` its errors say why.
     """
     members = [
-        NamedSeal(stanza.effective_name, _create_enabled_seal(stanza, metrics, defer_errors=defer_errors))
+        NamedSeal(
+            stanza.effective_name,
+            _create_enabled_seal(stanza, metrics, defer_errors=defer_errors, is_offline=is_offline),
+        )
         for stanza in _select_enabled_stanzas(stanzas)
     ]
     disabled = [
@@ -36,6 +40,11 @@ def create_seals(
     return _combine_seals(members), _combine_seals(disabled) if disabled else None
 
 
+def create_offline_seals(stanzas: Sequence[SealConfig]) -> tuple[Seal, Seal | None]:
+    """Create the seals for a command that runs without a server; see `create_seals`."""
+    return create_seals(stanzas, Metrics(), defer_errors=True, is_offline=True)
+
+
 def log_deferred_seals(seal: Seal) -> None:
     """Log why each seal that counts as unreachable could not be initialized."""
     for member in list_members(seal):
@@ -43,7 +52,7 @@ def log_deferred_seals(seal: Seal) -> None:
             _log.error("seal could not be initialized", name=member.name, reason=str(member.seal.error))
 
 
-def _create_enabled_seal(stanza: SealConfig, metrics: Metrics, *, defer_errors: bool) -> Seal:
+def _create_enabled_seal(stanza: SealConfig, metrics: Metrics, *, defer_errors: bool, is_offline: bool) -> Seal:
     def create() -> Seal:
         seal = create_seal(stanza.type, stanza.settings)
         return MeteredSeal(seal, metrics.record_seal_call) if seal.stores_keys else seal
@@ -53,7 +62,7 @@ def _create_enabled_seal(stanza: SealConfig, metrics: Metrics, *, defer_errors: 
     except SealConfigInvalid as error:
         if not defer_errors:
             raise
-        return DeferredSeal(stanza.type, create, error)
+        return DeferredSeal(stanza.type, create, error, reveals_error=is_offline)
 
 
 def _combine_seals(members: Sequence[NamedSeal]) -> Seal:

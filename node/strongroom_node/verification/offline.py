@@ -20,8 +20,7 @@ from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, Verific
 from strongroom_node.ha.snapshots.verifier import translate_seal_errors
 from strongroom_node.seals.deferred import require_initialized_seal
 from strongroom_node.seals.shamir import ShamirSeal
-from strongroom_node.server.seals import create_seals
-from strongroom_node.telemetry.metrics import Metrics
+from strongroom_node.server.seals import create_offline_seals
 from strongroom_node.verification.checks import StoredRootKey, VerificationOptions, verify_snapshot
 from strongroom_storage import process_memory
 from strongroom_storage.seal.errors import SealConfigInvalid, ShareInvalid, UnwrapFailed
@@ -76,7 +75,7 @@ def verify_file(
 def create_configured_seals(paths: Sequence[str], environ: Mapping[str, str]) -> tuple[Seal, Seal | None]:
     """Create the configured seal, and the disabled one of a migration. Raises ValueError."""
     try:
-        seal, old_seal = create_seals(load_seal_stanzas(paths, environ), Metrics(), defer_errors=True)
+        seal, old_seal = create_offline_seals(load_seal_stanzas(paths, environ))
         require_initialized_seal(seal)
     except (ConfigInvalid, SealConfigInvalid) as error:
         raise ValueError(str(error)) from error

@@ -58,9 +58,9 @@ class RecoveryRig:
         self.tmp.mkdir()
 
     @asynccontextmanager
-    async def run_source(self, name="old", *, is_shamir=False, address=None, **schedule):
+    async def run_source(self, name="old", *, is_shamir=False, seal=None, address=None, **schedule):
         """Run a cluster whose schedule `daily` has its first snapshot. Its clock is a minute behind."""
-        options = {} if is_shamir else {"seal": create_static_seal()}
+        options = {} if is_shamir else {"seal": seal or create_static_seal()}
         with open_shared_store(address or self.backup) as store:
             node = ArchivingNode(self.folder / name, store, **options)
             node.clock.now = float(int(time.time()) - 60)

@@ -85,12 +85,13 @@ async def refresh_copies(seal: Seal, copies: Sequence[SealCopy], root_key: bytes
 
 
 async def rewrap_for_target(
-    stored: StoredKeys, root_key: bytes, seal: Seal, combined_key: bytes | None = None
+    stored: StoredKeys, root_key: bytes, seal: Seal, combined_key: bytes | None = None, *, old_seal: Seal | None = None
 ) -> RewrapResult:
     """Build the key records with which the configured seals unseal a recovered store. Raises SealError.
 
     The root key and the key holders' shares stay the same. `combined_key` is the verified key that those shares combine
     to, if the operator has provided them. A seal that fails gives a warning, as long as another one works.
+    `old_seal` unwraps the stored recovery key, if `seal` cannot.
     """
     share_config = stored.share_config
     if not seal.stores_keys:
@@ -117,7 +118,7 @@ async def rewrap_for_target(
     if (public_key := stored.read_recovery_public_key(root_key)) is not None:
         return RewrapResult(records | encode_public_key_records(public_key, share_config, root_key), warnings)
     if combined_key is None:
-        combined_key = b"" if share_config == NO_KEY_SHARES else await stored.unwrap_recovery_key(seal)
+        combined_key = b"" if share_config == NO_KEY_SHARES else await stored.unwrap_recovery_key(old_seal or seal)
     only_seal = next(member.seal for member in members if member.name in names) if len(copies) == 1 else None
     records |= await build_recovery_records(only_seal, combined_key, share_config, root_key, can_unseal=False)
     return RewrapResult(records, warnings)

@@ -39,11 +39,13 @@ async def detach_from_old_cluster(state: TargetStore) -> None:
     await tx.commit()
 
 
-async def wrap_for_new_seal(state: TargetStore, seal: Seal, combined_key: bytes | None) -> list[str]:
-    """Let the configured seals unseal the state, and return warnings. Raises RecoveryFailed."""
+async def wrap_for_new_seal(state: TargetStore, seal: Seal, old_seal: Seal, combined_key: bytes | None) -> list[str]:
+    """Let `seal` unseal the state instead of `old_seal`, and return warnings. Raises RecoveryFailed."""
     barrier = state.barrier
     try:
-        result = await rewrap_for_target(StoredKeys(barrier.get_plain), barrier.keys.root_key(), seal, combined_key)
+        result = await rewrap_for_target(
+            StoredKeys(barrier.get_plain), barrier.keys.root_key(), seal, combined_key, old_seal=old_seal
+        )
     except SealError as error:
         raise RecoveryFailed(f"the configured seal cannot wrap the root key: {error}") from error
     await barrier.put_plain(result.records)

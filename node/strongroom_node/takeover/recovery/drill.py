@@ -8,11 +8,10 @@ from strongroom_node.ha.log_archive.drill import RecoveryDrillStore
 from strongroom_node.ha.snapshots.verdict import GOOD
 from strongroom_node.seals.seal_set import SealSet, list_members
 from strongroom_node.seals.shamir import ShamirSeal
-from strongroom_node.server.seals import create_seals
+from strongroom_node.server.seals import create_offline_seals
 from strongroom_node.takeover.recovery.errors import RecoveryFailed
 from strongroom_node.takeover.recovery.options import RecoveryOptions
 from strongroom_node.takeover.recovery.run import open_recovered_state
-from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.seal.errors import SealConfigInvalid
 from strongroom_storage.seal.protocol import Seal
 
@@ -22,7 +21,7 @@ __all__ = ["RecoveryFailed", "RecoveryOptions", "load_seals", "recover_marker"]
 def load_seals(config_paths: Sequence[str], environ: Mapping[str, str]) -> dict[str, Seal]:
     """Return each enabled auto-unseal seal of a configuration on its own, by name. Raises RecoveryFailed."""
     try:
-        seal, _ = create_seals(load_seal_stanzas(config_paths, environ), Metrics(), defer_errors=True)
+        seal, _ = create_offline_seals(load_seal_stanzas(config_paths, environ))
     except (ConfigInvalid, SealConfigInvalid) as error:
         raise RecoveryFailed(str(error)) from error
     return {member.name: SealSet([member]) for member in list_members(seal) if member.seal.stores_keys}

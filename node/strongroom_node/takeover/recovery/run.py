@@ -21,7 +21,7 @@ from strongroom_node.ha.object_stores.address import open_object_store
 from strongroom_node.ha.snapshots.verdict import Verdict, VerificationFailed
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
-from strongroom_node.server.seals import create_seals
+from strongroom_node.server.seals import create_offline_seals
 from strongroom_node.takeover.destination import Destination, DiskSpace, measure_free_bytes
 from strongroom_node.takeover.recovery.detach import detach_from_old_cluster, wrap_for_new_seal
 from strongroom_node.takeover.recovery.errors import RecoveryFailed
@@ -31,7 +31,6 @@ from strongroom_node.takeover.recovery.rebuild import STORE_NAME, RebuiltState, 
 from strongroom_node.takeover.recovery.unlock import RootKeyUnlocker
 from strongroom_node.takeover.scratch import FREE_BYTES_MIN, ScratchDirectory
 from strongroom_node.takeover.target import TargetStore
-from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.verification.checks import check_store
 from strongroom_node.verification.scratch import ScratchStore
 from strongroom_storage.backends.lmdb import DATA_FILE
@@ -76,8 +75,8 @@ def recover(options: RecoveryOptions, config_paths: Sequence[str], *, write_targ
     with _translate_errors():
         destination = Destination(config_paths, options.environ)
         asyncio.run(destination.require_empty(is_plan=not write_target))
-        seal = create_seals(destination.config.seals, Metrics(), defer_errors=True)[0]
-        with open_recovered_state(options, seal) as state:
+        seal, old_seal = create_offline_seals(destination.config.seals)
+        with open_recovered_state(options, seal, old_seal) as state:
             stored_keys = StoredKeys(state.store.barrier.get_plain)
             result = RecoveryResult(
                 report=state.report,
@@ -94,10 +93,13 @@ def recover(options: RecoveryOptions, config_paths: Sequence[str], *, write_targ
 
 
 @contextmanager
-def open_recovered_state(options: RecoveryOptions, seal: Seal) -> Iterator[RecoveredState]:
+def open_recovered_state(
+    options: RecoveryOptions, seal: Seal, old_seal: Seal | None = None
+) -> Iterator[RecoveredState]:
     """Recover into a temporary directory, which is deleted afterwards. Raises RecoveryFailed.
 
-    This blocks, and must not run on an event loop. It contacts only the source and the seal.
+    This blocks, and must not run on an event loop. It contacts only the source and the seals. `old_seal` is a
+    disabled seal, which may decrypt the backup but gets no key.
     """
     with ExitStack() as stack:
         with _translate_errors():
@@ -105,7 +107,7 @@ def open_recovered_state(options: RecoveryOptions, seal: Seal) -> Iterator[Recov
             path = Path(stack.enter_context(TemporaryDirectory(prefix="strongroom-recovery-", dir=parent)))
             free_bytes = measure_free_bytes(str(path))
             with closing(ScratchDirectory(path)) as scratch, asyncio.Runner() as runner:
-                rebuilt, report, log_index = _Recovery(options, seal, scratch, runner).run()
+                rebuilt, report, log_index = _Recovery(options, seal, old_seal, scratch, runner).run()
             store = stack.enter_context(closing(ScratchStore(path / STORE_NAME, FREE_BYTES_MIN)))
             store.barrier.unseal(rebuilt.root_key)
             verdict = _verify_state(store, options, report)
@@ -122,12 +124,19 @@ def open_recovered_state(options: RecoveryOptions, seal: Seal) -> Iterator[Recov
 class _Recovery:
     """The steps that write to the scratch stores."""
 
-    def __init__(self, options: RecoveryOptions, seal: Seal, scratch: ScratchDirectory, runner: asyncio.Runner) -> None:
+    def __init__(
+        self,
+        options: RecoveryOptions,
+        seal: Seal,
+        old_seal: Seal | None,
+        scratch: ScratchDirectory,
+        runner: asyncio.Runner,
+    ) -> None:
         self._options = options
         self._seal = seal
         self._scratch = scratch
         self._runner = runner
-        self._unlocker = RootKeyUnlocker(seal, options)
+        self._unlocker = RootKeyUnlocker(seal, old_seal, options)
 
     def run(self) -> tuple[RebuiltState, dict[str, Any], int]:
         """Return the origin of the recovered store, the report, and the store's log index."""
@@ -136,7 +145,7 @@ class _Recovery:
         report = _build_report(rebuilt, later_log)
         with self._open_store(STORE_NAME, rebuilt, later_log) as state:
             combined_key = self._unlocker.get_combined_key(rebuilt.root_key)
-            seal_warnings = run(wrap_for_new_seal(state, self._seal, combined_key))
+            seal_warnings = run(wrap_for_new_seal(state, self._seal, self._unlocker.seal, combined_key))
             if not self._options.is_drill:  # a drill omits the other seals on purpose
                 report["warnings"] += seal_warnings
             run(detach_from_old_cluster(state))

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from strongroom_node.core.ceremonies.stored_keys import RECOVERY_UNSEAL_OFF_MESSAGE, StoredKeys
 from strongroom_node.ha.snapshots.verdict import VerificationFailed
+from strongroom_node.seals.seal_set import NamedSeal, SealSet, list_members
 from strongroom_node.takeover.recovery.errors import RecoveryFailed
 from strongroom_node.takeover.recovery.options import RecoveryOptions
 from strongroom_node.verification.offline import collect_shares
@@ -14,8 +15,12 @@ from strongroom_storage.seal.protocol import Seal
 class RootKeyUnlocker:
     """Tries one set of key records after another."""
 
-    def __init__(self, seal: Seal, options: RecoveryOptions) -> None:
-        self._seal = seal
+    def __init__(self, seal: Seal, old_seal: Seal | None, options: RecoveryOptions) -> None:
+        self.seal = seal
+        """The enabled and the disabled seals."""
+        if old_seal is not None and old_seal.stores_keys:
+            disabled = [NamedSeal(f"{member.name} (disabled)", member.seal) for member in list_members(old_seal)]
+            self.seal = SealSet([*list_members(seal), *disabled])
         self._options = options
         self._combined_key: bytes | None = None
         self._root_keys_from_shares: set[bytes] = set()
@@ -42,10 +47,10 @@ class RootKeyUnlocker:
 
     async def _unwrap_with_seal(self, stored: StoredKeys) -> bytes:
         hint = "; -recovery-keys can replace the seal" if stored.has_recovery_unseal else ""
-        if not stored.matches_type(self._seal):
+        if not stored.matches_type(self.seal):
             raise UnwrapFailed(f'it is sealed with "{stored.seal_type}", and no such seal is configured{hint}')
         try:
-            return await stored.unwrap_with_seal(self._seal)
+            return await stored.unwrap_with_seal(self.seal)
         except SealError as error:
             raise UnwrapFailed(f"no configured seal unwraps its root key: {error}{hint}") from error
 

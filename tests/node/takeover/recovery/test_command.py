@@ -1,12 +1,14 @@
 """`operator recover`: the plan, keys, targets, and the new cluster's independence of the old one."""
 
 import asyncio
+import base64
 import shutil
 import signal
 from functools import partial
 
 import pytest
 from support.harness.clusters.log_archive import use_object_store
+from support.samples.seal_sets import create_static_seals, format_static_seals
 from support.takeover.recovery import SECRET, format_seal, format_time, open_shared_store
 
 from strongroom_node.cli.progress import ProgressLine
@@ -214,3 +216,26 @@ def test_signal_leaves_no_storage_and_the_next_run_succeeds(rig, monkeypatch, ph
         assert rig.run("-yes")[::2] == (1, "The recovery was interrupted. Nothing was written.\n")
     assert {path.name for path in rig.data.iterdir()} <= {"lock"}
     assert rig.run("-yes")[0] == 0
+
+
+async def test_either_of_two_seals_recovers_and_a_lost_key_file_is_named(rig):
+    async with rig.run_source(seal=create_static_seals("main", "spare")) as old:
+        await old.put("a", SECRET)
+        await old.archive()
+    lost = f'seal "static" {{ name = "main" current_key_id = "k1" current_key = "file://{rig.folder}/lost.key" }}'
+    code, _, err = await rig.command("-yes", seal=format_static_seals("other") + lost)
+    assert (code, "lost.key" in err) == (1, True), err
+    report = await rig.recover(seal=format_static_seals("spare") + lost)
+    assert "lost.key" in report["warnings"][0]
+    async with rig.run_recovered(old, key=b"spare".ljust(32).hex()) as new:
+        assert await new.get("a") == SECRET
+
+
+async def test_disabled_seal_decrypts_the_backup_and_only_the_enabled_one_wraps_the_keys(rig):
+    async with rig.run_source() as old:
+        await old.put("a", SECRET)
+        await old.archive()
+    await rig.recover(seal=format_seal(OTHER_KEY) + "\n" + format_seal().replace("{", '{\ndisabled = "true"'))
+    async with rig.run_recovered(old, key=OTHER_KEY) as new:
+        assert (await new.get("a"), new.core.seal_manager.get_seal_status()["type"]) == (SECRET, "static")
+        await new.core.seal_manager.key_store.check_recovery_key(base64.b64decode(old.share))
