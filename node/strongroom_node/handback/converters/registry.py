@@ -4,11 +4,20 @@ from importlib import import_module
 from typing import Any, Final
 
 ENGINES: Final[dict[str, str]] = {
+    "identity": "identity.engine",
     "kv": "engines.kv",
 }
 """The module with the `CONVERTER` of each secrets engine."""
 
-AUTH_METHODS: Final[dict[str, str]] = {}
+AUTH_METHODS: Final[dict[str, str]] = {
+    "approle": "auth.approle",
+    "cert": "auth.cert",
+    "jwt": "auth.jwt",
+    "kubernetes": "auth.kubernetes",
+    "ldap": "auth.ldap",
+    "oidc": "auth.jwt",
+    "userpass": "auth.userpass",
+}
 """The module with the `CONVERTER` of each auth method."""
 
 STEPS: Final = (
@@ -18,6 +27,7 @@ STEPS: Final = (
     "core.audit:convert_audit_devices",
     "policies.store:convert_password_policies",
     "core.mounts:convert_mounts",
+    "auth.token_roles:convert_roles",
     "core.mounts:write_mount_tables",
     "policies.store:convert_policies",
     "core.quotas:convert_quotas",

@@ -1,0 +1,39 @@
+"""The handback of records that correspond one to one: configurations and roles."""
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import msgspec
+
+from strongroom_node.handback.context import HandbackMount
+from strongroom_node.handback.items import HandbackItem
+from strongroom_node.handback.layout import Layout
+
+Struct = TypeVar("Struct", bound=msgspec.Struct)
+
+Encoder = Callable[[HandbackMount, HandbackItem, Struct], dict[str, Any]]
+"""Returns the target's fields that the layout does not copy. Raises Omitted if the record cannot return."""
+
+
+def convert_config(mount: HandbackMount, layout: Layout[Struct], encode: Encoder[Struct]) -> None:
+    """Convert the mount's configuration. Use it only for a method that accepts no login without one."""
+    if (record := mount.get("config")) is not None:
+        with mount.item("config") as item:
+            config = item.decode(record, layout)
+            item.put("config", layout.encode(config) | encode(mount, item, config))
+
+
+def convert_records(
+    mount: HandbackMount, prefix: str, path: str, kind: str, layout: Layout[Struct], encode: Encoder[Struct]
+) -> None:
+    """Convert the records below a storage prefix, which is the same in the target. `path` is their API path prefix."""
+    for record in mount.scan(prefix):
+        with mount.item(path + record.name, kind) as item:
+            value = item.decode(record, layout)
+            item.put(prefix + record.name, layout.encode(value) | encode(mount, item, value))
+
+
+def report_laxer_logins(mount: HandbackMount, rules: str) -> None:
+    """Report login rules that the target lacks, where no record shows whom they affect. Skip an unused mount."""
+    if mount.view.list_page(limit=1):
+        mount.report_change("login", f"in {mount.handback.product}, {rules}")

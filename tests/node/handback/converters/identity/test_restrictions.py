@@ -1,0 +1,74 @@
+"""Identity returns in a form that rejects the logins whose restrictions the target cannot hold."""
+
+from support.handback.result import hand_back_node
+
+from strongroom_node.identity.mfa import records
+from strongroom_node.takeover.fields import ProtobufFields
+
+KELVIN_KIM = "\u212aim"
+
+
+async def create(node, kind, **body):
+    data = (await node.request("update", f"identity/{kind}", **body)).data
+    return data.get("id") or data["method_id"]
+
+
+async def enable_userpass(node):
+    await node.request("update", "sys/auth/userpass", type="userpass")
+    return (await node.request("read", "sys/auth")).data["userpass/"]["accessor"]
+
+
+def unpack_buckets(returned, prefix):
+    buckets = (value for key, value in returned.list_records("identity/").items() if key.startswith(prefix))
+    items = (item for bucket in buckets for item in ProtobufFields(bucket).messages(2))
+    return {item.text(1): ProtobufFields(item.message(2).data(2)) for item in items}
+
+
+def list_messages(returned, kind):
+    return [ProtobufFields(value) for key, value in returned.records.items() if f"sys/login-mfa/{kind}/" in key]
+
+
+async def test_names_that_only_the_target_takes_for_equal_merge_no_entities_and_block_their_logins(node, tmp_path):
+    accessor = await enable_userpass(node)
+    ids = {"entity": [], "group": []}
+    for kind, fields in (("entity", {}), ("group", {"type": "external"})):
+        for name in ("kim", KELVIN_KIM, "other"):
+            ids[kind].append(await create(node, kind, **fields))
+            await create(node, f"{kind}-alias", name=name, mount_accessor=accessor, canonical_id=ids[kind][-1])
+    returned = await hand_back_node(node, tmp_path)
+    assert returned.omitted.keys() == {f"identity/{kind}/id/{member}" for kind in ids for member in ids[kind][:2]}
+    entities = unpack_buckets(returned, "packer/buckets/")
+    assert [entities[entity_id].boolean(11) for entity_id in ids["entity"]] == [True, True, False]
+    assert sum(len(entity.messages(1)) for entity in entities.values()) == 2
+    assert sum(group.has(11) for group in unpack_buckets(returned, "packer/group/").values()) == 2
+    blocked = [group_id for enforcement in list_messages(returned, "enforcement") for group_id in enforcement.texts(6)]
+    assert sorted(blocked) == sorted(ids["group"][:2])
+
+
+async def test_enforcement_without_a_method_gets_one_that_no_entity_can_pass(node, tmp_path):
+    enforcement = records.Enforcement(id="e", name="lost", mfa_method_ids=("gone",), auth_method_types=("userpass",))
+    with node.core.barrier.view("mfa/").transaction() as tx:
+        tx.put(f"{records.ENFORCEMENT_PREFIX}lost", records.encode(enforcement))
+    await tx.commit()
+    returned = await hand_back_node(node, tmp_path)
+    (method,) = list_messages(returned, "method")
+    (message,) = list_messages(returned, "enforcement")
+    assert (message.texts(3), message.texts(5), method.text(1)) == ((method.text(3),), ("userpass",), "totp")
+    assert not [key for key in returned.records if key.startswith("sys/mfa/totpkeys/")]
+    assert "logins that it applies to fail" in returned.changed["identity/mfa/login-enforcement/lost"]
+
+
+async def test_member_from_another_namespace_is_blocked_only_if_its_group_denies(node, tmp_path):
+    await node.request("update", "sys/namespaces/team")
+    guests = {}
+    for name in ("deny", "read"):
+        guests[name] = await create(node, "entity")
+        await node.request("update", f"team/sys/policies/acl/{name}", policy=f'path "a" {{capabilities=["{name}"]}}')
+        await node.request("update", "team/identity/group", policies=[name], member_entity_ids=[guests[name]])
+    await node.request("update", "identity/oidc/config", issuer="https://issuer.example.test")
+    returned = await hand_back_node(node, tmp_path, "openbao")
+    (enforcement,) = list_messages(returned, "enforcement")
+    assert enforcement.texts(7) == (guests["deny"],)
+    own_paths = {path for path in returned.omitted if not path.endswith("/members")}
+    assert own_paths == {f"identity/entity/id/{guests['deny']}", "identity/oidc/config"}
+    assert len(returned.omitted) == 4
