@@ -153,7 +153,7 @@ def test_only_the_bound_service_account_logs_in(server, pods):
     assert try_login(server, "auth/pods/login", role="web", jwt=cluster.token(name="db")) == 403
 
 
-@estate
+@estate(targets=("vault",))  # OpenBao has this method only as an external plugin
 def directory(source):
     server = source.enter(slapd.running_slapd())
     common = {"url": server.url, "starttls": True, "certificate": server.ca_pem, "userdn": slapd.PEOPLE}
@@ -170,7 +170,7 @@ def directory(source):
 
 def test_ldap_user_logs_in_to_the_same_entity_with_or_without_a_search_account(server, directory):
     reads, logins = directory
-    assert_converted(server, reads, "schema")
+    assert_converted(server, reads)
     for name, auth in logins.items():
         assert_same_login(server, auth, f"auth/{name}/login/ann", password="ann-pw")
         assert try_login(server, f"auth/{name}/login/ann", password="wrong") == 400

@@ -39,6 +39,8 @@ def convert(mount: HandbackMount) -> None:
             name = unquote(record.name)
             with mount.item(path + name, "mappings", is_essential=True) as item:
                 item.put(prefix + name, _MAPPING.encode(item.decode(record, _MAPPING)))
+    if mount.handback.is_openbao:
+        mount.report_change("", "OpenBao 2.7 has no built-in ldap: logins fail until you register its plugin as ldap")
     report_laxer_logins(mount, "a username with surplus spaces or Unicode variants may miss its mapping and its entity")
 
 

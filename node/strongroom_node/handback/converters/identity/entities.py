@@ -64,7 +64,7 @@ def convert_entities(mount: HandbackMount, methods: dict[str, MFAMethod]) -> Non
                 claims.claim(alias.mount_accessor, _rename_alias(namespace, alias).name, entity.id)
             ids_by_bucket[buckets.compute_bucket_number(qualify_id(namespace, entity.id))].append(entity.id)
     # Two people would log in through a shared alias, so the entity that keeps it is disabled too.
-    shared_ids = {holder_id for (scope, _), holder_id in claims.rivals.items() if scope}
+    shared_ids = {holder_id for (scope, _, _), holder_id in claims.rivals.items() if scope}
     for number, entity_ids in ids_by_bucket.items():
         stored = (_ENTITY.decode(mount.require(keys.ENTITY + entity_id).peek()) for entity_id in entity_ids)
         entities = [_resolve_conflicts(mount, entity, claims, shared_ids) for entity in stored]
@@ -87,12 +87,9 @@ def _rename_alias(namespace: HandbackNamespace, alias: Alias) -> Alias:
 
 def _resolve_conflicts(mount: HandbackMount, entity: Entity, claims: NameClaims, shared_ids: set[str]) -> Entity:
     """Return the entity in a form that the target does not merge with another."""
-    aliases = tuple(
-        _rename_alias(mount.namespace, alias)
-        for alias in entity.aliases
-        if (alias.mount_accessor, entity.id) not in claims.rivals
-    )
-    has_name_conflict = ("", entity.id) in claims.rivals
+    renamed = (_rename_alias(mount.namespace, alias) for alias in entity.aliases)
+    aliases = tuple(alias for alias in renamed if (alias.mount_accessor, alias.name, entity.id) not in claims.rivals)
+    has_name_conflict = ("", entity.name, entity.id) in claims.rivals
     if not (has_name_conflict or entity.id in shared_ids or len(aliases) < len(entity.aliases)):
         return replace(entity, aliases=aliases)
     conflict = "its name" if has_name_conflict else "an alias"

@@ -68,10 +68,11 @@ def convert_groups(mount: HandbackMount) -> None:
 def _resolve_conflicts(mount: HandbackMount, group: Group, claims: NameClaims) -> Group:
     """Return a group without a name or alias that the target takes for another group's."""
     product = mount.handback.product
-    if ("", group.id) in claims.rivals:  # a policy template may deny by the group's name
+    if ("", group.name, group.id) in claims.rivals:  # a policy template may deny by the group's name
         mfa.block_logins(mount.namespace, "group", group.id, f"{product} cannot tell its name from another group's")
         group = replace(group, name=f"omitted-{group.id}")
-    if group.alias is not None and (holder_id := claims.rivals.get((group.alias.mount_accessor, group.id))):
+    alias = group.alias
+    if alias is not None and (holder_id := claims.rivals.get((alias.mount_accessor, alias.name, group.id))):
         for group_id in (group.id, holder_id):
             mfa.block_logins(mount.namespace, "group", group_id, f"{product} cannot tell its alias from another's")
         group = replace(group, alias=None)

@@ -25,8 +25,8 @@ class NameClaims:
 
     def __init__(self, namespace: HandbackNamespace) -> None:
         self._owners = namespace.handback.create_index()
-        self.rivals: dict[tuple[str, str], str] = {}
-        """By scope and ID of an owner that cannot have its name: the ID of the owner that has it."""
+        self.rivals: dict[tuple[str, str, str], str] = {}
+        """By the scope, name and owner of each claim that failed: the ID of the owner that has it."""
 
     def claim(self, scope: str, name: str, owner_id: str) -> None:
         """Give a name to its first owner. `scope` is the accessor of an alias's mount, or empty for another name."""
@@ -34,4 +34,4 @@ class NameClaims:
         if (first_owner := self._owners.get(key)) is None:
             self._owners.put(key, owner_id.encode())
         elif first_owner.decode() != owner_id:
-            self.rivals[scope, owner_id] = first_owner.decode()
+            self.rivals[scope, name, owner_id] = first_owner.decode()

@@ -47,6 +47,7 @@ async def test_field_that_the_target_cannot_enforce_omits_its_item(node, tmp_pat
         assert returned.omitted.keys() == {f"auth/{path}" for path in (*paths, "cert/certs/responder", "ldap/config")}
         assert len(returned.list_records("auth/cert/")) == (2 if target == "vault" else 1)
         assert returned.list_records("auth/ldap/") == {}
+        assert ("register its plugin" in returned.changed.get("auth/ldap/", "")) == (target == "openbao")
         assert returned.read_json("sys/token/roles/plain")["allowed_policies"] == ["a"]
 
 
@@ -67,7 +68,7 @@ async def test_defaults_that_are_laxer_in_the_target_are_made_explicit(node, tmp
 async def test_secret_id_returns_only_with_the_targets_hash_and_within_its_roles_addresses(node, tmp_path):
     roles = {f"role/{name}": {"role_id": name} for name in ("old", "narrow")}
     entry = await write_all(node, "approle", roles | {"role/twin": {"role_id": "OLD"}})
-    view = node.core.barrier.view(f"auth/{entry['uuid']}/")
+    view = node.core.components.barrier.view(f"auth/{entry['uuid']}/")
     with view.transaction() as tx:
         ROLES.put(tx, "old", None, replace(ROLES.get(tx, "old"), uses_hmac=False))
     await tx.commit()

@@ -47,7 +47,7 @@ async def test_names_that_only_the_target_takes_for_equal_merge_no_entities_and_
 
 async def test_enforcement_without_a_method_gets_one_that_no_entity_can_pass(node, tmp_path):
     enforcement = records.Enforcement(id="e", name="lost", mfa_method_ids=("gone",), auth_method_types=("userpass",))
-    with node.core.barrier.view("mfa/").transaction() as tx:
+    with node.core.components.barrier.view("mfa/").transaction() as tx:
         tx.put(f"{records.ENFORCEMENT_PREFIX}lost", records.encode(enforcement))
     await tx.commit()
     returned = await hand_back_node(node, tmp_path)
