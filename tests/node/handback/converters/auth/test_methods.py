@@ -70,7 +70,8 @@ async def test_secret_id_returns_only_with_the_targets_hash_and_within_its_roles
     entry = await write_all(node, "approle", roles | {"role/twin": {"role_id": "OLD"}})
     view = node.core.components.barrier.view(f"auth/{entry['uuid']}/")
     with view.transaction() as tx:
-        ROLES.put(tx, "old", None, replace(ROLES.get(tx, "old"), uses_hmac=False))
+        role = ROLES.get(tx, "old")
+        ROLES.put(tx, "old", role, replace(role, uses_hmac=False))
     await tx.commit()
     for name in ("old", "twin"):
         await node.request("update", f"auth/approle/role/{name}/secret-id")
