@@ -117,6 +117,19 @@ def test_entities_whose_aliases_the_target_cannot_tell_apart_are_disabled_and_no
     assert try_login(server, "auth/lookalikes/login/kim", password="pw") == 403
 
 
+@estate(strongroom_only=True)
+def lookalike_groups(source):
+    accessor = enable_userpass(source, "lookalike-groups", "ann", "bob")
+    for name, user in (("kim", "ann"), (KELVIN_KIM, "bob")):
+        create(source, "group", name=name, member_entity_ids=[create_person(source, accessor, user)])
+
+
+def test_members_of_a_group_that_loses_its_name_cannot_log_in(server, lookalike_groups):
+    logins = (log_in_user(server, "lookalike-groups", user) for user in ("ann", "bob"))
+    (blocked,) = (auth for auth in logins if not auth["client_token"])
+    assert_blocked(server, blocked)
+
+
 @estate
 def factors(source):
     accessor = enable_userpass(source, "factors", "ann", "bob", "merged")

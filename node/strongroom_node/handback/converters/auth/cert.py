@@ -44,6 +44,8 @@ def convert(mount: HandbackMount) -> None:
             item.put(f"crls/{record.name}", _encode_crl(item, item.decode(record, _CRL)))
     mount.discard(REVOCATION_MARKER_KEY)
     report_laxer_logins(mount, "common names that differ only in case share one entity")
+    if not mount.handback.is_openbao:
+        report_laxer_logins(mount, "a token's renewal does not need the key that logged in")
 
 
 def _encode_role(mount: HandbackMount, item: HandbackItem, name: str, role: Role) -> dict[str, Any]:

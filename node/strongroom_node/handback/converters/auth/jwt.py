@@ -7,7 +7,7 @@ from strongroom_node.auth.jwt.entra import EntraSettings
 from strongroom_node.auth.jwt.google import GoogleSettings
 from strongroom_node.auth.jwt.polling import ConfirmedLogin
 from strongroom_node.auth.jwt.provider import DeviceAuthorization, DiscoveryDocument
-from strongroom_node.auth.jwt.record import CALLBACK_MODE_CLIENT, ROLES, Config, Role
+from strongroom_node.auth.jwt.record import CALLBACK_MODE_CLIENT, CONFIG, ROLES, Config, Role
 from strongroom_node.auth.jwt.state import STATE_PREFIX, OAuthState
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
 from strongroom_node.handback.converters.auth.records import convert_config, convert_records, report_laxer_logins
@@ -47,7 +47,7 @@ def convert(mount: HandbackMount) -> None:
     convert_config(mount, _CONFIG, _encode_config)
     convert_records(mount, ROLES.prefix, "role/", "roles", _ROLE, _encode_role)
     mount.discard(STATE_PREFIX)
-    report_laxer_logins(mount, "users whose names differ only in case share one entity")
+    report_laxer_logins(mount, "users whose names differ only in case share one entity, and so do groups")
 
 
 def _encode_config(mount: HandbackMount, item: HandbackItem, config: Config) -> dict[str, Any]:
@@ -71,6 +71,9 @@ def _encode_role(mount: HandbackMount, item: HandbackItem, role: Role) -> dict[s
     if not mount.handback.is_openbao:
         if role.callback_mode != CALLBACK_MODE_CLIENT:
             raise Omitted(f"Vault has no callback_mode {role.callback_mode}")
+        config = CONFIG.get(mount.view)
+        if role.role_type == "jwt" and config is not None and config.oidc_client_id:
+            item.report_change("Vault rejects JWT logins on a mount with an oidc_client_id: move the role to another")
         if role.poll_interval or role.oidc_disable_confirmation:
             item.report_change("Vault has no poll_interval or oidc_disable_confirmation")
     return encode_token_params(mount, item, role.token)

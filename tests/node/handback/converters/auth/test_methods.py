@@ -9,8 +9,11 @@ from support.handback.result import hand_back_node
 from support.samples.certificates import SampleCA
 
 from strongroom_node.auth.approle.engine import ROLES
+from strongroom_node.auth.approle.secret_id_store import SecretID, put_secret_id
 from strongroom_node.handback.converters.auth.ldap_aliases import derive_alias_name
 from strongroom_node.sdk.ldap.settings import Settings
+from strongroom_node.tokens.roles import ROLES as TOKEN_ROLES
+from strongroom_node.tokens.roles import TokenRole
 
 
 async def write_all(node, method, bodies, path=None, **options):
@@ -51,6 +54,15 @@ async def test_field_that_the_target_cannot_enforce_omits_its_item(node, tmp_pat
         assert returned.read_json("sys/token/roles/plain")["allowed_policies"] == ["a"]
 
 
+async def test_batch_token_role_with_a_use_limit_is_omitted(node, tmp_path):
+    with node.core.components.barrier.view("token/").transaction() as tx:  # only a takeover stores such a role
+        TOKEN_ROLES.put(tx, "old", None, TokenRole(name="old", token_type="batch", token_num_uses=1))
+    await tx.commit()
+    returned = await hand_back_node(node, tmp_path)
+    assert "token_num_uses" in returned.omitted["auth/token/roles/old"]
+    assert "sys/token/roles/old" not in returned.records
+
+
 async def test_defaults_that_are_laxer_in_the_target_are_made_explicit(node, tmp_path):
     config = {"kubernetes_host": "https://kubernetes.test", "disable_iss_validation": False}
     await write_all(node, "kubernetes", {"config": config})
@@ -75,6 +87,10 @@ async def test_secret_id_returns_only_with_the_targets_hash_and_within_its_roles
     await tx.commit()
     for name in ("old", "twin"):
         await node.request("update", f"auth/approle/role/{name}/secret-id")
+    with view.transaction() as tx:
+        expired = SecretID(accessor="expired", created=1, updated=1, expires=2)
+        put_secret_id(tx, f"{ROLES.get(tx, 'narrow').secret_id_prefix}/00", expired)
+    await tx.commit()
     accessors = []
     for cidrs in (["10.1.0.0/16", "10.2.0.0/16"], ["10.2.0.0/16"]):
         response = await node.request("update", "auth/approle/role/narrow/secret-id", token_bound_cidrs=cidrs)

@@ -3,6 +3,7 @@
 from support.handback.result import hand_back_node
 
 from strongroom_node.identity.mfa import records
+from strongroom_node.namespaces.store import NamespaceStore
 from strongroom_node.takeover.fields import ProtobufFields
 
 KELVIN_KIM = "\u212aim"
@@ -72,3 +73,21 @@ async def test_member_from_another_namespace_is_blocked_only_if_its_group_denies
     own_paths = {path for path in returned.omitted if not path.endswith("/members")}
     assert own_paths == {f"identity/entity/id/{guests['deny']}", "identity/oidc/config"}
     assert len(returned.omitted) == 4
+
+
+async def test_takeovers_copy_of_an_enforcement_does_not_replace_the_original(node, tmp_path):
+    method_id = await create(node, "mfa/method/totp", issuer="Example")
+    fields = {"mfa_method_ids": [method_id], "auth_method_types": ["userpass"]}
+    await node.request("update", "identity/mfa/login-enforcement/all", **fields)
+    namespace_id = (await node.request("update", "sys/namespaces/team")).data["id"]
+    barrier = node.core.components.barrier
+    with NamespaceStore(barrier).create_scope(namespace_id).view("mfa/").transaction() as tx:
+        for key in (records.METHOD_PREFIX + method_id, f"{records.ENFORCEMENT_PREFIX}all"):
+            tx.put(key, barrier.view("mfa/").get(key))
+    await tx.commit()
+    returned = await hand_back_node(node, tmp_path, "openbao")
+    assert returned.omitted == {}
+    assert len(list_messages(returned, "method")) == 1
+    enforcements = list_messages(returned, "enforcement")
+    assert len({enforcement.text(8) for enforcement in enforcements}) == 2
+    assert {enforcement.texts(3) for enforcement in enforcements} == {(method_id,)}
