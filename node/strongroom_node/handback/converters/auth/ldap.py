@@ -5,9 +5,9 @@ from urllib.parse import unquote
 
 from strongroom_node.auth.ldap.engine import GROUPS, USERS, Config, PolicyMapping
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
-from strongroom_node.handback.converters.auth.ldap_aliases import check_aliases, uses_search
 from strongroom_node.handback.converters.auth.records import convert_config, report_laxer_logins
 from strongroom_node.handback.converters.auth.token_fields import encode_token_params
+from strongroom_node.handback.converters.identity.ldap_aliases import check_aliases, uses_search
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
 from strongroom_node.sdk.ldap.settings import NO_GROUPS_FILTER, USER_FILTER, Settings

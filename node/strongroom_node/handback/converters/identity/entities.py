@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from strongroom_node.auth.ldap.engine import CONFIG as LDAP_CONFIG
 from strongroom_node.handback.context import HandbackMount, HandbackNamespace
-from strongroom_node.handback.converters.auth.ldap_aliases import derive_alias_name
 from strongroom_node.handback.converters.identity import buckets, mfa
+from strongroom_node.handback.converters.identity.ldap_aliases import derive_alias_name
 from strongroom_node.handback.converters.identity.mfa_messages import SecretMessage
 from strongroom_node.handback.converters.identity.names import NameClaims, qualify_id
 from strongroom_node.handback.go_values import to_protobuf_time

@@ -48,7 +48,7 @@ _PROVIDER: Final = Layout(OIDCProvider, copied="issuer allowed_client_ids scopes
 
 
 def convert_oidc(mount: HandbackMount) -> None:
-    """Convert the OIDC records, which we store beside `identity/`."""
+    """Convert the OIDC records, which we store outside `identity/`."""
     namespace = mount.namespace
     if (record := namespace.get(f"oidc/{store.CONFIG.prefix}")) is not None:
         with mount.item("oidc/config") as item:

@@ -10,7 +10,7 @@ from support.samples.certificates import SampleCA
 
 from strongroom_node.auth.approle.engine import ROLES
 from strongroom_node.auth.approle.secret_id_store import SecretID, put_secret_id
-from strongroom_node.handback.converters.auth.ldap_aliases import derive_alias_name
+from strongroom_node.handback.converters.identity.ldap_aliases import derive_alias_name
 from strongroom_node.sdk.ldap.settings import Settings
 from strongroom_node.tokens.roles import ROLES as TOKEN_ROLES
 from strongroom_node.tokens.roles import TokenRole
