@@ -12,6 +12,7 @@ from strongroom_node.identity.mfa.pending import PendingLogins
 from strongroom_node.identity.mfa.records import Enforcement
 from strongroom_node.identity.mfa.services.service import ServiceEnvironment
 from strongroom_node.identity.mfa.validator import LoginUser, MFAValidator, match_enforcements
+from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.login import Login, require_unchanged
 from strongroom_node.sdk.mount import Mount
@@ -60,6 +61,10 @@ class LoginProcessor:
         factors = parse_request_headers(request.headers) if enforcements else {}
         if enforcements and not factors:
             if request.is_inline_login:
+                note_failure(
+                    "The credential is valid, but login MFA requires a second factor, which a test does not check.",
+                    "Nothing, if MFA is intended. Log in to see the resulting access.",
+                )
                 raise PermissionDenied(INLINE_MFA_REQUIRED)
             request_id = await self._pending_logins.store(
                 login,
@@ -138,6 +143,7 @@ class LoginProcessor:
             custom_metadata=login.token.alias_custom_metadata,
         )
         if not identity.is_active(entity_id):
+            note_failure("The credential is valid, but its entity is disabled.", f"Enable the entity {entity_id}.")
             raise PermissionDenied
         return entity_id
 

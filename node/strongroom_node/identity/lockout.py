@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 
+from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.validation import fold_case, strip_accents
@@ -175,6 +176,10 @@ class UserLockout:
         if expires_at <= self._now():
             self._locked.pop(self._namespace_id, user)
         elif not self.get_settings(mount).disabled:
+            note_failure(
+                "The user is locked out after too many failed logins.",
+                f"Wait for the lockout to expire, or write to sys/locked-users/{mount.accessor}/unlock/NAME.",
+            )
             raise PermissionDenied
 
     def record_failure(self, mount: Mount, alias: str) -> None:

@@ -82,9 +82,14 @@ def build_inline_login(request: Request, login_id: str) -> Request:
     )
 
 
+def is_clean_path(path: str) -> bool:
+    """Return whether a path that did not come from a URL is printable, and has no empty or relative segment."""
+    return len(path) <= PATH_CHARACTERS_MAX and path.isprintable() and not {"", ".", ".."} & set(path.split("/"))
+
+
 def _parse_path(text: str) -> str:
     path = text.removeprefix("/")
-    if len(path) > PATH_CHARACTERS_MAX or not path.isprintable() or {"", ".", ".."} & set(path.split("/")):
+    if not is_clean_path(path):
         raise BadRequest(f"{inline_auth.PATH_HEADER} is not a valid path")
     return path
 

@@ -9,6 +9,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
+from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, StringList, Text
 from strongroom_node.sdk.parsing.cidr import is_address_allowed, parse_cidrs
@@ -100,7 +101,13 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     def allows_address(self, address: str) -> bool:
         """Return whether a caller at this address may log in."""
-        return is_address_allowed(address, self.bound_cidrs)
+        if is_address_allowed(address, self.bound_cidrs):
+            return True
+        note_failure(
+            f"The login came from {address}, which is outside token_bound_cidrs.",
+            "Run the test from an allowed address, or add this one.",
+        )
+        return False
 
 
 class ProvidedFields(Protocol):

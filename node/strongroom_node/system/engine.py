@@ -44,6 +44,7 @@ class SystemEngine(Engine):
         super().__init__(context)
         self.components, self.mount_manager, self.logins = runtime.components, runtime.mount_manager, runtime.logins
         self.descendants = runtime.descendants
+        self.pipeline = runtime.pipeline
         self._core = core
         self.scans = shared.scan_scheduler
         self.openapi_cache = shared.openapi_cache

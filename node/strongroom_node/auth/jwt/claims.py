@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Role
+from strongroom_node.sdk.diagnosis._notes import note_claims, note_failure
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.jwt.claims import (
     LEEWAY_SECONDS,
@@ -24,6 +25,7 @@ from strongroom_node.sdk.parsing.globs import matches_any
 
 def validate_claims(claims: Claims, expected: ExpectedClaims, role: Role, now: float) -> None:
     """Raise BadRequest unless the token is valid within the role's leeways and has the expected claims."""
+    note_claims(claims)
     check_registered_claims(claims, expected, now, _resolve_leeways(role))
 
 
@@ -85,6 +87,7 @@ def check_bound_claims(claims: Claims, role: Role) -> None:
     for name, bound in role.bound_claims.items():
         claim = find_claim(claims, name)
         if claim is None:
+            _note_missing_claim(name, "bound_claims")
             raise BadRequest(f'error validating claims: claim "{name}" is missing')
         bound_values, claim_values = _wrap_in_list(bound), _wrap_in_list(claim)
         if role.bound_claims_type == "glob":
@@ -96,9 +99,21 @@ def check_bound_claims(claims: Claims, role: Role) -> None:
                 for claim_value in claim_values
             )
         if not matches:
+            note_failure(
+                f'The claim "{name}" has no value that the role allows.',
+                "Allow one of the token's values in the role (bound_claims). They must match in case too.",
+            )
             raise BadRequest(
                 f'error validating claims: claim "{name}" does not match any associated bound claim values'
             )
+
+
+def _note_missing_claim(name: str, role_field: str) -> None:
+    note_failure(
+        f'The provider sent no claim "{name}".',
+        f"Add the claim to the provider's ID tokens, request the scope that includes it (oidc_scopes), or use one of "
+        f"the claims that it sent ({role_field}).",
+    )
 
 
 def _wrap_in_list(value: Any) -> list[Any]:
@@ -114,6 +129,7 @@ def read_user_claim(claims: Claims, role: Role) -> str:
     """Return the value of the role's user claim. Raises BadRequest."""
     user = find_claim(claims, role.user_claim) if role.user_claim_json_pointer else claims.get(role.user_claim)
     if user is None:
+        _note_missing_claim(role.user_claim, "user_claim")
         raise BadRequest(f'claim "{role.user_claim}" not found in token')
     if not isinstance(user, str) or not user:
         raise BadRequest(f'claim "{role.user_claim}" could not be converted to string')
@@ -122,6 +138,7 @@ def read_user_claim(claims: Claims, role: Role) -> str:
 
 def build_login(claims: Claims, role_name: str, role: Role, provider: str = "") -> Login:
     """Build the login for verified claims: the user, groups and metadata. Raises BadRequest."""
+    note_claims(claims)
     check_bound_claims(claims, role)
     user = read_user_claim(claims, role)
     metadata = {"role": role_name}
@@ -147,6 +164,7 @@ _GROUP_SEPARATORS: Final = {"ibmisam": " ", "secureauth": ","}
 def _read_groups(claims: Claims, name: str, provider: str) -> list[str]:
     claim = find_claim(claims, name)
     if claim is None:
+        _note_missing_claim(name, "groups_claim")
         raise BadRequest(f'failed to fetch groups: "{name}" claim not found in token')
     if isinstance(claim, str) and provider in _GROUP_SEPARATORS:
         claim = claim.split(_GROUP_SEPARATORS[provider])

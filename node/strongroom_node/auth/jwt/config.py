@@ -1,6 +1,7 @@
 """Configure a jwt or oidc mount: its source of signing keys and its OIDC client."""
 
 import asyncio
+import re
 from typing import Annotated, Any, ClassVar, Final, NotRequired, TypedDict
 
 import msgspec
@@ -8,8 +9,9 @@ import structlog
 
 from strongroom_node.auth.jwt.engine import JWTEngine, parse_provider_config
 from strongroom_node.auth.jwt.google import GoogleSettings, require_key_access, sign_assertion
-from strongroom_node.auth.jwt.provider import ProviderClient
+from strongroom_node.auth.jwt.provider import DISCOVERY_PATH, ISSUER_MISMATCH_MESSAGE, ProviderClient
 from strongroom_node.auth.jwt.record import CONFIG, Config
+from strongroom_node.sdk.diagnosis._notes import suggest_connection_remedy
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import (
     Bool,
@@ -22,10 +24,13 @@ from strongroom_node.sdk.fields import (
     Unsupported,
     coerce_fields,
 )
+from strongroom_node.sdk.jwt._failures import ProviderThrottled, ProviderUnreachable
 from strongroom_node.sdk.jwt.jws import ALGORITHMS, load_pem_key
+from strongroom_node.sdk.names._equivalents import declare_alias
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
+from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.web import INTERNAL_ADDRESS_MESSAGE, WebRequestFailed
 from strongroom_storage.crypto.entropy import random_bytes
@@ -35,6 +40,7 @@ PUBLIC_KEYS_MAX: Final = 100
 JWKS_PAIRS_MAX: Final = 64
 """Maximum number of `jwks_pairs`. A token with an unknown key is tried against every key set."""
 _PROVIDERS: Final = ("", "azure", "gsuite", "ibmisam", "secureauth")
+_SCOPE: Final = re.compile(r"[\w.:/-]{1,100}", re.ASCII)
 _log = structlog.get_logger("jwt")
 
 
@@ -148,7 +154,7 @@ def _check_oidc_client(config: Config) -> None:
 
 
 async def _check_key_set(config: Config) -> None:
-    """Raise BadRequest unless the keys can be fetched. The cause of a failure is logged."""
+    """Raise BadRequest unless the keys can be fetched. The error's first message is Vault's."""
     kind = "oidc discovery" if config.oidc_discovery_url else "jwks"
     try:
         await ProviderClient(config).fetch_keys()
@@ -156,8 +162,32 @@ async def _check_key_set(config: Config) -> None:
         raise BadRequest("could not parse CA PEM value successfully") from error
     except WebRequestFailed as error:
         _log.warning("configuration rejected: cannot fetch the provider's keys", kind=kind, reason=str(error))
-        explanation = _INTERNAL_JWKS_HINT if str(error) == INTERNAL_ADDRESS_MESSAGE else ""
-        raise BadRequest(f"error checking {kind} URL{explanation}") from error
+        if str(error) == INTERNAL_ADDRESS_MESSAGE:
+            raise BadRequest(f"error checking {kind} URL{_INTERNAL_JWKS_HINT}") from error
+        raise BadRequest(f"error checking {kind} URL", f"Reason: {error}. {_suggest_remedy(config, error)}") from error
+
+
+def _suggest_remedy(config: Config, error: WebRequestFailed) -> str:
+    is_discovery = bool(config.oidc_discovery_url)
+    if isinstance(error, ProviderUnreachable | ProviderThrottled):
+        fields = ("oidc_discovery_url", "oidc_discovery_ca_pem") if is_discovery else ("jwks_url", "jwks_ca_pem")
+        return suggest_connection_remedy(str(error), *fields)
+    if str(error) == ISSUER_MISMATCH_MESSAGE:
+        return f'Open {DISCOVERY_PATH} below this URL, and enter the value of "issuer" (oidc_discovery_url).'
+    if is_discovery:
+        return f"Enter the issuer URL with its realm or tenant: the part before {DISCOVERY_PATH} (oidc_discovery_url)."
+    return "Enter the jwks_uri of the provider's discovery document (jwks_url)."
+
+
+async def read_provider(engine: JWTEngine, _request: Request) -> Response | None:
+    """Return the issuer and the scopes from the provider's discovery document, or None if the mount uses none."""
+    config = CONFIG.get(engine.view)
+    if config is None or not config.oidc_discovery_url:
+        return None
+    metadata = await engine.require_issuer().metadata.get()
+    offered = metadata.scopes_supported if isinstance(metadata.scopes_supported, list) else []
+    scopes = [scope for scope in offered if isinstance(scope, str) and _SCOPE.fullmatch(scope)]
+    return Response(data={"issuer": metadata.issuer, "scopes": scopes})
 
 
 _INTERNAL_JWKS_HINT: Final = (
@@ -193,7 +223,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "unsupported_critical_cert_extensions": Ignored("OpenSSL rejects a certificate with an unknown critical extension"),
 }
 
-PATHS = CONFIG.paths(
+_CONFIG_PATHS = CONFIG.paths(
     "config",
     fields={
         **_FIELDS,
@@ -205,4 +235,16 @@ PATHS = CONFIG.paths(
     response_fields={"unsupported_critical_cert_extensions": StringList("Always empty.")},
     help="Configure the source of signing keys and the OIDC client.",
     form_sections={"OIDC": "oidc_* provider_config namespace_in_state", "Signing keys": "jwks_* jwt_*"},
+)
+
+PATHS = (
+    *_CONFIG_PATHS,
+    Path(
+        "config/provider",
+        read=read_provider,
+        response_fields={"issuer": Text("The provider's issuer."), "scopes": StringList("Scopes that it offers.")},
+        reaches=declare_alias("config", Operation.READ),
+        ui_hidden=True,
+        help="Read what the provider's discovery document offers.",
+    ),
 )

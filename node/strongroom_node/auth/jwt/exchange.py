@@ -13,6 +13,7 @@ from strongroom_node.auth.jwt import claims, state
 from strongroom_node.auth.jwt.engine import JWTEngine, TokenIssuer
 from strongroom_node.auth.jwt.record import CALLBACK_MODE_DEVICE, Role
 from strongroom_node.auth.jwt.state import OAuthState
+from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.jwt._failures import translate_provider_error
 from strongroom_node.sdk.jwt.claims import Claims, ExpectedClaims, read_audiences
@@ -28,6 +29,9 @@ STATE_EXPIRED_MESSAGE: Final = f"{LOGIN_FAILED_PREFIX} Expired or missing OAuth 
 
 ERROR_CODE_CHARACTERS_MAX: Final = 40
 """Maximum length of an OAuth error code in a message. The standard error codes are shorter."""
+
+_CLIENT_REJECTED_TEXTS: Final = ("status 401", "(invalid_client)", "(unauthorized_client)")
+"""How `request_json` reports that the token endpoint rejected the client (RFC 6749, section 5.2)."""
 
 _log = structlog.get_logger("jwt")
 
@@ -81,9 +85,19 @@ async def redeem_code(
                 metadata, code, pending_login.redirect_uri, derive_pkce_verifier(issuer, pending_login)
             )
         except WebRequestFailed as error:
+            _note_exchange_failure(error)
             raise translate_provider_error(error, f"{LOGIN_FAILED_PREFIX} Error exchanging oidc code") from error
         id_claims, access_token = await read_claims(engine, issuer, pending_login, role, tokens)
     return await build_login(engine, issuer, pending_login, role, id_claims, access_token)
+
+
+def _note_exchange_failure(error: WebRequestFailed) -> None:
+    if any(text in str(error) for text in _CLIENT_REJECTED_TEXTS):
+        note_failure(
+            f"The provider rejected Strongroom's client credentials: {error}.",
+            "Enter the client secret again (oidc_client_secret): its value, not its ID. The client must be "
+            "confidential, and may use the authorization code flow.",
+        )
 
 
 async def build_login(

@@ -17,6 +17,7 @@ from strongroom_node.sdk.web import WebRequestFailed, create_tls_context, send_r
 from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status
 
 DISCOVERY_PATH: Final = "/.well-known/openid-configuration"
+ISSUER_MISMATCH_MESSAGE: Final = "the issuer in the discovery document does not match the configuration"
 
 DEVICE_CODE_BYTES_MAX: Final = 4096
 """Maximum size of a device code, which must fit in an OAuth state. The longest known (Entra ID) is about 1 KB."""
@@ -42,6 +43,8 @@ class DiscoveryDocument(msgspec.Struct, frozen=True, kw_only=True):
     userinfo_endpoint: str = ""
     token_endpoint_auth_methods_supported: tuple[str, ...] = (_BASIC,)
     device_authorization_endpoint: str = ""
+    scopes_supported: Any = None
+    """Only informs the operator, so a malformed value must not fail a login."""
 
 
 class DeviceAuthorization(msgspec.Struct, frozen=True, kw_only=True):
@@ -95,7 +98,7 @@ class ProviderClient:
         except msgspec.ValidationError:
             raise WebRequestFailed("the response is not a discovery document") from None
         if metadata.issuer.rstrip("/") != self._config.oidc_discovery_url.rstrip("/"):
-            raise WebRequestFailed("the issuer in the discovery document does not match the configuration")
+            raise WebRequestFailed(ISSUER_MISMATCH_MESSAGE)
         if self._config.oidc_client_id and not (
             metadata.token_endpoint and metadata.authorization_endpoint.startswith(("https://", "http://"))
         ):

@@ -14,6 +14,7 @@ from joserfc.jwk import ECKey, RSAKey
 
 from strongroom_node.auth.kubernetes.engine import Config, Role
 from strongroom_node.sdk.crypto.certificates import read_public_key
+from strongroom_node.sdk.diagnosis._notes import note_claims, note_failure
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
@@ -80,20 +81,36 @@ def validate_token(token: str, role: Role, config: Config, now: float) -> Servic
     """
     claims = _read_claims(token)
     if config.pem_keys and not _has_valid_signature(token, config.pem_keys):
+        note_failure("None of pem_keys verifies the token.", "Add the cluster's current signing key to pem_keys.")
         raise PermissionDenied
     audiences = (claims.aud,) if isinstance(claims.aud, str) else claims.aud
+    note_claims({"iss": claims.iss, "aud": list(audiences)})
     if claims.exp is not None and now > claims.exp + LEEWAY_SECONDS:
+        note_failure("The token has expired.", "Create a new one. A pod must read its token file for each login.")
         raise PermissionDenied("invalid expiration time (exp) claim: token is expired")
     if max(claims.nbf or 0.0, claims.iat or 0.0) > now + LEEWAY_SECONDS:
         raise PermissionDenied("invalid not before (nbf) or issued at (iat) claim: token is not valid yet")
     if config.validate_issuer and not config.accepts_any_issuer and claims.iss != (config.issuer or ISSUER_DEFAULT):
         raise PermissionDenied("invalid issuer (iss) claim")
     if role.audience and role.audience not in audiences:
+        note_failure(
+            "The token's audience (aud) is not the role's.",
+            "Use a projected token with the role's audience. A pod's default token is for the Kubernetes API.",
+        )
         raise PermissionDenied("invalid audience (aud) claim: audience claim does not match any expected audience")
     account = _extract_account(claims, audiences)
+    note_claims({"namespace": account.namespace, "service_account": account.name})
     if not matches_any(account.name, role.account_names):
+        note_failure(
+            f'The role does not allow the service account "{account.name}".',
+            "Set the pod's serviceAccountName, or allow this account in the role (bound_service_account_names).",
+        )
         raise PermissionDenied("service account name not authorized")
     if not role.namespace_selector and not matches_any(account.namespace, role.namespaces):
+        note_failure(
+            f'The role does not allow the namespace "{account.namespace}".',
+            "Run the pod in the role's namespace, or allow this one (bound_service_account_namespaces).",
+        )
         raise PermissionDenied("namespace not authorized")
     return account
 
@@ -108,15 +125,23 @@ def revalidate_token(token: str, now: float) -> ServiceAccount | None:
 
 def _read_claims(token: str) -> _Claims:
     if len(token) > TOKEN_CHARACTERS_MAX or len(parts := token.split(".")) != 3:
-        raise PermissionDenied
+        raise _reject_malformed_token()
     try:
         header = msgspec.json.decode(decode_base64url(parts[0]), type=_Header)
         claims = msgspec.json.decode(decode_base64url(parts[1]), type=_Claims)
     except (Base64Invalid, *JSON_ERRORS):
-        raise PermissionDenied from None
+        raise _reject_malformed_token() from None
     if header.alg not in ALGORITHMS:
-        raise PermissionDenied
+        raise _reject_malformed_token()
     return claims
+
+
+def _reject_malformed_token() -> PermissionDenied:
+    note_failure(
+        "This is not the token of a service account.",
+        "Use the whole output of kubectl create token. A token from a Secret must be decoded from base64.",
+    )
+    return PermissionDenied()
 
 
 def _extract_account(claims: _Claims, audiences: tuple[str, ...]) -> ServiceAccount:
@@ -131,7 +156,7 @@ def _extract_account(claims: _Claims, audiences: tuple[str, ...]) -> ServiceAcco
         account_ref = claims.projected.serviceaccount
         account = ServiceAccount(claims.projected.namespace, account_ref.name, account_ref.uid, audiences=audiences)
     if not (_NAME.fullmatch(account.namespace) and _NAME.fullmatch(account.name) and _UID.fullmatch(account.uid)):
-        raise PermissionDenied
+        raise _reject_malformed_token()
     return account
 
 

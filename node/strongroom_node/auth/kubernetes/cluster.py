@@ -8,6 +8,7 @@ import msgspec
 from strongroom_node.auth.kubernetes.account import ServiceAccount
 from strongroom_node.auth.kubernetes.engine import Config
 from strongroom_node.sdk import web
+from strongroom_node.sdk.diagnosis._notes import note_failure, suggest_connection_remedy
 from strongroom_node.sdk.errors import PermissionDenied, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.kubernetes.client import KubernetesClient, create_client
 from strongroom_node.sdk.namespace import Namespace
@@ -44,6 +45,10 @@ async def _call(client: KubernetesClient, method: str, path: str, permission: st
     response = await _send(client, method, path, body)
     uses_caller_token = client.bearer_source == _CALLER_TOKEN_SOURCE
     if response.status == 401:
+        note_failure(
+            f"The Kubernetes API rejected {client.bearer_source}.",
+            "Enter a current token of a service account in this cluster as the reviewer token (token_reviewer_jwt).",
+        )
         raise (
             PermissionDenied
             if uses_caller_token
@@ -51,6 +56,10 @@ async def _call(client: KubernetesClient, method: str, path: str, permission: st
         )
     if response.status == 403:
         message = f"the Kubernetes API denied {permission} to {client.bearer_source}"
+        note_failure(
+            f"The Kubernetes API denied {permission} to {client.bearer_source}.",
+            f"Grant {permission} to that token's service account with a ClusterRoleBinding.",
+        )
         raise PermissionDenied(message) if uses_caller_token else UpstreamFailed(message)
     if response.status not in {200, 201}:
         raise UpstreamFailed(f"the Kubernetes API returned status {response.status}")
@@ -61,6 +70,8 @@ async def _send(client: KubernetesClient, method: str, path: str, body: bytes | 
     try:
         response = await client.send(method, path, body)
     except web.WebRequestFailed as error:
+        remedy = suggest_connection_remedy(str(error), "kubernetes_host", "kubernetes_ca_cert")
+        note_failure(f"The Kubernetes API is unreachable: {error}.", remedy)
         raise SystemUnreachable(f"the Kubernetes API is unreachable: {error}") from error
     require_available(response, system="the Kubernetes API")
     return response
@@ -98,6 +109,10 @@ async def review_token(client: KubernetesClient, token: str, account: ServiceAcc
     status = _decode_response(body, _Review).status
     expected = _User(f"system:serviceaccount:{account.namespace}:{account.name}", account.uid)
     if not status.authenticated or status.user != expected:
+        note_failure(
+            "The Kubernetes API does not accept the token: it is from another cluster, or its account or pod is gone.",
+            "Create a new token in the cluster at kubernetes_host. Each cluster needs a mount of its own.",
+        )
         raise PermissionDenied
     if audiences and not set(audiences).intersection(status.audiences):
         raise PermissionDenied

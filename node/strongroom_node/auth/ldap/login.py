@@ -5,6 +5,7 @@ from typing import Final
 
 from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, LDAPEngine, PolicyMapping
 from strongroom_node.auth.ldap.lookup import BIND_FAILED_MESSAGE, DirectoryUser, authenticate, is_valid_username
+from strongroom_node.sdk.diagnosis._notes import note_failure, suggest_connection_remedy
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.ldap._failures import is_transient, translate_transient_error
@@ -113,6 +114,9 @@ async def _authenticate(engine: LDAPEngine, username: str, password: str) -> Dir
             )
         except DirectoryFailed as error:
             message = format_multierror(str(error))
+            if not isinstance(error, DirectoryErrorResult):
+                remedy = suggest_connection_remedy(str(error), "url", "certificate")
+                note_failure(f"The directory is unreachable: {error}.", remedy)
             if isinstance(error, DirectoryErrorResult) and is_transient(error):
                 raise translate_transient_error(error, message) from None
             raise BadRequest(message) from None  # also for a failed connection, as in Vault

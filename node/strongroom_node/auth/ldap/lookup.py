@@ -8,6 +8,7 @@ from typing import Final
 import structlog
 
 from strongroom_node.auth.ldap.engine import Config
+from strongroom_node.sdk.diagnosis._notes import note_claims, note_failure
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap._failures import is_transient
@@ -27,6 +28,9 @@ TOKEN_GROUPS_MAX: Final = 1015
 
 _INVALID_CREDENTIAL_CODES: Final = frozenset({32, 34, 48, 49})
 """Bind result codes for a wrong name or password. All other codes indicate a problem in the directory."""
+
+_TLS_REQUIRED_CODES: Final = frozenset({8, 13})
+"""The result codes strongerAuthRequired, from Active Directory, and confidentialityRequired, from OpenLDAP."""
 
 _SIZE_LIMIT_EXCEEDED: Final = 4
 """The result code sizeLimitExceeded."""
@@ -71,11 +75,18 @@ async def authenticate(connection: Connection, config: Config, username: str, pa
         await bind_search_account(connection, config)
         user_entry = await _find_user(connection, settings, username)
     dn = _build_bind_name(settings, username) if user_entry is None else user_entry.dn
-    if not await _is_password_accepted(connection, dn, password):
-        return None
     is_entry_optional = bool(settings.upndomain) and settings.userfilter == USER_FILTER
-    if uses_search and user_entry is None and not is_entry_optional:
-        return None  # the bind only served to equalize timing
+    is_unknown = uses_search and user_entry is None and not is_entry_optional
+    if is_unknown:
+        note_failure(
+            "The search found no user with this name.",
+            f"Check the user search base (userdn), and that {settings.userattr} holds the login name (userattr).",
+        )
+    else:
+        note_claims({"dn": dn})
+    # For an unknown user, the bind only serves to equalize timing.
+    if not await _is_password_accepted(connection, dn, password) or is_unknown:
+        return None
     if _has_bind_account(settings):
         await bind_search_account(connection, config)
     elif user_entry is None and settings.username_as_alias and not settings.upndomain:
@@ -99,6 +110,7 @@ async def _is_password_accepted(connection: Connection, dn: str, password: str) 
     try:
         await connection.bind(dn, password)
     except DirectoryErrorResult as error:
+        _note_bind_failure(error, "the user", "Check the password, and that the account is not disabled or expired.")
         if error.code in _INVALID_CREDENTIAL_CODES:
             return False
         if is_transient(error):
@@ -106,6 +118,13 @@ async def _is_password_accepted(connection: Connection, dn: str, password: str) 
         _log.warning("ldap user bind rejected", code=error.code)
         raise BadRequest(BIND_FAILED_MESSAGE) from None
     return True
+
+
+def _note_bind_failure(error: DirectoryErrorResult, account: str, credential_remedy: str) -> None:
+    remedy = credential_remedy if error.code in _INVALID_CREDENTIAL_CODES else ""
+    if error.code in _TLS_REQUIRED_CODES:
+        remedy = "Use an ldaps:// address (url), or StartTLS (starttls)."
+    note_failure(f"The directory rejected the bind as {account}: {error}.", remedy)
 
 
 async def _list_folded_spellings(connection: Connection, settings: Settings, username: str) -> tuple[str, ...]:
@@ -163,6 +182,8 @@ async def bind_search_account(
             rejection = error
         else:
             return password
+    if rejection is not None:
+        _note_bind_failure(rejection, "the search account", "Check its full DN (binddn) and its password (bindpass).")
     _log.error("ldap bind as binddn rejected", code=None if rejection is None else rejection.code)
     raise BadRequest(BIND_FAILED_MESSAGE)
 
@@ -186,6 +207,11 @@ async def _find_unique_entry(connection: Connection, settings: Settings, attribu
     """Return the entry that `userfilter` matches for an attribute value, or None unless there is exactly one."""
     values = {"UserAttr": attribute, "Username": value}
     entries = await _search_users(connection, settings, filters.fill(settings.userfilter, values))
+    if len(entries) > 1:
+        note_failure(
+            "The search found several users with this name.",
+            "Narrow the user search base (userdn), or search by a unique attribute (userattr).",
+        )
     return entries[0] if len(entries) == 1 else None
 
 
@@ -205,6 +231,10 @@ async def _search_users(connection: Connection, settings: Settings, search_filte
             return [Entry("", {}), Entry("", {})]  # placeholders for more than one match
         if is_transient(error):
             raise  # an empty result would count as a failed login
+        note_failure(
+            f"The directory rejected the search for users: {error}.",
+            "Check that the user search base exists (userdn), and that the search account may read it.",
+        )
         _log.warning("ldap user search rejected", code=error.code)
         return []
 
@@ -282,6 +312,10 @@ async def _list_groups(connection: Connection, settings: Settings, dn: str, user
     except (DirectoryErrorResult, filters.FilterInvalid) as error:
         if isinstance(error, DirectoryErrorResult) and is_transient(error):
             raise
+        note_failure(
+            f"The search for groups failed: {error}.",
+            "Check that the group search base exists (groupdn), and that the search account may read it.",
+        )
         raise BadRequest(f"ldap operation failed: search for groups: {error}") from None
     names = [name for entry in group_entries for name in _extract_group_names(entry, settings, dn)]
     return list(dict.fromkeys(names))

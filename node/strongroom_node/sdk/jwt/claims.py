@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import BadRequest
 
 LEEWAY_SECONDS: Final = 150.0
@@ -45,11 +46,19 @@ def check_registered_claims(
 ) -> None:
     """Raise BadRequest unless the token is currently valid and has the expected issuer, subject and audience."""
     if expected.issuer and claims.get("iss") != expected.issuer:
+        note_failure(
+            "The token's issuer (iss) is not the configured one.",
+            "Use a token from the configured provider, or set the issuer to the token's iss claim (bound_issuer).",
+        )
         raise build_validation_error("invalid issuer (iss) claim")
     if expected.subject and claims.get("sub") != expected.subject:
         raise build_validation_error("invalid subject (sub) claim")
     audiences = read_audiences(claims)
     if expected.audiences and not set(audiences) & set(expected.audiences):
+        note_failure(
+            "The token's audience (aud) is not one that the role accepts.",
+            "Request the token with the role's audience (bound_audiences).",
+        )
         raise build_validation_error(
             "invalid audience (aud) claim: audience claim does not match any expected audience"
         )
@@ -79,6 +88,10 @@ def _check_times(claims: Claims, leeways: Leeways, now: float) -> None:
     if now + skew < not_before:
         raise build_validation_error("invalid not before (nbf) claim: token not yet valid")
     if now - skew > expires_at:
+        note_failure(
+            f"The token expired {now - expires_at:.0f} seconds ago.",
+            "Test with a new token. If this one is new, correct the clock of the provider or of Strongroom.",
+        )
         raise build_validation_error("invalid expiration time (exp) claim: token is expired")
     if now + skew < issued_at:
         raise build_validation_error("invalid issued at (iat) claim: token issued in the future")

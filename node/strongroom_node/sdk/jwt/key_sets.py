@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from joserfc.jwk import Key
 
+from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 from strongroom_node.sdk.jwt.jws import SignedToken
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
@@ -36,6 +37,11 @@ async def verify_with_key_sets(
             continue
         if (claims := await verify_with_keys(token, keys, algorithms)) is not None:
             return claims
+    if failure is None:
+        note_failure(
+            "None of the provider's keys verifies the token's signature.",
+            "Copy the whole token, and check that it comes from the configured issuer.",
+        )
     raise failure or BadRequest("error validating token: no known key successfully validated the token signature")
 
 

@@ -1,0 +1,59 @@
+"""What an auth method reports to a test login, beyond the error that every caller gets. See ADR 0085.
+
+Outside `sys/test-login` nothing is recorded. A note may quote the caller's own credential's claims and the error code
+of an external system, but no secret, no value of a role, and no other text from an external system.
+"""
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+_CREDENTIAL_CLAIMS: Final = frozenset({"_claim_sources", "access_token", "id_token", "refresh_token"})
+"""Claims that hold tokens. OpenID Connect Core 1.0, section 5.6.2, puts access tokens in `_claim_sources`."""
+
+
+@dataclass(slots=True)
+class Diagnosis:
+    """The notes of one login. `reason` says why it failed, and `remedy` what to change."""
+
+    claims: dict[str, Any] = field(default_factory=dict)
+    reason: str = ""
+    remedy: str = ""
+
+
+_CURRENT_DIAGNOSIS: Final[ContextVar[Diagnosis | None]] = ContextVar("diagnosis", default=None)
+
+
+@contextmanager
+def collect_diagnosis() -> Iterator[Diagnosis]:
+    """Collect the notes that the current task makes within the block."""
+    diagnosis = Diagnosis()
+    reset_token = _CURRENT_DIAGNOSIS.set(diagnosis)
+    try:
+        yield diagnosis
+    finally:
+        _CURRENT_DIAGNOSIS.reset(reset_token)
+
+
+def note_claims(claims: Mapping[str, Any]) -> None:
+    """Record what the credential or the directory says about the caller."""
+    if (diagnosis := _CURRENT_DIAGNOSIS.get()) is not None:
+        diagnosis.claims |= {name: value for name, value in claims.items() if name not in _CREDENTIAL_CLAIMS}
+
+
+def note_failure(reason: str, remedy: str) -> None:
+    """Record why the login fails. The first note stays, because later failures follow from it."""
+    if (diagnosis := _CURRENT_DIAGNOSIS.get()) is not None and not diagnosis.reason:
+        diagnosis.reason, diagnosis.remedy = reason, remedy
+
+
+def suggest_connection_remedy(failure: str, address_field: str, ca_field: str) -> str:
+    """Return what to change after a failed connection, which `sdk.web` or `sdk.ldap` described as `failure`."""
+    if "certificate is not trusted" in failure:
+        return (
+            f"Enter the CA certificate that issued the server's certificate ({ca_field}), and use a host name that "
+            f"the certificate lists ({address_field})."
+        )
+    return f"Check the scheme, host and port ({address_field}), and that every Strongroom node can reach them."
