@@ -18,7 +18,7 @@ _NEW = "creates a record, and rejects the name of an existing one"
 _ACTION = "runs an action or a search, and edits no record"
 NO_CASE = {
     **dict.fromkeys(("approle/connect.js", "audit/enable.js", "database/connect.js", "mount_enable.js"), _NEW),
-    **dict.fromkeys(("namespaces/tree.js", "people/add.js", "pki/setup_role.js"), _NEW),
+    **dict.fromkeys(("connect/guide.js", "namespaces/tree.js", "people/add.js", "pki/setup_role.js"), _NEW),
     **dict.fromkeys(("audit/search.js", "backups/drill.js", "database/credentials.js", "generic/action.js"), _ACTION),
     **dict.fromkeys(("home/grants.js", "kv/bulk.js", "kv/history.js", "kv/trash.js", "login.js"), _ACTION),
     **dict.fromkeys(("mfa/enroll.js", "pki/issue.js", "search.js", "setup/initialize.js", "setup/unseal.js"), _ACTION),

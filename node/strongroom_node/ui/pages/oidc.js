@@ -31,14 +31,19 @@ function awaitCallback(state, signal) {
 	}).finally(() => channel.close());
 }
 
-/** Run the authorization code flow in `popup`, and return the `auth` of the response. `signal` cancels it. */
-export async function logInWithOIDC(popup, mount, role, signal) {
+export const formatRedirectURI = (mount) => `${location.origin}/ui/vault/auth/${encodePath(mount)}/oidc/callback`;
+
+/**
+ * Let the user log in at the provider in `popup`, and return the fields of the callback request. `signal` cancels it.
+ * The error for a rejection has the provider's code in `oauthError`.
+ */
+export async function authorizeInPopup(popup, mount, role, signal) {
 	if (!popup) throw new Error("The browser blocked the login window. Allow popups for this site.");
 	try {
 		const nonce = Array.from(crypto.getRandomValues(new Uint8Array(20)), (byte) =>
 			byte.toString(16).padStart(2, "0"),
 		).join("");
-		const redirect = `${location.origin}/ui/vault/auth/${encodePath(mount)}/oidc/callback`;
+		const redirect = formatRedirectURI(mount);
 		const body = { role, redirect_uri: redirect, client_nonce: nonce };
 		const { auth_url: url, poll_interval } = (
 			await send({ method: "POST", path: `auth/${mount}/oidc/auth_url`, body, token: "" })
@@ -53,18 +58,18 @@ export async function logInWithOIDC(popup, mount, role, signal) {
 			new URL(url).searchParams.get("state"),
 			signal,
 		);
-		if (error) throw new Error(`The provider rejected the login: ${error_description ?? error}`);
-		return (
-			await send({
-				method: "GET",
-				path: `auth/${mount}/oidc/callback`,
-				query: { state, code, client_nonce: nonce },
-				token: "",
-			})
-		).auth;
+		if (!error) return { state, code, client_nonce: nonce };
+		const message = `The provider rejected the login: ${error_description ?? error}`;
+		throw Object.assign(new Error(message), { oauthError: error });
 	} finally {
 		popup.close();
 	}
+}
+
+/** Run the authorization code flow in `popup`, and return the `auth` of the response. `signal` cancels it. */
+export async function logInWithOIDC(popup, mount, role, signal) {
+	const query = await authorizeInPopup(popup, mount, role, signal);
+	return (await send({ method: "GET", path: `auth/${mount}/oidc/callback`, query, token: "" })).auth;
 }
 
 /** In the popup: pass the provider's response to the tab that started the login. */

@@ -4,4 +4,50 @@
 export const BASE = "sys/connect/";
 
 /** @type {{id: string, group: string, title: string, summary: string, icon: string, types: string[], load: () => Promise<any>}[]} */
-export const CONNECTIONS = [];
+export const CONNECTIONS = [
+	{
+		id: "oidc",
+		group: "People",
+		title: "OpenID Connect",
+		summary: "Single sign-on with Okta, Entra ID, Keycloak, Google and others.",
+		icon: "shield",
+		types: ["oidc", "jwt"],
+		load: () => import("./oidc.js"),
+	},
+	{
+		id: "ldap",
+		group: "People",
+		title: "LDAP",
+		summary: "Single sign-on with Active Directory or OpenLDAP.",
+		icon: "group",
+		types: ["ldap"],
+		load: () => import("./ldap.js"),
+	},
+	{
+		id: "kubernetes",
+		group: "Applications",
+		title: "Kubernetes",
+		summary: "Pods log in with their service account.",
+		icon: "cluster",
+		types: ["kubernetes"],
+		load: () => import("./kubernetes.js"),
+	},
+	{
+		id: "github",
+		group: "Applications",
+		title: "GitHub Actions",
+		summary: "Workflows log in without a stored credential.",
+		icon: "terminal",
+		types: ["jwt", "oidc"],
+		load: () => import("./ci.js"),
+	},
+	{
+		id: "gitlab",
+		group: "Applications",
+		title: "GitLab CI",
+		summary: "Pipelines log in without a stored credential.",
+		icon: "terminal",
+		types: ["jwt", "oidc"],
+		load: () => import("./ci.js"),
+	},
+];

@@ -6,6 +6,7 @@ import { GrantedPaths, loadGrantedPaths } from "../../components/name_list.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { listTopLevel, matchEndpoint } from "../../openapi.js";
 import { h } from "../../render.js";
+import { MountGuides } from "../connect/index.js";
 import { describeMountHeader, listMountPaths } from "../mount_header.js";
 import {
 	canCreate,
@@ -85,6 +86,7 @@ export async function openOverview({ mount, endpoints, signal }) {
 	return () =>
 		Page(
 			{ ...describeMountHeader(mount, can), requests },
+			MountGuides(mount),
 			cards.length > 0 &&
 				h(
 					"div",

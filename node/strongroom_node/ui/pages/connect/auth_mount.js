@@ -1,0 +1,62 @@
+// The auth mount of a guide: a new one, or one that is configured already and only gets another role.
+
+import { loadCapabilities, PREVIEW, read, remove, write } from "../../api.js";
+import { catalog, findMount, refreshMounts } from "../../catalog.js";
+import { Notice } from "../../components/basics.js";
+import { TextField } from "../../components/job_form.js";
+import { h } from "../../render.js";
+import { link } from "../../router.js";
+import { requireUnchanged } from "../../undo.js";
+import { ensureMount, parseName } from "./resources.js";
+
+async function listConfigured(types, signal) {
+	const paths = catalog.mounts.filter((mount) => mount.isAuth && types.includes(mount.type)).map(({ path }) => path);
+	const can = await loadCapabilities(paths.map((path) => `${path}config`));
+	const readable = paths.filter((path) => can(`${path}config`, "read"));
+	const configs = await Promise.all(readable.map((path) => read(`${path}config`, null, signal, PREVIEW)));
+	return readable.filter((_, index) => configs[index]);
+}
+
+/**
+ * Load the mounts of a connection's types. `view(...fields)` draws the path, and the fields of the configuration unless
+ * the mount has one. `configure(buildConfig)` enables the mount and writes that configuration, but never over another.
+ * @param {any} page
+ * @param {{title: string, types: string[]}} connection
+ * @param {{name: string, help: string, isListed?: boolean}} options `isListed` offers the mount on the login page.
+ */
+export async function loadAuthMount(page, { title, types }, { name, help, isListed = false }) {
+	const configured = await listConfigured(types, page.signal);
+	const state = { mount: page.query.mount ?? name, isSaved: false };
+	const getName = () => state.mount.trim().toLowerCase().replace(/\/$/, "");
+	const getPath = () => `auth/${getName()}/`;
+	const isReused = () => configured.includes(getPath());
+	async function configure(buildConfig) {
+		const path = getPath();
+		if (!findMount(path)) parseName(getName(), "The mount path");
+		if (isReused()) return;
+		const config = buildConfig();
+		await refreshMounts();
+		const isNew = !findMount(path);
+		await ensureMount(path, types, { description: title, config: isListed ? { listing_visibility: "unauth" } : {} });
+		try {
+			if (!state.isSaved) await requireUnchanged(() => read(`${path}config`), null, `The configuration of ${path}`);
+			await write(`${path}config`, config);
+		} catch (error) {
+			if (isNew && error.status === 400) await remove(`sys/${path.slice(0, -1)}`).then(refreshMounts);
+			throw error;
+		}
+		state.isSaved = true;
+	}
+	const view = (...fields) => [
+		TextField(state, "mount", "Mount path", { required: true, readonly: state.isSaved, help }),
+		isReused()
+			? Notice(
+					"info",
+					`${getPath()} is connected already, and keeps `,
+					h("a", { href: link(`${getPath()}config`) }, "its configuration"),
+					". Continue to grant more access, or enter another path for a new connection.",
+				)
+			: fields,
+	];
+	return { view, configure, getName, getPath };
+}

@@ -1,0 +1,102 @@
+// What differs between CI providers: their claims, and their pipeline files. This module does no I/O.
+//
+// Both providers expand their own expressions even in quoted text. So a user's text reaches a file only percent-encoded
+// in a URL, or after a check of its characters.
+
+import { formatURL } from "../../api.js";
+import { indent, quoteShell, quoteYAML } from "./quoting.js";
+
+/** @typedef {{origin: string, namespace: string, mountPath: string, role: string, ca: string, secret: any}} Target */
+
+const PATH = /^[\w.-]+(\/[\w.-]+)+$/;
+
+/** Return the audience, which is required. */
+export function parseAudience(/** @type {string} */ text) {
+	if (!/^[\w.:/@[\]-]+$/.test(text.trim()))
+		throw new Error("Enter an audience of letters, digits and the characters of a URL, such as this server's address.");
+	return text.trim();
+}
+
+/** Return the path of exactly one repository, from the path or its URL. */
+export function parseRepository(/** @type {string} */ text) {
+	const path = text
+		.trim()
+		.replace(/^(https?:\/\/[^/]+\/|git@[^:]+:)/, "")
+		.replace(/(\.git)?\/?$/, "");
+	if (!PATH.test(path)) throw new Error("Enter one repository with its owner, such as acme/shop.");
+	return path;
+}
+
+// Tokens go to curl through a pipe, which keeps them out of the process list.
+function formatReadScript(/** @type {Target} */ { origin, namespace, mountPath, role, ca, secret }) {
+	const formatAddress = (path) =>
+		quoteShell(origin + formatURL({ method: "GET", path: namespace ? `${namespace}/${path}` : path, query: {} }));
+	const curl = `curl -fsS${ca ? ' --cacert "$ca"' : ""}`;
+	const isFolder = secret?.apiPath.endsWith("/");
+	return [
+		ca && `ca=$(mktemp)\ncat > "$ca" <<'EOF'\n${ca}EOF`,
+		`token=$(printf '{"role": "%s", "jwt": "%s"}' ${quoteShell(role)} "$ID_TOKEN" |`,
+		`  ${curl} --data @- ${formatAddress(`${mountPath}login`)} |`,
+		"  jq -er .auth.client_token)",
+		isFolder && "# Replace NAME with a secret in the folder.",
+		secret && `(umask 077; printf 'X-Vault-Token: %s' "$token" |`,
+		secret && `  ${curl} --header @- ${formatAddress(secret.apiPath + (isFolder ? "NAME" : ""))} |`,
+		secret && `  jq -e ${secret.mount.options?.version === "2" ? ".data.data" : ".data"} > secret.json)`,
+	]
+		.filter(Boolean)
+		.join("\n");
+}
+
+const formatWorkflow = (name, audience, script) => `on: workflow_dispatch
+jobs:
+  ${name}:
+    runs-on: ubuntu-latest
+    permissions:
+      id-token: write
+    steps:
+      - shell: bash
+        run: |
+          ID_TOKEN=$(printf 'Authorization: Bearer %s' "$ACTIONS_ID_TOKEN_REQUEST_TOKEN" |
+            curl -fsS --header @- "$ACTIONS_ID_TOKEN_REQUEST_URL&audience=${encodeURIComponent(audience)}" |
+            jq -er .value)
+          ${indent(script, 10)}
+`;
+
+const formatJob = (name, audience, script) => `${name}:
+  id_tokens:
+    ID_TOKEN:
+      aud: ${quoteYAML(audience)}
+  script:
+    - |
+      ${indent(script, 6)}
+`;
+
+export const PROVIDERS = {
+	github: {
+		mount: "github-actions",
+		noun: "Repository",
+		issuer: "https://token.actions.githubusercontent.com",
+		issuerHelp: "For GitHub Enterprise Server, it is https://HOST/_services/token.",
+		branchHelp: "Leave it empty to allow every branch, tag and pull request.",
+		file: ".github/workflows/",
+		userClaim: "repository",
+		buildClaims: (repository, branch) => ({ repository, ...(branch && { ref: `refs/heads/${branch}` }) }),
+		formatFile: formatWorkflow,
+	},
+	gitlab: {
+		mount: "gitlab",
+		noun: "Project",
+		issuer: "https://gitlab.com",
+		issuerHelp: "For your own GitLab, it is that server's address.",
+		branchHelp: "Leave it empty to allow every branch, tag and merge request.",
+		file: ".gitlab-ci.yml",
+		userClaim: "project_path",
+		// Without ref_type, a tag with the branch's name would match.
+		buildClaims: (project, branch) => ({ project_path: project, ...(branch && { ref: branch, ref_type: "branch" }) }),
+		formatFile: formatJob,
+	},
+};
+
+/** Return the pipeline that logs in, and writes the secret to a file. */
+export const formatPipeline = (provider, /** @type {string} */ audience, /** @type {Target} */ target) =>
+	provider.formatFile("read-secret", audience, formatReadScript(target));
