@@ -1,46 +1,20 @@
 """Database connections, roles, static roles and leases survive a takeover."""
 
-import asyncio
 import time
 from contextlib import contextmanager
 from types import SimpleNamespace
 
-import asyncpg
 import pytest
 from support.servers.databases.postgres import running_postgres
 from support.takeover.estates import estate
+from support.takeover.postgres_clients import ALTER, CREATE, can_log_in, list_users, query
 from support.takeover.reads import assert_same_reads
 from support.takeover.servers import retry
 
 pytestmark = pytest.mark.interop
 
-CREATE = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
-ALTER = "ALTER ROLE \"{{name}}\" PASSWORD '{{password}}'"
 DUE_SECONDS = 5
 """The shortest rotation period."""
-
-
-def query(postgres, text, **login):
-    async def run():
-        connection = await asyncpg.connect(postgres.url, **login)
-        try:
-            return await (connection.fetch(text) if text.startswith("SELECT") else connection.execute(text))
-        finally:
-            await connection.close()
-
-    return asyncio.run(run())
-
-
-def can_log_in(postgres, credentials):
-    try:
-        return bool(query(postgres, "SELECT 1", user=credentials["username"], password=credentials["password"]))
-    except asyncpg.InvalidAuthorizationSpecificationError:
-        return False
-
-
-def list_users(postgres):
-    rows = query(postgres, "SELECT rolname, rolpassword, rolvaliduntil FROM pg_authid WHERE rolcanlogin")
-    return {name: (password, valid_until) for name, password, valid_until in rows}
 
 
 @estate

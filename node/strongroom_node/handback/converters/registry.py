@@ -4,8 +4,13 @@ from importlib import import_module
 from typing import Any, Final
 
 ENGINES: Final[dict[str, str]] = {
+    "database": "engines.database",
     "identity": "identity.engine",
     "kv": "engines.kv",
+    "pki": "engines.pki",
+    "ssh": "engines.ssh",
+    "totp": "engines.totp",
+    "transit": "engines.transit",
 }
 """The module with the `CONVERTER` of each secrets engine."""
 

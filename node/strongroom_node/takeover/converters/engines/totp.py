@@ -11,7 +11,7 @@ from strongroom_node.takeover.context import MountConverter, SourceMount
 from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.fields import JSONFields
 
-_ALGORITHMS: Final = ("SHA1", "SHA256", "SHA512")
+ALGORITHMS: Final = ("SHA1", "SHA256", "SHA512")
 
 
 def convert(mount: SourceMount) -> None:
@@ -31,7 +31,7 @@ def _read_key(corrections: Corrections, fields: JSONFields) -> StoredTOTPKey:
     with corrections.omit_on_error("key"):
         totp = TOTP(secret=decode_secret(fields.text("key").strip())).validate()
     settings: dict[str, Any] = {name: fields.integer(name) for name in ("period", "digits", "skew")}
-    for name, value in (settings | {"algorithm": fields.choice("algorithm", _ALGORITHMS)}).items():
+    for name, value in (settings | {"algorithm": fields.choice("algorithm", ALGORITHMS)}).items():
         with corrections.omit_on_error(name):
             totp = replace(totp, **{name: value}).validate()
     issuer = fields.text("issuer")

@@ -308,13 +308,13 @@ def convert_lease(mount: SourceMount, item: Item, lease: SourceLease) -> Convert
             reason = "the revocation_statements of its leases cannot be parsed: write the role again to revoke them"
             mount.report_change(f"roles/{role_name}", reason)
     if config is not None and not config.is_external:
-        internal["hosts"] = _list_hosts(config.plugin_name, config.connection_url, config.host, config.port)
+        internal["hosts"] = list_hosts(config.plugin_name, config.connection_url, config.host, config.port)
     item.tx.for_view(mount.view).put(build_user_key(db_name, username), lease.id.encode())
     return ConvertedLease(credentials.USER_SECRET.name, internal, db_name)
 
 
 @lru_cache(maxsize=CONNECTIONS_MAX)
-def _list_hosts(plugin_name: str, url: str, host: str, port: int) -> tuple[str, ...]:
+def list_hosts(plugin_name: str, url: str, host: str, port: int) -> tuple[str, ...]:
     """Return a connection's servers.
 
     The result is cached, because parsing the URL for every lease would double the time needed to convert a lease.

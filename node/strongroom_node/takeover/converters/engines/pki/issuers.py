@@ -49,9 +49,9 @@ MIGRATION_LOG: Final = "config/legacyMigrationBundleLog"
 """Vault 1.11 and later write this record when they have imported the legacy bundle, or found none."""
 
 _OCSP_SIGNING: Final = "ocsp-signing"
-_USAGE_BITS: Final = {CRL_SIGNING: 4, ISSUING_CERTIFICATES: 2, _OCSP_SIGNING: 8}
-_LEAF_BEHAVIORS: Final = ("err", "truncate", "permit", "always_enforce_err")
-_ALGORITHMS: Final = {
+USAGE_BITS: Final = {CRL_SIGNING: 4, ISSUING_CERTIFICATES: 2, _OCSP_SIGNING: 8}
+LEAF_BEHAVIORS: Final = ("err", "truncate", "permit", "always_enforce_err")
+SIGNATURE_ALGORITHMS: Final = {
     0: "",
     4: "SHA256WithRSA",
     5: "SHA384WithRSA",
@@ -159,8 +159,8 @@ def _convert_issuer(source_chains: dict[str, set[bytes]], item: Item, issuer_id:
         usage=tuple(
             usage for usage in _read_usage(fields, certificate) if not (revoked_at and usage == ISSUING_CERTIFICATES)
         ),
-        leaf_not_after_behavior=fields.choice("not_after_behavior", _LEAF_BEHAVIORS),
-        revocation_signature_algorithm=_ALGORITHMS[fields.integer("revocation_signature_algorithm")],
+        leaf_not_after_behavior=fields.choice("not_after_behavior", LEAF_BEHAVIORS),
+        revocation_signature_algorithm=SIGNATURE_ALGORITHMS[fields.integer("revocation_signature_algorithm")],
         urls=read_urls(item, fields.object("aia_uris")) if fields.has("aia_uris") else None,
         revoked_at=revoked_at,
     )
@@ -177,7 +177,7 @@ def read_revocation_time(fields: JSONFields) -> int:
 
 def _read_usage(fields: JSONFields, certificate: ParsedCertificate) -> list[str]:
     bits = fields.integer("usage")
-    usage = {name for name, bit in _USAGE_BITS.items() if bits & bit}
+    usage = {name for name, bit in USAGE_BITS.items() if bits & bit}
     if not fields.integer("version") and CRL_SIGNING in usage:  # Vault 1.11 had one usage for CRLs and OCSP
         usage.add(_OCSP_SIGNING)
         if not has_crl_sign(certificate):
