@@ -8,7 +8,7 @@ from strongroom_node.auth.cert.ocsp import OCSPCache
 from strongroom_node.auth.cert.records import CONFIG, CRLS, ROLES, Config, Role, StoredCRL
 from strongroom_node.auth.cert.trust import TrustAnchors
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.crypto.certificates import read_certificates
+from strongroom_node.sdk.crypto.certificates import is_ca_certificate, read_certificates
 from strongroom_node.sdk.engine import Engine, MountContext
 
 
@@ -17,6 +17,7 @@ class LoadedRole:
     """A role with its parsed certificates. `responders` are additional certificates that may sign OCSP responses."""
 
     role: Role
+    certificates: tuple[x509.Certificate, ...]
     trust_anchors: TrustAnchors
     responders: tuple[x509.Certificate, ...]
 
@@ -52,4 +53,7 @@ def load_role(data: bytes) -> LoadedRole:
     """Decode a stored role and parse its certificates."""
     role = ROLES.decode(data)
     responders = read_certificates(role.ocsp_ca_certificates) if role.ocsp_ca_certificates else ()
-    return LoadedRole(role, TrustAnchors(read_certificates(role.certificate)), responders)
+    certificates = read_certificates(role.certificate)
+    # As in Vault, the chain that follows a client certificate is not trusted: it would admit every client of that CA.
+    anchors = certificates if is_ca_certificate(certificates[0]) else certificates[:1]
+    return LoadedRole(role, certificates, TrustAnchors(anchors), responders)

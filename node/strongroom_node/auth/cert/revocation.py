@@ -125,9 +125,7 @@ async def _fetch_crl(engine: CertEngine, url: str) -> StoredCRL:
 
 async def _parse_and_verify_crl(engine: CertEngine, data: bytes, url: str) -> StoredCRL:
     roles = await engine.load_roles()
-    ca_certificates = [
-        certificate for loaded_role in roles.values() for certificate in loaded_role.trust_anchors.certificates
-    ]
+    ca_certificates = [certificate for loaded_role in roles.values() for certificate in loaded_role.certificates]
     return await engine.system.run_blocking(parse_crl, data, url, ca_certificates)
 
 

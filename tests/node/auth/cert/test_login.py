@@ -137,3 +137,11 @@ async def test_renewal_is_checked_only_against_the_role_used_at_login(cert, ca):
     await cert.role("other", ca)
     with pytest.raises(BadRequest, match=NO_ROLE):
         await renew(cert, login, ann)
+
+
+async def test_role_with_a_client_certificate_and_its_chain_trusts_only_that_certificate(cert, ca):
+    ann = ca.issue("ann")
+    await cert.request("update", "certs/ann", {"certificate": ann.pem + ca.pem})
+    assert (await cert.login(ann)).metadata["cert_name"] == "ann"
+    with pytest.raises(BadRequest, match="invalid certificate"):
+        await cert.login(ca.issue("bob"))

@@ -41,7 +41,7 @@ async def test_crl_with_a_negative_serial_number_is_accepted(cert, ca):
     """Rejecting the CRL because of one old certificate would admit every revoked certificate."""
     ann, bob = ca.issue("ann"), ca.issue("bob")
     first = ann.certificate.serial_number.to_bytes(20)
-    crl = ca.revoke(ann, bob).replace(first, bytes((first[0] | 0x80,)) + first[1:])
+    crl = ca.revoke(ann, bob).replace(first, b"\x80" + first[1:])  # 0xFF could be padding, which DER forbids
     await cert.request("update", "crls/one", {"crl": to_pem(crl)})
     serials = (await cert.body("read", "crls/one"))["serials"]
     assert (len(serials), str(bob.certificate.serial_number) in serials) == (2, True)
@@ -241,3 +241,10 @@ async def test_crl_deleted_during_a_fetch_stays_deleted(cert, ca, server, monkey
     await ENGINE.periodic(cert.engine)
     assert len(server.requests) == 2
     assert not cert.engine.load_crls()
+
+
+async def test_chain_of_a_trusted_client_certificate_verifies_crls(cert, ca):
+    ann = ca.issue("ann")
+    await cert.request("update", "certs/ann", {"certificate": ann.pem + ca.pem})
+    with pytest.raises(BadRequest, match="not signed by its issuer"):
+        await cert.request("update", "crls/one", {"crl": to_pem(SampleCA().revoke(ann))})
