@@ -138,6 +138,8 @@ class SourceNamespace(Section):
         self.mounts: dict[str, SourceMount] = {}
         """The mounts by path, including the omitted ones."""
         self.mounts_by_accessor: dict[str, SourceMount] = {}
+        self.has_duplicate_names = False
+        """Whether two entities, aliases or groups have names that differ only in case."""
 
     @property
     def components(self) -> Components:

@@ -53,6 +53,7 @@ STEPS: Final = (
     "identity.entities:convert_entities",
     "identity.groups:convert_groups",
     "identity.groups:convert_memberships",
+    "identity.entities:require_exact_aliases",
     "identity.mfa:discard_unused_seeds",
     "core.mounts:convert_mounts",
     "core.external_keys:convert_external_keys",

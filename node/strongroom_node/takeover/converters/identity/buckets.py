@@ -106,6 +106,7 @@ def read_alias(fields: ProtobufFields, owner_id: str, namespace: SourceNamespace
 
 
 def report_duplicate(namespace: SourceNamespace) -> None:
-    """Report the side effect of a duplicate name, with which Vault compares all names by case."""
-    reason = "aliases now match in any case; because of duplicate names, the source may have matched them exactly"
+    """Record a duplicate name, with which Vault compares all names by case."""
+    namespace.has_duplicate_names = True
+    reason = "because of duplicate names, a login with another case than its alias's is rejected, except with LDAP"
     namespace.report_change("identity/entity-alias", reason)

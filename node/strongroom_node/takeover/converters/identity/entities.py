@@ -116,6 +116,19 @@ def _put_disabled_entity(namespace: SourceNamespace, entity: Entity) -> None:
         disable_entity(namespace, conflicting_id, _ALIAS_CONFLICT_REASON)
 
 
+def require_exact_aliases(namespace: SourceNamespace) -> None:
+    """Make the aliases match only in their own case if the source has compared names by case.
+
+    There, `Admin` and `admin` were two callers. LDAP names have no case, and a login may have to rename their aliases.
+    """
+    view = namespace.components.identity.view
+    for entity_id in view.list_page(keys.ENTITY) if namespace.has_duplicate_names else ():
+        with view.transaction() as tx:
+            if entity := entities.get(tx, entity_id):
+                aliases = tuple(replace(alias, is_carried=alias.mount_type == "ldap") for alias in entity.aliases)
+                entities.put(tx, entity, replace(entity, aliases=aliases))
+
+
 def disable_entity(namespace: SourceNamespace, entity_id: str, reason: str) -> None:
     """Disable a stored entity, because an access restriction that applied to its logins could not be converted.
 

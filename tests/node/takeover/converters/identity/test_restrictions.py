@@ -221,3 +221,25 @@ def test_plan_names_an_mfa_method_with_a_namespaced_name_and_the_field_of_an_inv
     assert "namespace's path" in list_reasons(report, "changed")[f"team/identity/mfa/method/{make_id(1)}"]
     command = f"vault write team/identity/mfa/method/totp/{make_id(2)} period=VALUE"
     assert list_reasons(report)[f"team/identity/mfa/method/{make_id(2)}"].endswith(command)
+
+
+@pytest.mark.parametrize("duplicate", ["entity", "alias", "group"])
+async def test_aliases_match_exactly_if_a_duplicate_name_made_the_source_compare_by_case(tmp_path, duplicate):
+    storage = SourceStorage()
+    entities = [
+        {2: make_id(1), 3: "admin", 1: build_alias(1, "Admin")},
+        {2: make_id(2), 3: "twin", 1: build_alias(2, "twin")},
+        {
+            2: make_id(3),
+            3: "Twin" if duplicate == "entity" else "other",
+            1: build_alias(3, "Twin" if duplicate == "alias" else "other"),
+        },
+    ]
+    groups = [{1: make_id(4), 2: "team"}, {1: make_id(5), 2: "Team" if duplicate == "group" else "other"}]
+    put_identity(storage, entities, groups)
+    mount = Mount(uuid="u", path="auth/x/", type="jwt", accessor="auth_x")
+    async with taken_over(storage, tmp_path) as node:
+        with pytest.raises(PermissionDenied, match="differs only in case"):
+            await node.core.components.identity.ensure_entity(mount, "admin")
+        assert await node.core.components.identity.ensure_entity(mount, "Admin") == make_id(1)
+    assert "another case" in list_reasons(node.report, "changed")["identity/entity-alias"]
