@@ -3,7 +3,7 @@
 import hashlib
 from collections.abc import Container
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.author import ACTOR_CHARACTERS_MAX, Author
@@ -12,10 +12,12 @@ from strongroom_node.engines.kv.engine import (
     CONFIG_STORAGE_KEY,
     METADATA,
     UNVERSIONED_PREFIX,
+    KVEngine,
     build_data_key,
     generate_secret_id,
     is_versioned,
 )
+from strongroom_node.engines.kv.expiry import update_expiry_index
 from strongroom_node.engines.kv.record import AUTHORS_MAX, VERSIONS_MAX, Config, SecretMetadata, SecretVersion
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
@@ -129,6 +131,8 @@ def _convert_secret(mount: SourceMount, item: Item, fields: ProtobufFields, salt
             "max_versions", problem, str(VERSIONS_MAX), path=f"metadata/{name}"
         )
     secret = _read_metadata(item, fields, versions, keys, seconds_to_micros(mount.conversion.now))
+    if any(version.deletion_time for version in secret.versions):
+        update_expiry_index(cast("KVEngine", mount.engine), item.tx, name, secret)
     item.tx.put(METADATA + name, record.encode(secret))
     total_bytes = 0
     for number, key in keys.items():

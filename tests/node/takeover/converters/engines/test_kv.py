@@ -5,6 +5,7 @@ import hashlib
 import pytest
 from support.takeover.storage import SourceStorage, encode_protobuf, list_reasons, plan, taken_over
 
+from strongroom_node.engines.kv.expiry import emit_expiries
 from strongroom_node.takeover.errors import TakeoverFailed
 
 pytestmark = pytest.mark.integration
@@ -78,3 +79,13 @@ def test_unfinished_upgrade_is_rejected(tmp_path):
     mount_versioned(storage).put("b/upgrading", b"")
     with pytest.raises(TakeoverFailed, match="unfinished"):
         plan(storage, tmp_path)
+
+
+async def test_carried_version_that_expires_later_is_indexed_for_its_event(tmp_path):
+    storage = SourceStorage()
+    mount = mount_versioned(storage)
+    for name, seconds in (("later", 1 << 33), ("deleted", 1001)):
+        put_secret(mount, name, ["{}"], {2: [{1: 1, 2: {1: {1: 1000}, 2: {1: seconds}}}]})
+    async with taken_over(storage, tmp_path) as node:
+        engine = node.core.components.router.find("kv/").engine
+        assert await emit_expiries(engine) == 1 << 33
