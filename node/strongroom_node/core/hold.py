@@ -125,6 +125,11 @@ class TakeoverHold:
         state = self.get_state()
         return state is not None and lease.hold_start != 0 and lease.hold_start == state.converted_at
 
+    def is_own_creation(self, time: float) -> bool:
+        """Return whether this cluster, not the old one, created a token or an entity at a time in Unix seconds."""
+        state = self.get_state()
+        return state is not None and time >= int(state.converted_at)
+
     def require_no_takeover_hold(self) -> None:
         """Raise ClusterOnHold if the cluster has not been activated yet."""
         if self.is_on_hold():
@@ -181,6 +186,8 @@ class TakeoverHold:
 
     async def start_trial(self, mount: Mount, path: str) -> None:
         """Let a mount's external plugin run on hold. `path` includes the mount's namespace."""
+        if self.catch_up.is_possible():  # at any time, the plugin may store a password that it has rotated
+            await self.catch_up.record_write(path)
         with self._view.transaction() as tx:
             state = _require_state(tx)
             self.catch_up.require_not_running()

@@ -50,9 +50,9 @@ class HeldRequests:
             lease_ids = [name for name in (request.fields.get("url_lease_id"), request.data.get("lease_id")) if name]
             leases = [self._leases.get_stored(str(lease_id)) for lease_id in lease_ids]
             return bool(leases) and all(lease is not None and self._hold.is_own_lease(lease) for lease in leases)
-        state, caller = self._hold.get_state(), request.auth
-        is_own_token = state is not None and caller is not None and caller.creation_time >= int(state.converted_at)
-        return is_own_token and declaration.namespace_from is NamespaceFrom.CALLER
+        is_own_token = request.auth is not None and self._hold.is_own_creation(request.auth.creation_time)
+        # With `token`, an unwrap consumes another token than the caller's, which may be a carried one.
+        return is_own_token and declaration.namespace_from is NamespaceFrom.CALLER and not request.data.get("token")
 
     async def _run_and_record_write(
         self, handler: Handler, route: Route, declaration: Path, engine: Any, request: Request

@@ -7,11 +7,14 @@ from contextlib import nullcontext
 from pathlib import Path as FilePath
 from typing import TYPE_CHECKING, Any, Final
 
+from msgspec.structs import replace
+
 from strongroom_node.ha.catch_up.ledger import CatchUpSource
 from strongroom_node.ha.catch_up.process import CatchUpResult, CatchUpTask, NodeSettings, run_conversion
 from strongroom_node.ha.snapshots.restorer import RebuildJob
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -24,8 +27,8 @@ if TYPE_CHECKING:
 
 _WRITES_PATH: Final = "sys/takeover/writes/"
 _WRITES_REASON: Final = (
-    "a client has written here on this cluster, and the catch-up would discard that: repeat the writes on the source"
-    " (the audit log lists them), or accept their loss"
+    "a client or a plugin on trial has written here, and the catch-up would discard that: repeat the writes on the"
+    " source (the audit log lists a client's), or accept their loss"
 )
 _TOKENS_WARNING: Final = (
     "a catch-up discards the tokens that this cluster has issued, except the caller's, and its renewals of tokens"
@@ -93,12 +96,15 @@ class _CatchUp:
 
     def _encode_own_token(self, source: CatchUpSource) -> bytes:
         """Return the caller's stored token if this cluster issued it. Only the snapshot decides about the source's."""
-        caller, state = self._request.auth, self._components.takeover_hold.get_state()
+        caller = self._request.auth
+        hold = self._components.takeover_hold
         entry = self._components.tokens.get_stored(caller.key) if caller is not None and caller.key else None
-        if entry is None or state is None:
+        if entry is None or not (entry.key == source.token_key or hold.is_own_creation(entry.creation_time)):
             return b""
-        is_own = entry.key == source.token_key or entry.creation_time >= int(state.converted_at)
-        return encode_entry(entry) if is_own else b""
+        entity = self._components.identity.get_entity(entry.entity_id) if entry.entity_id else None
+        if entity is not None and hold.is_own_creation(entity.created / MICROSECONDS):
+            entry = replace(entry, entity_id="")  # no snapshot has this entity
+        return encode_entry(entry)
 
     def _list_own_leases(self) -> list[tuple[str, str]]:
         namespaces = self._engine.core.namespaces

@@ -233,8 +233,9 @@ def _keep_callers_token(target: TargetStore, packed_token: bytes) -> str:
         return ""
     entry = decode_entry(packed_token)
     components = target.namespaces.root.components
-    if entry.entity_id and components.identity.get_entity(entry.entity_id) is None:
-        entry = msgspec.structs.replace(entry, entity_id="")  # the login on hold created the entity
+    has_auth_method = entry.path.startswith(tuple(components.mounts.all()))
+    if not has_auth_method or (entry.entity_id and components.identity.get_entity(entry.entity_id) is None):
+        return ""  # the source has ended this operator's access
     with components.tokens.view.transaction() as tx:
         if components.tokens.is_stored(tx, entry.key) or (
             entry.parent and not components.tokens.is_stored(tx, entry.parent)

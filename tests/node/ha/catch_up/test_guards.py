@@ -1,9 +1,12 @@
 """What a catch-up rejects, what it needs consent for, and what it preserves."""
 
 import asyncio
+import base64
 import contextvars
 import os
+import uuid
 
+import bcrypt
 import pytest
 from msgspec.structs import replace
 from support.harness.namespaces import Accounts
@@ -15,6 +18,7 @@ from support.takeover.tokens import put_lease, put_token
 from strongroom_node.audit.table import DeviceTable, create_device
 from strongroom_node.ha.catch_up.ledger import CATCH_UP_PREFIX
 from strongroom_node.sdk.errors import BadRequest, InvalidToken, NotFound, PermissionDenied, Unavailable
+from strongroom_node.sdk.request import Operation, Request
 
 pytestmark = pytest.mark.integration
 
@@ -139,6 +143,41 @@ async def test_callers_token_does_not_survive_its_revocation_in_the_source(node,
     source.records = {key: value for key, value in source.records.items() if not key.startswith("sys/token/id/")}
     assert (await node.catch_up(source.save_snapshot(), token=token))["applied"]
     assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token=token), InvalidToken)
+
+
+@pytest.mark.parametrize("removed", ["nothing", "entity", "auth method"])
+async def test_callers_login_does_not_survive_the_removal_of_its_entity_or_auth_method(node, source, removed):
+    people = source.mount("auth/people/", "userpass")
+    identity = source.mount("identity/", "identity")
+    password_hash = base64.b64encode(bcrypt.hashpw(b"secret", bcrypt.gensalt(4))).decode()
+    source.put("sys/policy/operator", {"Raw": 'path "sys/takeover/*" { capabilities = ["update", "sudo"] }'})
+    for name in ("ann", "new"):
+        people.put(f"user/{name}", {"PasswordHash": password_hash, "token_policies": ["operator"]})
+    entity = {2: str(uuid.UUID(int=1)), 3: "ann", 1: {1: str(uuid.UUID(int=2)), 4: people.accessor, 7: "ann"}}
+    identity.put("packer/buckets/0", encode_protobuf({2: [{1: entity[2], 2: {2: entity}}]}))
+    assert (await node.catch_up(source.save_snapshot()))["applied"]
+    name = "new" if removed == "nothing" else "ann"  # this login creates an entity, which no snapshot has
+    token = (await node.request("update", f"auth/people/login/{name}", token="", password="secret")).auth.client_token
+    if removed == "entity":
+        del source.records[f"{identity.prefix}packer/buckets/0"]
+    elif removed == "auth method":
+        source.tables["core/auth"].remove(people.entry)
+        source.put("core/auth", {"entries": source.tables["core/auth"]})
+        source.records = {key: value for key, value in source.records.items() if not key.startswith(people.prefix)}
+    assert (await node.catch_up(source.save_snapshot(), token=token))["applied"]
+    assert isinstance(await node.try_read("auth/token/lookup-self", token), dict) == (removed == "nothing")
+
+
+async def test_unwrapping_another_token_needs_consent_because_a_catch_up_could_make_it_usable_again(node, source):
+    request = Request(Operation.READ, "kv/data/a", token=node.token, remote_address="127.0.0.1", query={}, wrap_ttl=60)
+    body = {"token": (await node.core.dispatcher.handle(request)).wrap_info.token}
+    await node.request("update", "sys/wrapping/unwrap", token=await create_token(node), body=body)
+    assert (await node.catch_up(source.save_snapshot()))["unaccepted_omissions"] == [f"{WRITES}sys/wrapping/"]
+
+
+async def test_what_a_plugin_on_trial_may_have_stored_is_discarded_only_with_consent(node, source):
+    await node.core.components.takeover_hold.start_trial(node.core.components.mounts.get("kv/"), "kv/")
+    assert (await node.catch_up(source.save_snapshot()))["unaccepted_omissions"] == [f"{WRITES}kv/"]
 
 
 async def test_credentials_issued_on_hold_are_revoked_first_or_stop_the_catch_up(node, source):

@@ -40,7 +40,7 @@ def test_catch_up_applies_on_all_nodes_or_none(tmp_path):
         code, output = run_catch_up(cluster, standby, file)
         assert (code, "add -yes" in output) == (2, True), output
         code, output = run_catch_up(cluster, standby, file, "-yes")
-        assert (code, "sys/takeover/writes/kv/: a client has written" in output) == (1, True), output
+        assert (code, "sys/takeover/writes/kv/: a client or" in output) == (1, True), output
         assert read_everywhere(cluster) == {0}
         code, output = run_catch_up(cluster, standby, file, "-yes", "-omit=sys/takeover/writes/kv/")
         assert (code, read_everywhere(cluster)) == (0, {1}), output
