@@ -74,7 +74,13 @@ async def test_interrupted_rotations_lose_no_password(node, tmp_path):
 
 
 async def test_lease_returns_only_if_the_target_would_revoke_its_own_user(node, tmp_path):
-    await store(node, (CONFIGS, "pg", Config(**POSTGRESQL)), (ROLES, "app", Role(db_name="pg")))
+    await store(
+        node,
+        (CONFIGS, "pg", Config(**POSTGRESQL)),
+        (CONFIGS, "omitted", Config(**POSTGRESQL, tls_server_name="db")),
+        (ROLES, "app", Role(db_name="pg")),
+        (ROLES, "moved", Role(db_name="other", revocation_statements=("new",))),
+    )
     accessor = (await node.request("read", "sys/mounts/db")).data["accessor"]
     users = {
         "plain": {"hosts": ["db:5432"]},
@@ -82,6 +88,10 @@ async def test_lease_returns_only_if_the_target_would_revoke_its_own_user(node, 
         "unfinished": {"mark": "m"},
         "reused": {"lease": "db/creds/app/reused"},
         "mongo": {"database": "shop"},
+        "unnamed": {"username": ""},
+        "stranded": {"db_name": "omitted"},
+        "moved": {"role": "moved", "revocation_statements": ["old"]},
+        "gone": {"role": "gone", "revocation_statements": ["old"]},
     }
     with node.core.store.barrier.root_view.transaction() as tx:
         for name, fields in users.items():
@@ -98,6 +108,8 @@ async def test_lease_returns_only_if_the_target_would_revoke_its_own_user(node, 
     }
     assert {name: (user["role"], user["revocation_statements"]) for name, user in leases.items()} == {
         "plain": ("app", None),
+        "moved": ("moved:pg", ["old"]),
+        "gone": ("gone", ["old"]),
         "mongo": ("app:pg", ['{"db":"shop"}']),
     }
     assert "sys/leases/lookup/db/" in returned.omitted
