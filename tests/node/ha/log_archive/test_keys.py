@@ -144,3 +144,21 @@ async def test_equal_segments_are_encrypted_under_different_keys(node):
     key_term = node.store.barrier.keys.require_keyring().active
     first, second = (encrypt_segment(name, Segment(b"", []), key_term) for _ in range(2))
     assert first[12:44] != second[12:44]
+
+
+@pytest.mark.parametrize("damage", ["version", "keyring", "root key"])
+async def test_key_set_of_another_version_or_with_an_unusable_key_is_rejected(node, damage):
+    [object_name] = node.list_objects(".keys")
+    name = parse_key_set_name(split_name(object_name)[1])
+    key_set = decode_key_set(name, node.bucket.objects[object_name])
+    root_key = node.store.barrier.keys.root_key()
+    if damage == "keyring":
+        key_set.records[b"core/keyring"] += b"x"
+    data = encode_key_set(name, key_set, root_key)
+    node.bucket.objects[object_name] = data[:7] + b"\x02" + data[8:] if damage == "version" else data
+
+    async def unwrap(_get_plain):
+        return root_key + b"\x00" if damage == "root key" else root_key
+
+    with pytest.raises(ArchiveError, match="newer version" if damage == "version" else "failed authentication"):
+        await recover(node.bucket, unwrap)
