@@ -12,6 +12,7 @@ import msgspec
 from strongroom_node.ha.log_archive.chains import SegmentChains
 from strongroom_node.ha.log_archive.errors import ArchiveError, ArchiveGap
 from strongroom_node.ha.log_archive.names import (
+    CLOCK_STEP_SECONDS_MAX,
     NO_PARENT,
     SEGMENTS,
     SegmentName,
@@ -127,7 +128,7 @@ def _find_anchor(chains: SegmentChains, snapshot: StoredSnapshot) -> SegmentName
 def _build_plan(chains: SegmentChains, snapshot: StoredSnapshot, target: RecoveryTarget) -> RecoveryPlan | None:
     anchor = _find_anchor(chains, snapshot)
     if anchor is None:
-        is_last = not chains.segments or chains.segments[-1].time < snapshot.started_at
+        is_last = not chains.segments or _is_after(snapshot, chains.segments[-1])
         is_sufficient = is_last if target.index is None else target.index == snapshot.index
         return RecoveryPlan(target, snapshot) if is_sufficient else None
     leaf = chains.find_leaf(anchor)
@@ -142,6 +143,12 @@ def _build_plan(chains: SegmentChains, snapshot: StoredSnapshot, target: Recover
     other_leaf = next((other for other in chains.leaves if other != leaf and other > anchor), None)
     warnings = () if other_leaf is None else (_describe_other_history(other_leaf),)
     return RecoveryPlan(target, snapshot, tuple(chain[:count]), tuple(chain[count:]), warnings)
+
+
+def _is_after(snapshot: StoredSnapshot, segment: SegmentName) -> bool:
+    """Return whether a snapshot is later than a segment. The reader verifies its index, but its time only roughly."""
+    margin_seconds = 0 if snapshot.index >= segment.last_index else CLOCK_STEP_SECONDS_MAX
+    return snapshot.started_at > segment.time + margin_seconds
 
 
 def _describe_other_history(leaf: SegmentName) -> str:

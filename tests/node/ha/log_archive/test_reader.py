@@ -19,8 +19,8 @@ from strongroom_node.ha.log_archive.keys import unlock_archive
 from strongroom_node.ha.log_archive.names import parse_segment_name
 from strongroom_node.ha.log_archive.reader import LogReader
 from strongroom_node.ha.log_archive.selection import RecoveryTarget
-from strongroom_node.ha.object_stores.store import read_object
-from strongroom_node.ha.snapshots.layout import Series, format_timestamp
+from strongroom_node.ha.object_stores.store import StoredObject, read_object
+from strongroom_node.ha.snapshots.layout import Series, format_timestamp, parse_snapshot
 from strongroom_node.sdk.errors import SystemUnreachable
 
 pytestmark = pytest.mark.integration
@@ -273,3 +273,11 @@ async def test_added_object_cannot_silently_hide_the_end_of_the_log(sample):
         await sample.recover(objects)
     recovery = await sample.recover(objects, index=sorted(sample.states)[-3])
     assert "another history" in recovery.warnings[0]
+
+
+async def test_copy_of_a_snapshot_that_is_dated_seconds_later_does_not_hide_its_log(sample):
+    name = list_names(sample, ".snap")[-1]
+    started_at = parse_snapshot(StoredObject(name, 0)).started_at
+    renamed = name.replace(format_timestamp(started_at), format_timestamp(started_at + 59))
+    recovery = await sample.recover(sample.objects | {renamed: sample.objects[name]})
+    assert recovery.state == sample.states[max(sample.states)]
