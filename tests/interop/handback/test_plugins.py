@@ -31,9 +31,12 @@ def test_plugin_keeps_its_data_and_the_target_revokes_its_leases(tmp_path, targe
     with ExitStack() as stack:
         source = OriginWithPlugins("strongroom_raft", tmp_path, stack)
         for version in ("v1.0.0", "v2.0.0"):
-            fields = {"version": version, "env": [f"PLUGIN_VERSION={version}"]}
+            fields = {"version": version, "env": [f"PLUGIN_VERSION={version}"], "allowed_namespaces": ["*"]}
             source.post("sys/plugins/catalog/secret/shop", command="secrets", sha256=sha256, **fields)
         source.post("sys/plugins/pins/secret/shop", version="v1.0.0")
+        if target == "openbao":
+            source.post("sys/namespaces/team")
+            source.namespace = "team/"
         source.post("sys/mounts/shop", type="shop")
         long_name = "/".join(["x" * 200] * 3)
         source.post(f"shop/items/{long_name}", value="kept")

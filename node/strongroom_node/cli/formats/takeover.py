@@ -30,8 +30,13 @@ def describe_report(report: dict[str, Any]) -> Iterator[str]:
     expired_leases = ", ".join(
         f"{_format_count(count, 'leases')} in {path}" for path, count in pending_work["expired_leases"].items()
     )
-    yield from _format_row("Expired", f"{expired_leases}; revoked at activation" if expired_leases else "no leases")
-    yield from _format_row("Rotation", pending_work["next_rotation"] or "none scheduled")
+    target = report.get("target")  # only a handback has one
+    revocation = f"revoked when {target} is unsealed" if target else "revoked at activation"
+    yield from _format_row("Expired", f"{expired_leases}; {revocation}" if expired_leases else "no leases")
+    if target:
+        yield from _format_row("Target", target)
+    else:
+        yield from _format_row("Rotation", pending_work["next_rotation"] or "none scheduled")
     yield from _describe_section("Carried, but changed", report["changed"])
     yield from _describe_section("Omitted", report["omitted"])
 

@@ -27,8 +27,8 @@ _LEASE: Final = Layout(
     Lease,
     copied="id=lease_id path",
     times="issue_time last_renewal=last_renewal_time",
-    custom="token kind mount_accessor internal expire_time expiry_limit ttl max_ttl renewable due intent",
-    ignored="mount attempts error is_irrevocable system is_revocation_postponed batch_token_origin hold_start",
+    custom="token kind mount mount_accessor internal expire_time expiry_limit ttl max_ttl renewable due intent",
+    ignored="attempts error is_irrevocable system is_revocation_postponed batch_token_origin hold_start",
 )
 Layout(PendingCreation, ignored="wait_seconds second_revocation_seconds is_revocation_started")
 
@@ -87,6 +87,8 @@ def convert_leases(namespace: HandbackNamespace) -> None:
             if lease.is_token:
                 raise Obsolete
             mount = namespace.mounts_by_accessor.get(lease.mount_accessor)
+            if not lease.mount_accessor:
+                mount = namespace.mounts.get(lease.mount)
             item.path += lease.mount if mount is None else mount.entry.path
             if mount is None or mount.omission:
                 raise Omitted("their mount does not return, so nothing will revoke these leases")

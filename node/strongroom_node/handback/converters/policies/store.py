@@ -98,7 +98,11 @@ def _encode_policy(context: _PolicyContext, item: HandbackItem, name: str, store
         if name != "default":
             raise Obsolete
         return {"Version": _FORMAT_VERSION, "Raw": _HEADER}  # the target would replace a missing one with its own
-    text = _rewrite_policy(context, item, parse_policy(name, stored["text"]), expires_at)
+    policy = parse_policy(name, stored["text"])
+    text = _rewrite_policy(context, item, policy, expires_at)
+    restrictions = (rule for rule in policy.rules if rule.capabilities & capability.DENY or rule.has_conditions)
+    if any(_NAME_TEMPLATE.search(rule.path) for rule in restrictions):
+        item.report_change("a deny rule may not apply to a caller whose value for its template contains /, + or *")
     fields = {"Version": _FORMAT_VERSION, "Raw": text, "Templated": "{{" in text}
     if context.product == "OpenBao":
         return fields | {
