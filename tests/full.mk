@@ -182,6 +182,10 @@ full-auto-join: $(READY) ## Form clusters through a real Kubernetes API server, 
 full-takeover-legacy: $(READY) ## Take over a Vault 1.1.3 after its upgrade to 2.0.1, and try every credential on both servers
 	@$(BIN)/pytest -m interop -rs $(ARGS) -k "upgraded] or upgraded-" tests/interop/takeover/legacy
 
+.PHONY: full-handback
+full-handback: $(READY) ## Hand back to Vault and OpenBao, also after a takeover, and compare reads, logins and Terraform's plan
+	@$(BIN)/pytest -m interop -rs $(ARGS) tests/interop/handback tests/interop/terraform/test_takeover.py -k "handback"
+
 .PHONY: full-catch-up
 full-catch-up: $(READY) ## Compare catch-ups with takeovers, kill the leader in one, and cut over from Vault behind HAProxy
 	@$(BIN)/pytest -m "slow or interop" -rs $(ARGS) tests/node/takeover/catch_up tests/interop/takeover/cutover/test_catch_up.py

@@ -100,3 +100,22 @@ def test_namespaces_return_only_to_openbao(server, namespaces):
     assert server.status("GET", "locked/sys/mounts") == 503
     server.post("sys/namespaces/api-lock/unlock/locked")
     assert server.status("GET", "locked/sys/mounts") == 200
+
+
+@estate
+def locked_user(source):
+    source.post("sys/auth/strict", type="userpass")
+    source.post("sys/auth/strict/tune", user_lockout_config={"lockout_threshold": "2", "lockout_duration": "1h"})
+    for name in ("ann", "bob"):
+        source.post(f"auth/strict/users/{name}", password="correct")
+    for _ in range(2):
+        source.status("POST", "auth/strict/login/ann", password="wrong")
+    return source.product == "vault"  # only a lockout that a takeover has imported is in a snapshot
+
+
+def test_lockouts_and_their_tuning_return(server, locked_user):
+    assert server.status("POST", "auth/strict/login/ann", password="correct") == (403 if locked_user else 200)
+    statuses = [
+        server.status("POST", "auth/strict/login/bob", password=word) for word in ("correct", "a", "b", "correct")
+    ]
+    assert statuses == [200, 400, 400, 403]

@@ -1,4 +1,4 @@
-"""Terraform configures Vault with every configuration, and finds nothing to change after a takeover."""
+"""Terraform configures Vault with every configuration, and finds nothing to change after a takeover or a handback."""
 
 import json
 import re
@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from support.handback.servers import Origin
 from support.servers.terraform import Terraform
 from support.takeover.servers import Source
 
@@ -60,3 +61,28 @@ def test_plan_is_empty_after_a_takeover(stems, offline_environment, output_direc
         assert server.list_omitted("") == {}
         terraform.assert_plan_is_empty()
         terraform.destroy()
+
+
+RETURNING = {
+    *("auth_approle", "auth_cert", "auth_jwt", "auth_kubernetes", "auth_ldap", "database", "identity", "identity_oidc"),
+    *("kv", "mounts", "pki_certificates", "pki_config", "pki_issuers", "ssh", "transit"),
+}
+
+
+def test_plan_is_empty_after_a_handback(offline_environment, output_directory, tmp_path, request):
+    variables = write_modules(tmp_path, RETURNING, request)
+    with ExitStack() as stack:
+        source = Origin("vault_raft", output_directory, stack)
+        provider = {"VAULT_ADDR": source.address, "VAULT_MAX_RETRIES": "0"}
+        terraform = Terraform.initialize(tmp_path, offline_environment | provider | {"VAULT_TOKEN": source.token})
+        terraform.variables = variables | {"changed": False}
+        terraform.apply()
+        source.move_to_strongroom()
+        terraform.variables = variables | {"changed": True}
+        terraform.apply()
+
+        server = source.hand_back("vault", to_raft=True)
+
+        assert server.list_omitted("") == {}
+        terraform.environment["VAULT_TOKEN"] = server.token
+        terraform.assert_plan_is_empty()
