@@ -65,11 +65,13 @@ def test_plan_is_empty_after_a_takeover(stems, offline_environment, output_direc
 
 RETURNING = {
     *("auth_approle", "auth_cert", "auth_jwt", "auth_kubernetes", "auth_ldap", "database", "identity", "identity_oidc"),
-    *("kv", "mounts", "pki_certificates", "pki_config", "pki_issuers", "ssh", "transit"),
+    *("kv", "mounts", "pki_certificates", "pki_config", "pki_issuers", "ssh", "tokens", "transit"),
 }
 
 
-def test_plan_is_empty_after_a_handback(offline_environment, output_directory, tmp_path, request):
+def test_plan_has_only_the_reported_omissions_and_tokens_after_a_handback(
+    offline_environment, output_directory, tmp_path, request
+):
     variables = write_modules(tmp_path, RETURNING, request)
     with ExitStack() as stack:
         source = Origin("vault_raft", output_directory, stack)
@@ -83,6 +85,16 @@ def test_plan_is_empty_after_a_handback(offline_environment, output_directory, t
 
         server = source.hand_back("vault", to_raft=True)
 
-        assert server.list_omitted("") == {}
+        assert server.list_omitted("").keys() == {"auth/cert/certs/full", "auth/mounts-after/", "identity/oidc/config"}
         terraform.environment["VAULT_TOKEN"] = server.token
-        terraform.assert_plan_is_empty()
+        events = terraform.record_events("plan")
+        assert [event["diagnostic"] for event in events if event["@level"] == "error"] == []
+        changes = {event["change"]["resource"]["addr"] for event in events if event["type"] == "planned_change"}
+        assert changes == {
+            "module.auth_approle.vault_approle_auth_backend_login.full",  # a token
+            "module.auth_cert.vault_cert_auth_backend_role.full",  # it has ocsp_ca_certificates
+            "module.identity_oidc.vault_identity_oidc.this",
+            "module.mounts.vault_auth_backend.plain",  # its type is radius
+            "module.tokens.vault_token.child",
+            "module.tokens.vault_token.of_role",
+        }
