@@ -8,6 +8,7 @@ from strongroom_node.handback.converters.core import plugins
 from strongroom_node.handback.errors import HandbackFailed
 from strongroom_node.handback.go_values import to_nanoseconds
 from strongroom_node.handback.layout import Layout, iter_changes
+from strongroom_node.identity.lockout import describe_lockout
 from strongroom_node.sdk.mount import Mount, MountConfig
 from strongroom_node.takeover.converters.core.mounts import TOKEN_TYPES
 from strongroom_node.takeover.errors import Omitted, describe_item_error, is_item_error
@@ -113,11 +114,11 @@ def _encode_entry(mount: HandbackMount, table: str) -> dict[str, Any]:
 
 def _encode_config(config: MountConfig) -> dict[str, Any]:
     fields = _CONFIG.encode(config) | {"token_type": TOKEN_TYPES.index(config.token_type or "default")}
-    if lockout := config.user_lockout:
+    if lockout := describe_lockout(config.user_lockout):  # they are stored as the operator wrote them
         fields["user_lockout_config"] = {
-            "lockout_threshold": lockout.get("lockout_threshold", 0),
-            "lockout_duration": to_nanoseconds(lockout.get("lockout_duration", 0)),
-            "lockout_counter_reset": to_nanoseconds(lockout.get("lockout_counter_reset_duration", 0)),
-            "disable_lockout": lockout.get("lockout_disable", False),
+            "lockout_threshold": lockout["user_lockout_threshold"],
+            "lockout_duration": to_nanoseconds(lockout["user_lockout_duration"]),
+            "lockout_counter_reset": to_nanoseconds(lockout["user_lockout_counter_reset_duration"]),
+            "disable_lockout": lockout["user_lockout_disable"],
         }
     return fields

@@ -76,3 +76,11 @@ async def test_what_cannot_return_needs_consent(node, tmp_path):
     assert returned.read_json("core/audit")["entries"] == []
     assert not [key for key in returned.records if key.startswith("namespaces/")]
     assert returned.read_json(f"core/login/lockedUsers/root/{lockout.accessor}/ann") >= lockout.locked_until - 900
+
+
+async def test_lockout_tuning_returns_as_numbers(node, tmp_path):
+    await node.request("update", "sys/auth/people", type="userpass")
+    settings = {"lockout_threshold": "2", "lockout_duration": "1h", "lockout_disable": "false"}
+    await node.request("update", "sys/auth/people/tune", user_lockout_config=settings)
+    stored = (await hand_back_node(node, tmp_path)).mounts["auth/people/"]["config"]["user_lockout_config"]
+    assert list(stored.values()) == [2, 3600 * 10**9, 0, False]
