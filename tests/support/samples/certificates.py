@@ -85,10 +85,10 @@ class SampleCA(Issued):
             _sign(self.now, subject(name, *units, organizations=organizations), key, self, days, extensions), key, self
         )
 
-    def issue_version_1(self, name="ann", digest=hashes.SHA256):
+    def issue_version_1(self, name="ann", digest=hashes.SHA256, has_extensions=False):
         """Issue a certificate without version and extensions, as `openssl x509 -req` does. Needs an EC key."""
         issued = self.issue(name)
-        tbs = b"".join(_split_sequence(issued.certificate.tbs_certificate_bytes)[1:-1])
+        tbs = b"".join(_split_sequence(issued.certificate.tbs_certificate_bytes)[1 : None if has_extensions else -1])
         algorithm = _split_sequence(issued.der)[1]
         if digest is hashes.SHA224:
             tbs = tbs.replace(algorithm, algorithm := algorithm[:-1] + b"\x01")

@@ -145,6 +145,18 @@ def test_version_1_leaf_is_held_to_the_rules_of_other_leaves(ca):
         verify_chain(forged, ca, sent=[not_a_ca.der])
 
 
+def test_version_1_leaf_cannot_have_extensions_because_no_constraint_would_check_them(ca):
+    leaf = ca.issue_version_1(has_extensions=True)
+    with pytest.raises(CertificateUntrusted, match="cannot have extensions"):
+        verify_chain(leaf, ca)
+
+
+def test_ca_with_an_ed25519_key_is_explained_as_unusable(ca):
+    assert "another key" in explain_unusable_ca(
+        SampleCA("Edwards", ca, key=ed25519.Ed25519PrivateKey.generate()).certificate
+    )
+
+
 def test_leaf_may_be_marked_as_a_ca_and_a_ca_may_have_a_critical_usage_that_allows_clients(ca):
     assert verify_chain(SampleCA("as openssl req -x509 -CA makes them", ca), ca)
     clients, servers = (SampleCA(extensions=[(x509.ExtendedKeyUsage([usage]), True)]) for usage in (CLIENT, SERVER))

@@ -17,6 +17,7 @@ from support.takeover.tokens import put_lease, put_token
 
 from strongroom_node.audit.table import DeviceTable, create_device
 from strongroom_node.ha.catch_up.ledger import CATCH_UP_PREFIX
+from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.sdk.errors import BadRequest, InvalidToken, NotFound, PermissionDenied, Unavailable
 from strongroom_node.sdk.request import Operation, Request
 
@@ -215,6 +216,27 @@ async def test_no_write_credential_or_activation_is_acknowledged_during_a_catch_
     assert (await node.catch_up(source.save_snapshot(), [f"{WRITES}sys/mounts/"]))["applied"]
     assert ["a catch-up is replacing" in str(error) for error in errors] == [True] * 4
     assert accounts.existing == set()
+
+
+async def test_write_in_flight_is_not_acknowledged_once_a_catch_up_has_started(node, monkeypatch):
+    ledger = node.core.components.takeover_hold.catch_up
+    record_write = ledger.record_write
+
+    async def start_catch_up_and_record(area):
+        with ledger.block_writes():
+            with pytest.raises(Unavailable, match="a catch-up is replacing"), ledger.block_writes():
+                pass
+            await record_write(area)
+
+    monkeypatch.setattr(ledger, "record_write", start_catch_up_and_record)
+    assert isinstance(await node.expect_error("update", "kv/data/b", data={"value": "here"}), Unavailable)
+
+
+async def test_impossible_catch_up_is_rejected_before_its_body_is_read(node, monkeypatch):
+    assert "no snapshot provided" in str(await node.expect_error("update", CATCH_UP))
+    await node.core.components.takeover_hold.start({}, node.time, is_recovery=True)
+    monkeypatch.delattr(SnapshotRestorer, "rebuild_state")
+    await expect_rejection(node, b"unread", "not created by a takeover of a Raft snapshot")
 
 
 async def test_rotation_of_our_key_during_a_catch_up_aborts_it(node, source, monkeypatch):
