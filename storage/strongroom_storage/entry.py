@@ -24,6 +24,7 @@ FLAGS_ROOT_KEY: Final = 2
 
 # Internal keys start with NUL, which is forbidden in callers' keys.
 RESERVED_PREFIX: Final = b"\x00"
+FIRST_DATA_KEY: Final = b"\x01"  # all internal keys sort before this one
 APPLIED_KEY: Final = b"\x00applied"  # index (8) | term (8) of the last applied command
 # Followed by the name of a class of records, such as "policy". The value is the change counter of that class (8 bytes).
 GENERATION_PREFIX: Final = b"\x00generation/"

@@ -8,12 +8,11 @@ from bisect import bisect_left
 from operator import itemgetter
 
 from strongroom_storage.backend import KeyScanner, RecordScanner, Seek
-from strongroom_storage.entry import INDEX
+from strongroom_storage.entry import FIRST_DATA_KEY, INDEX
 from strongroom_storage.errors import KeyTooLong
 
 _BYTE_AFTER_SLASH = b"0"
 _SUCCESSOR_SUFFIX = b"\x00"
-_FIRST_DATA_KEY = b"\x01"  # internal keys start with NUL and are never listed
 _POSITION_BYTES_MAX = 511  # the longest key that LMDB can seek
 
 # The first and the largest batch size. The keys that follow a subdirectory in a batch are discarded. Batches therefore
@@ -159,7 +158,7 @@ def encode_page_start(prefix: str, path: str, after: str) -> tuple[bytes, bytes]
 def _compute_start_position(prefix: bytes, after: bytes) -> bytes:
     """Return the first position that can hold a name greater than `after`."""
     if not after:
-        return prefix or _FIRST_DATA_KEY
+        return prefix or FIRST_DATA_KEY
     if after.endswith(b"/"):
         return prefix + after[:-1] + _BYTE_AFTER_SLASH
     return prefix + after + _SUCCESSOR_SUFFIX

@@ -10,7 +10,7 @@ from strongroom_cluster.archive import layout, tar
 from strongroom_cluster.archive.layout import ArchiveOrigin, ChecksumAuthenticator, RecordCount
 from strongroom_cluster.membership import Members
 from strongroom_cluster.snapshots.stream import ReadView, StreamSizeCounter, stream_snapshot
-from strongroom_storage.entry import RESERVED_PREFIX
+from strongroom_storage.entry import FIRST_DATA_KEY, RESERVED_PREFIX
 
 # Keys compress, but ciphertext does not. Measured: with 1,000-byte records compression saves 7 % at 40 MB/s, and with
 # 100-byte records 50 % at 100 MB/s. The state is therefore compressed only if its mean record size is below this limit.
@@ -26,7 +26,6 @@ _KEEPALIVE_INTERVAL_BYTES: Final = 32 << 20
 _EMPTY_BLOCK: Final = b"\x00\x00\x00\xff\xff"
 
 _PREFIXES_MAX: Final = 64
-_FIRST_DATA_KEY: Final = b"\x01"  # all internal keys sort before this one
 
 
 class ArchiveWriter:
@@ -108,7 +107,7 @@ class ArchiveWriter:
         counts[name] = RecordCount(count.records + records, count.size + size)
 
     def _iter_records(self) -> Iterator[tuple[bytes, bytes]]:
-        return (item for item in self._read_view.items() if item[0] >= _FIRST_DATA_KEY or layout.is_archived(item[0]))
+        return (item for item in self._read_view.items() if item[0] >= FIRST_DATA_KEY or layout.is_archived(item[0]))
 
     def _iter_tar_chunks(self) -> Iterator[bytes]:
         """Yield the uncompressed tar in chunks."""

@@ -27,6 +27,7 @@ from strongroom_cluster.store import StoreFiles
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.entry import FIRST_DATA_KEY
 from strongroom_storage.errors import StorageError, StoreCorrupt
 
 LOADING_DIRECTORY = "loading"
@@ -34,8 +35,6 @@ LOADING_DIRECTORY = "loading"
 
 STAGED_DIRECTORY = "staged"
 """The subdirectory of the local copy for archives that are being restored."""
-
-_FIRST_DATA_KEY = b"\x01"  # all internal keys sort before this one
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,7 +140,7 @@ class DatabaseStore:
     @property
     def is_empty(self) -> bool:
         """Return whether the local copy has no record of a cluster."""
-        return not self.backend.create_seeker()(_FIRST_DATA_KEY)
+        return not self.backend.create_seeker()(FIRST_DATA_KEY)
 
     async def start(self) -> None:
         """Create the tables if they are missing, and catch up with the database. Raises StorageError."""

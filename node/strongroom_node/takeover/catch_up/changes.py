@@ -9,7 +9,7 @@ from strongroom_node.takeover.converters.tokens.step import INDEX_PREFIXES
 from strongroom_node.takeover.manifest import DIRECTORY_SUFFIX_CHARACTERS, TAG_BYTES, ReusableItem
 from strongroom_node.takeover.records import Outcome, SourceStore
 from strongroom_storage.backends.lmdb import LMDBBackend
-from strongroom_storage.entry import INDEX
+from strongroom_storage.entry import FIRST_DATA_KEY, INDEX
 
 _LENGTHS: Final = Struct(">II")
 _UNSEEN: Final = -1
@@ -17,13 +17,10 @@ _INDEX_PREFIXES: Final = tuple(prefix.encode() for prefix in INDEX_PREFIXES)
 _BATCH_RECORDS: Final = 128
 """Records that are read at once: at most 256 MiB, and usually a few dozen KiB."""
 
-_FIRST_KEY: Final = b"\x01"
-"""The first key after the store's internal ones, whose values do not start with an index."""
-
 
 def iter_batches(backend: LMDBBackend) -> Iterator[list[tuple[bytes, bytes]]]:
     """Yield all records in key order. The caller may overwrite the records of a batch."""
-    start = _FIRST_KEY
+    start = FIRST_DATA_KEY  # the values of internal keys do not start with an index
     while batch := backend.scan_records(start)(_BATCH_RECORDS):
         yield batch
         start = batch[-1][0] + b"\0"
