@@ -5,6 +5,7 @@ node handles polls, so one limiter in memory covers the cluster. Each process li
 """
 
 from collections import Counter
+from ipaddress import IPv6Address, IPv6Network
 from typing import Final
 
 from strongroom_node.sdk.errors import TooManyRequests
@@ -33,9 +34,19 @@ class StartLimiter:
         if (window := now // START_WINDOW_SECONDS) != self._window:
             self._window = window
             self._count_by_address.clear()
+        address = _identify_client(address)
         if self._count_by_address[address] >= STARTS_PER_ADDRESS_MAX or self._count_by_address.total() >= STARTS_MAX:
             raise TooManyRequests("too many device logins were started; retry in a minute")
         self._count_by_address[address] += 1
+
+
+def _identify_client(address: str) -> str:
+    """Return the /64 network of an IPv6 address, because one host may use all of its addresses."""
+    try:
+        parsed = IPv6Address(address)
+    except ValueError:
+        return address
+    return str(parsed.ipv4_mapped or IPv6Network((int(parsed), 64), strict=False))
 
 
 class PollLimiter:

@@ -157,6 +157,15 @@ async def test_device_logins_above_the_limit_do_not_reach_the_provider(oidc_moun
     assert (await start_from(address="192.0.2.7")).data["user_code"]
 
 
+def test_one_ipv6_host_cannot_use_up_the_device_logins_of_a_mount(monkeypatch):
+    monkeypatch.setattr(poll_limiter, "STARTS_PER_ADDRESS_MAX", 1)
+    limiter = poll_limiter.StartLimiter()
+    for address in ("2001:db8::1", "2001:db8:0:1::1", "::ffff:192.0.2.1", "::ffff:192.0.2.2"):
+        limiter.count_start(address, 0)
+    with pytest.raises(TooManyRequests):
+        limiter.count_start("2001:db8::ffff:2", 0)
+
+
 def test_poll_limiter_is_bounded_and_survives_a_clock_that_goes_back(monkeypatch):
     monkeypatch.setattr(poll_limiter, "LOGINS_MAX", 2)
     limiter = poll_limiter.PollLimiter()
