@@ -103,6 +103,7 @@ def _describe_failure(error: RequestError, diagnosis: Diagnosis) -> dict[str, An
 def _describe_identity(login: Login, auth: Auth) -> dict[str, Any]:
     return {
         "alias": login.alias,
+        "display_name": login.display_name,
         "entity_id": auth.entity_id,
         "groups": login.groups or [],
         "policies": auth.policies,
@@ -141,6 +142,7 @@ PATHS = allow_in_namespaces(
             "remedy": Text("What to change, if that is known."),
             "claims": Map("What the credential or the directory says about the user."),
             "alias": Text("Name of the entity alias."),
+            "display_name": Text("Name of the user or service account."),
             "entity_id": Text("ID of the entity."),
             "groups": StringList("Groups that the auth method reported."),
             "policies": StringList("Policies of the token and of its entity."),

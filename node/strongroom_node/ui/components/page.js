@@ -93,11 +93,11 @@ export const Time = (time) =>
 	h("time", { datetime: new Date(time).toISOString(), title: formatTime(time) }, formatRelative(time));
 
 /** Draw text that is not secret, such as a command, with a button that copies it. */
-export const CodeBlock = (text, what) =>
+export const CodeBlock = (text, what, preProps = null) =>
 	h(
 		"div",
 		{ class: "code" },
-		h("pre", null, text),
+		h("pre", preProps, text),
 		Button({ kind: "quiet", icon: "copy", label: `Copy ${what}`, onclick: () => copyText(text, what) }),
 	);
 

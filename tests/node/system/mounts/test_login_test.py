@@ -14,6 +14,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 
 TEST = 'path "sys/test-login" { capabilities = ["update"] }\n'
 CONFIGURE = 'path "auth/ci/config" { capabilities = ["update"] %s }'
+IDENTITY_FIELDS = {"alias", "display_name", "entity_id", "groups", "policies", "ttl"}
 CALLBACK = "https://strongroom.example/callback"
 
 
@@ -59,7 +60,7 @@ async def test_success_reports_the_identity_claims_and_access_and_stores_no_toke
     assert (data["succeeded"], data["alias"], data["policies"]) == (True, "ann", ["default", "shop"])
     assert data["claims"]["repository"] == "acme/shop"
     assert data["capabilities"] == {"kv/a/x": ["read"], "kv/ab": ["deny"]}
-    assert set(data) == {"succeeded", "alias", "entity_id", "groups", "policies", "ttl", "claims", "capabilities"}
+    assert set(data) - {"succeeded", "claims", "capabilities"} == IDENTITY_FIELDS
     assert (await node.request("list", f"{prefix}auth/token/accessors")).data == before
 
 

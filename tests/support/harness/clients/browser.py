@@ -5,6 +5,7 @@ import os
 import re
 import secrets
 import shutil
+import ssl
 import urllib.error
 import urllib.request
 from collections.abc import Iterable, Iterator
@@ -72,13 +73,15 @@ class API:
     address: str
     token: str
     namespace: str = ""
+    ca_pem: str = ""
 
     def send(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
         data = None if body is None else json.dumps(body).encode()
         headers = {"X-Vault-Token": self.token, **({"X-Vault-Namespace": self.namespace} if self.namespace else {})}
         request = urllib.request.Request(f"{self.address}/v1/{path}", data, headers, method=method)
+        tls = ssl.create_default_context(cadata=self.ca_pem) if self.ca_pem else None
         try:
-            response = urllib.request.urlopen(request, timeout=TIMEOUT_MS / 1000)
+            response = urllib.request.urlopen(request, timeout=TIMEOUT_MS / 1000, context=tls)
         except urllib.error.HTTPError as error:
             response = error
         with response:
@@ -109,7 +112,7 @@ class API:
         """Create a namespace below the root, and return a client for it."""
         name = unique("team")
         self.write(f"sys/namespaces/{name}")
-        return API(self.address, self.token, name)
+        return API(self.address, self.token, name, self.ca_pem)
 
     def create_token(self, policy: str) -> str:
         """Return a new token with the default policy and the given rules."""

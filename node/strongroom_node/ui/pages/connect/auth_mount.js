@@ -6,15 +6,19 @@ import { Notice } from "../../components/basics.js";
 import { TextField } from "../../components/job_form.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
-import { requireUnchanged } from "../../undo.js";
 import { ensureMount, parseName } from "./resources.js";
+import { removeFieldNames } from "./test_login.js";
+
+// An LDAP mount without a configuration returns the defaults.
+const isConfigured = (config) =>
+	Boolean(config) && !(config.url === "ldap://127.0.0.1" && !config.userdn && !config.upndomain);
 
 async function listConfigured(types, signal) {
 	const paths = catalog.mounts.filter((mount) => mount.isAuth && types.includes(mount.type)).map(({ path }) => path);
 	const can = await loadCapabilities(paths.map((path) => `${path}config`));
 	const readable = paths.filter((path) => can(`${path}config`, "read"));
 	const configs = await Promise.all(readable.map((path) => read(`${path}config`, null, signal, PREVIEW)));
-	return readable.filter((_, index) => configs[index]);
+	return readable.filter((_, index) => isConfigured(configs[index]));
 }
 
 /**
@@ -39,10 +43,15 @@ export async function loadAuthMount(page, { title, types }, { name, help, isList
 		const isNew = !findMount(path);
 		await ensureMount(path, types, { description: title, config: isListed ? { listing_visibility: "unauth" } : {} });
 		try {
-			if (!state.isSaved) await requireUnchanged(() => read(`${path}config`), null, `The configuration of ${path}`);
+			if (!state.isSaved && isConfigured(await read(`${path}config`)))
+				throw new Error(`${path} has a configuration already. Choose another path, or reload this page.`);
 			await write(`${path}config`, config);
 		} catch (error) {
 			if (isNew && error.status === 400) await remove(`sys/${path.slice(0, -1)}`).then(refreshMounts);
+			error.message = error.message.replace(
+				/^error checking .*\nReason:(.*)/,
+				(_, reason) => `The issuer cannot be used:${removeFieldNames(reason)}`,
+			);
 			throw error;
 		}
 		state.isSaved = true;
@@ -58,5 +67,6 @@ export async function loadAuthMount(page, { title, types }, { name, help, isList
 				)
 			: fields,
 	];
-	return { view, configure, getName, getPath };
+	const formatPolicyName = (role) => `${getName()}-${role}`.toLowerCase().replace(/[^\p{L}\p{N}_-]+/gu, "-");
+	return { view, configure, getName, getPath, formatPolicyName };
 }

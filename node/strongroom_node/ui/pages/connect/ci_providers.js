@@ -78,7 +78,7 @@ export const PROVIDERS = {
 		issuer: "https://token.actions.githubusercontent.com",
 		issuerHelp: "For GitHub Enterprise Server, it is https://HOST/_services/token.",
 		branchHelp: "Leave it empty to allow every branch, tag and pull request.",
-		file: ".github/workflows/",
+		file: "a workflow in .github/workflows/",
 		userClaim: "repository",
 		buildClaims: (repository, branch) => ({ repository, ...(branch && { ref: `refs/heads/${branch}` }) }),
 		formatFile: formatWorkflow,
@@ -88,11 +88,14 @@ export const PROVIDERS = {
 		noun: "Project",
 		issuer: "https://gitlab.com",
 		issuerHelp: "For your own GitLab, it is that server's address.",
-		branchHelp: "Leave it empty to allow every branch, tag and merge request.",
+		branchHelp: "It must be protected. Leave it empty to allow every branch, tag and merge request.",
 		file: ".gitlab-ci.yml",
 		userClaim: "project_path",
-		// Without ref_type, a tag with the branch's name would match.
-		buildClaims: (project, branch) => ({ project_path: project, ...(branch && { ref: branch, ref_type: "branch" }) }),
+		// Otherwise a tag, or the branch of a fork's merge request, could have the same name.
+		buildClaims: (project, branch) => ({
+			project_path: project,
+			...(branch && { ref: branch, ref_type: "branch", ref_protected: "true" }),
+		}),
 		formatFile: formatJob,
 	},
 };

@@ -70,7 +70,7 @@ export const Snippet = ({ title, text, help, file }) =>
 			h("strong", null, title),
 			file && Button({ kind: "quiet", icon: "download", onclick: () => download(file, text) }, `Download ${file}`),
 		),
-		CodeBlock(text.trimEnd(), title),
+		CodeBlock(text.trimEnd(), title, { tabindex: 0 }), // so that the keyboard can scroll it
 		help && h("p", { class: "help" }, help),
 	);
 

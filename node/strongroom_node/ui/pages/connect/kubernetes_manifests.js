@@ -26,7 +26,8 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: ${REVIEWER}}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: ${REVIEWER}}
+roleRef:
+  {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: ${REVIEWER}}
 subjects:
   - {kind: ServiceAccount, name: ${REVIEWER}, namespace: kube-system}
 `;

@@ -7,12 +7,12 @@ import { currentNamespace } from "../../router.js";
 import { createAccess } from "./access.js";
 import { loadAuthMount } from "./auth_mount.js";
 import { CertificateField, createGuide, extractCertificates, Snippet } from "./guide.js";
-import { createSaver, parseName } from "./resources.js";
+import { createSaver } from "./resources.js";
 import { TestResult } from "./result.js";
 import { testLogin } from "./test_login.js";
 
 const PRODUCTS = {
-	openldap: { title: "OpenLDAP, FreeIPA or 389 Directory Server", userattr: "uid", use_token_groups: false },
+	openldap: { title: "OpenLDAP or compatible", userattr: "uid", use_token_groups: false },
 	ad: { title: "Active Directory", userattr: "sAMAccountName", use_token_groups: true },
 };
 const PASSWORD = { required: true, type: "password", autocomplete: "new-password" };
@@ -85,7 +85,7 @@ const GroupFields = (state, access) => [
 function TestFields(state, mount) {
 	const cli = ["login", "-method=ldap", `-path=${mount.getName()}`, "username=NAME"];
 	return [
-		h("p", null, "The login page offers this directory now. Test it with a member of the group."),
+		h("p", null, "Test the login with a member of the group."),
 		Snippet({ title: "Login with the CLI", text: formatCLI({ cli }, currentNamespace()) }),
 		TextField(state, "username", "Username", { required: true }),
 		TextField(state, "password", "Password", {
@@ -118,8 +118,7 @@ export default async function open(page, connection) {
 	async function saveGroup() {
 		const group = state.group.trim();
 		if (/^cn=/i.test(group)) throw new Error("Enter only the group's name, such as developers, and not its DN.");
-		const words = `${mount.getName()} ${group}`.match(/[a-z0-9]+/gi);
-		const { secret, resource, policies } = access.describe(parseName(words?.join("-"), "The group"));
+		const { secret, resource, policies } = access.describe(mount.formatPolicyName(group));
 		const what = `mapping of the group ${group}`;
 		await save([resource, { what, path: `${mount.getPath()}groups/${group}`, body: { policies } }]);
 		Object.assign(state, { paths: [secret?.apiPath], outcome: null });

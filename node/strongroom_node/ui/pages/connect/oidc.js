@@ -35,12 +35,12 @@ const buildConfig = (state) => ({
 });
 
 function buildRole(state, mount, policies) {
-	const groupsClaim = state.membership === "group" ? state.groupsClaim.trim() : "";
+	const groupsClaim = state.membership === "group" ? state.groupsClaim.trim() || "groups" : "";
 	return {
 		role_type: "oidc",
 		allowed_redirect_uris: listRedirectURIs(mount),
 		oidc_scopes: state.scopes.split(/[\s,]+/).filter(Boolean),
-		user_claim: state.userClaim.trim(),
+		user_claim: state.userClaim.trim() || "sub",
 		groups_claim: groupsClaim,
 		bound_claims: state.membership === "group" ? { [groupsClaim]: state.group.trim() } : {},
 		token_policies: policies,
@@ -71,19 +71,28 @@ const ProviderFields = (state, mount) =>
 		}),
 	);
 
+const ClaimFields = (state) =>
+	h(
+		"details",
+		null,
+		h("summary", null, "Claims and scopes"),
+		h(
+			"div",
+			{ class: "fields" },
+			TextField(state, "userClaim", "User claim", { help: "If users can change their own email address, enter sub." }),
+			state.membership === "group" && TextField(state, "groupsClaim", "Groups claim"),
+			TextField(state, "scopes", "Scopes", { help: "Chosen from those that the provider offers, besides openid." }),
+		),
+	);
+
 const RoleFields = (state, access) => [
 	TextField(state, "name", "Role name", { required: true, placeholder: "developers" }),
 	SelectField(state, "membership", "Who may log in", MEMBERSHIPS),
-	state.membership === "group" && [
-		TextField(state, "group", "Group", { required: true, help: "As the provider sends it. Entra ID sends its ID." }),
-		TextField(state, "groupsClaim", "Groups claim", { required: true }),
-	],
-	TextField(state, "userClaim", "User claim", {
-		required: true,
-		help: "It identifies the user. If users can change their own email address, enter sub.",
-	}),
-	TextField(state, "scopes", "Scopes", { help: "Chosen from those that the provider offers. openid is always added." }),
+	state.membership === "group"
+		? TextField(state, "group", "Group", { required: true, help: "As the provider sends it. Entra ID sends its ID." })
+		: Notice("warning", "Restrict the application at the provider. A public one, such as Google, can admit anyone."),
 	access.view(),
+	ClaimFields(state),
 ];
 
 async function discoverScopes(state, mount) {
@@ -127,7 +136,7 @@ async function runTest(state, mount, signal) {
 function TestFields(state, mount) {
 	const cli = ["login", "-method=oidc", `-path=${mount.getName()}`, `role=${state.role}`];
 	return [
-		h("p", null, "The role is ready, and the login page offers it. The test opens your provider in a new window."),
+		h("p", null, "The role is ready. The test opens your provider in a new window."),
 		Snippet({ title: "Login with the CLI", text: formatCLI({ cli }, currentNamespace()) }),
 		state.pending && [
 			Notice("info", "Waiting for you to log in at the provider…"),
@@ -148,7 +157,7 @@ export default async function open(page, connection) {
 	}
 	async function saveRole() {
 		const role = parseName(state.name, "The role name");
-		const { secret, resource, policies } = access.describe(role);
+		const { secret, resource, policies } = access.describe(mount.formatPolicyName(role));
 		const body = buildRole(state, mount, policies);
 		await save([resource, { what: `role ${role}`, path: `${mount.getPath()}role/${role}`, body }]);
 		Object.assign(state, { role, paths: [secret?.apiPath], outcome: null });

@@ -3,6 +3,7 @@
 import { read, remove, write } from "../../api.js";
 import { findMount, refreshMounts } from "../../catalog.js";
 import { runWithRollback } from "../../components/job_form.js";
+import { invalidateChoices } from "../../references.js";
 
 /** @typedef {{what: string, path: string, body: object}} Resource `what` names it in messages: "policy shop". */
 
@@ -54,6 +55,7 @@ export function createSaver() {
 				if (!saved.has(path)) onFailure(what, () => remove(path));
 			}
 		});
+		invalidateChoices();
 		const previous = saved;
 		saved = new Set(resources.map(({ path }) => path));
 		for (const path of [...previous].reverse()) if (!saved.has(path)) await remove(path);

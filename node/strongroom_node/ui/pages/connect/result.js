@@ -12,7 +12,13 @@ import { h } from "../../render.js";
  * @typedef {{title: string, reason?: Content, remedy?: Content, warnings?: Content[], identity?: any[][], claims?: Record<string, unknown>, access?: Record<string, string[]>}} Outcome
  */
 
-const Code = (text) => h("code", null, text);
+// A long path or address wraps after its separators, and not within a word.
+const Code = (text) =>
+	h(
+		"code",
+		null,
+		text.split(/(?<=[/:@.,_])/).map((part) => [part, h("wbr")]),
+	);
 
 const Capabilities = (names) =>
 	names.includes("deny")
@@ -26,7 +32,7 @@ const Capabilities = (names) =>
 /** Draw a section for the entries of `map`, if it has any. */
 function Entries(title, map, draw) {
 	const rows = Object.entries(map ?? {}).map(([name, value]) => [Code(name), draw(value)]);
-	return rows.length > 0 && Section({ title }, Properties(rows));
+	return rows.length > 0 && h("div", { class: title.toLowerCase() }, Section({ title }, Properties(rows)));
 }
 
 /**

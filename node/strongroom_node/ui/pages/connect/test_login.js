@@ -12,6 +12,9 @@ import { link } from "../../router.js";
 
 export const LOGIN_FAILED = "The login failed";
 
+/** Remove the API's field names, which a remedy has in parentheses. A guide's fields have labels instead. */
+export const removeFieldNames = (/** @type {string} */ remedy) => remedy.replace(/ \([a-z_]+\)/g, "");
+
 const Groups = (names) =>
 	h(
 		"div",
@@ -33,9 +36,13 @@ function listWarnings({ policies, capabilities }) {
 export async function testLogin({ paths = [], ...login }) {
 	const { data } = await write("sys/test-login", { ...login, paths: paths.filter(Boolean) });
 	const { claims, groups } = data;
-	if (!data.succeeded) return { title: LOGIN_FAILED, reason: data.reason, remedy: data.remedy, claims };
+	if (!data.succeeded)
+		return { title: LOGIN_FAILED, reason: data.reason, remedy: removeFieldNames(data.remedy), claims };
 	const identity = [
-		data.entity_id && ["Name", h("a", { href: link(`identity/entity/id/${data.entity_id}`) }, data.alias)],
+		data.entity_id && [
+			"Name",
+			h("a", { href: link(`identity/entity/id/${data.entity_id}`) }, data.display_name || data.alias),
+		],
 		groups.length > 0 && ["Groups", Groups(groups)],
 		["Policies", References(POLICIES, data.policies)],
 		["Token TTL", [formatSpan(data.ttl), Muted(" (a test issues no token)")]],

@@ -1,0 +1,64 @@
+"""The guide for Kubernetes: its manifests on a real API server."""
+
+import yaml
+from support.servers.real_services import running_kubernetes, wait_until
+
+NAMESPACE = "customer-identity-production-europe-west"
+ACCOUNT = "2048"  # a number, unless the manifests quote it
+
+
+def apply(cluster, manifest):
+    for document in yaml.safe_load_all(manifest):
+        namespace = document["metadata"].get("namespace")
+        prefix = f"/api/v1/namespaces/{namespace}" if namespace else f"/apis/{document['apiVersion']}"
+        status, body = cluster.call("POST", f"{prefix}/{document['kind'].lower()}s?fieldValidation=Strict", document)
+        assert status == 201, body
+
+
+def create_token(cluster, namespace, account, *audiences):
+    path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
+    return cluster.create(path, account, spec={"audiences": audiences})["status"]["token"]
+
+
+def run_test(guide, token, *texts):
+    guide.fill({"Service account token": token})
+    guide.tab.click("Test login")
+    guide.expect_result(*texts)
+
+
+def test_a_service_account_gets_access_and_mistakes_say_what_to_change(guide):
+    guide.open("kubernetes")
+    with running_kubernetes() as cluster:
+        wait_until(lambda: cluster.call("GET", "/api/v1/namespaces/kube-system")[0] == 200)
+        cluster.create("/api/v1/namespaces", NAMESPACE)
+        *reviewer_manifests, binding = guide.read_snippet("Save this manifest").split("---\n")
+        apply(cluster, "---\n".join(reviewer_manifests))
+        # No controller runs that would fill the manifest's Secret.
+        reviewer = create_token(cluster, "kube-system", "strongroom-reviewer")
+        guide.fill({"3. Paste their output": f"created\n{cluster.address}\n{cluster.ca_pem}{reviewer}\n"})
+        guide.tab.expect_text("Found the address, the CA certificate, and the token.")
+        guide.check_page("cluster")
+        guide.advance("Continue", "Access")
+        guide.fill({"Kubernetes namespace": "*", "Service account": ACCOUNT, "Secret or folder in secret/": "orders"})
+        guide.expect_error("Save role", "Enter one namespace")
+        guide.fill({"Kubernetes namespace": NAMESPACE})
+        guide.advance("Save role", "Pod")
+        guide.check_page("pod")
+        apply(cluster, guide.read_snippet("Apply this manifest"))
+        spec = yaml.safe_load(guide.read_snippet("pod's spec"))
+        spec["containers"][0]["image"] = "orders"
+        cluster.create(f"/api/v1/namespaces/{NAMESPACE}/pods?fieldValidation=Strict", "orders", spec=spec)
+        audience = spec["volumes"][0]["projected"]["sources"][0]["serviceAccountToken"]["audience"]
+        guide.advance("Continue", "Test")
+
+        token = create_token(cluster, NAMESPACE, ACCOUNT, audience)
+        run_test(guide, create_token(cluster, NAMESPACE, ACCOUNT), "audience (aud) is not the role's", "projected")
+        run_test(guide, token, "denied `create` on tokenreviews", "ClusterRoleBinding")
+        other = create_token(cluster, "kube-system", "strongroom-reviewer", audience)
+        run_test(guide, other, 'does not allow the service account "strongroom-reviewer"', "serviceAccountName")
+        apply(cluster, binding)
+        review = {"spec": {"token": token}}
+        reviews = "/apis/authentication.k8s.io/v1/tokenreviews"
+        wait_until(lambda: cluster.call("POST", reviews, review, reviewer)[0] == 201)
+        run_test(guide, token, "The login works", "secret/data/ordersread", NAMESPACE)
+        guide.check_page("success")

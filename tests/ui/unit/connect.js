@@ -1,0 +1,49 @@
+import { formatPipeline, PROVIDERS, parseAudience, parseRepository } from "/ui/pages/connect/ci_providers.js";
+import { extractCertificates } from "/ui/pages/connect/guide.js";
+import { deriveBaseDN } from "/ui/pages/connect/ldap.js";
+import { quoteHCL, quoteYAML } from "/ui/pages/connect/quoting.js";
+
+function tryParse(parse, text) {
+	try {
+		return parse(text);
+	} catch {
+		return null;
+	}
+}
+
+export function aCIRoleNeedsOneRepositoryAndAnAudience(assertEqual) {
+	for (const text of [
+		"acme/shop",
+		" https://git.example/acme/shop.git ",
+		"git@git.example:acme/shop.git",
+		"acme/shop/",
+	])
+		assertEqual(parseRepository(text), "acme/shop");
+	for (const text of ["", "acme", "acme/", "acme/*", "acme/a,acme/b"])
+		assertEqual(tryParse(parseRepository, text), null);
+	for (const text of ["", " ", "$CI_SERVER_URL", "a\nb: c"]) assertEqual(tryParse(parseAudience, text), null);
+}
+
+export function aPipelineHasNoExpressionOfTheUser(assertEqual) {
+	const text = "$[[ inputs.a ]]\n$" + "{{ secrets.a }}";
+	const secret = { mount: {}, apiPath: text };
+	const target = { origin: "https://a.example", namespace: text, mountPath: `${text}/`, role: "a", ca: "", secret };
+	for (const provider of Object.values(PROVIDERS))
+		assertEqual(/\$\[\[|\{\{|^\$/m.test(formatPipeline(provider, "a", target)), false);
+}
+
+export function quotedTextStaysText(assertEqual) {
+	assertEqual(["shop", "no", "1e3", "a: b", "a\n- b"].map(quoteYAML), ["shop", '"no"', '"1e3"', '"a: b"', '"a\\n- b"']);
+	assertEqual(quoteHCL('"$' + "{a}"), '"\\"\\u0024{a}"');
+}
+
+export function onlyCertificatesAreTakenFromPastedText(assertEqual) {
+	const block = (label, end = "\n") => `-----BEGIN ${label}-----${end}QUJD${end}-----END ${label}-----${end}`;
+	assertEqual(extractCertificates(block("PRIVATE KEY") + block("CERTIFICATE", "\r\n"), "It"), block("CERTIFICATE"));
+	assertEqual(tryParse(extractCertificates, block("PRIVATE KEY")), null);
+}
+
+export function theSearchBaseIsTheDomainOfTheSearchAccount(assertEqual) {
+	const accounts = ["CN=a,OU=b, DC=corp, DC=example", "a@corp.example", "cn=a,o=acme", "CORP\\a"];
+	assertEqual(accounts.map(deriveBaseDN), ["DC=corp, DC=example", "dc=corp,dc=example", "", ""]);
+}
