@@ -155,8 +155,8 @@ full-site: $(READY) site ## Build the manual's site, and search it from a file a
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/site
 
 .PHONY: full-tutorials
-full-tutorials: $(READY) ## Run the commands of the README and of each tutorial as printed
-	@$(BIN)/pytest -m slow -rs $(ARGS) tests/packaging/test_tutorials.py
+full-tutorials: $(READY) ## Run the commands of the README, the tutorials and the incident pages as printed
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/packaging/test_tutorials.py tests/packaging/test_task_pages.py
 
 .PHONY: full-ui
 full-ui: $(READY) ## The web UI with every engine, policy, change and colour scheme (needs Chromium)

@@ -7,6 +7,7 @@ from docs.generator.agent_settings import build_agent_page
 from docs.generator.cli import build_cli_page
 from docs.generator.markdown import ManualInvalid, escape_text, format_names, format_table, join_paragraphs
 from docs.generator.server_settings import build_configuration_page
+from strongroom_cluster.raft.events import EVENTS
 from strongroom_node.telemetry.declared import DECLARED
 
 DOCS = Path(__file__).resolve().parents[1]
@@ -35,6 +36,14 @@ def build_metrics_page() -> Iterator[str]:
     yield format_table(("Metric", "Type", "Description", "Labels"), sorted(rows))
 
 
+def build_raft_events_page() -> Iterator[str]:
+    """Yield the paragraphs of the list of Raft's log events."""
+    yield "# Raft log events"
+    yield "The logger `storage.raft` writes these events. [Log events](log-events.md#raft) describes their fields."
+    rows = [(f"`{event.value}`", escape_text(spec.description), spec.level) for event, spec in EVENTS.items()]
+    yield format_table(("Event", "Meaning", "Level"), rows)
+
+
 def build_pages() -> dict[Path, str]:
     """Return the text of each page. Raises ManualInvalid."""
     pages = {
@@ -42,5 +51,6 @@ def build_pages() -> dict[Path, str]:
         "reference/agent-configuration.md": build_agent_page(),
         "reference/cli.md": build_cli_page(),
         "reference/configuration.md": build_configuration_page(),
+        "reference/raft-events.md": build_raft_events_page(),
     }
     return {DOCS / name: join_paragraphs((NOTICE, *paragraphs)) for name, paragraphs in pages.items()}

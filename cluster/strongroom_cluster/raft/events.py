@@ -1,6 +1,6 @@
 """Consensus log events: fixed messages, listed in the order in which they occur, and rate-limited.
 
-`EVENTS` is the authoritative list; docs/reference/log-events.md repeats it. An event that can recur during a fault is
+`EVENTS` is the authoritative list; `make docs` generates a page from it. An event that can recur during a fault is
 logged once and then periodically, with the number of suppressed occurrences. A new leader resets the limits, so that
 the next failover is logged in full.
 """

@@ -1,0 +1,177 @@
+"""The commands of each incident and task page run as printed, and have the effect that the page promises."""
+
+import os
+import shlex
+
+import pytest
+import trustme
+from support.fakes.kubernetes import REVIEWER, running_cluster_api
+from support.fakes.openid import running_provider
+from support.fakes.vault import running_fake
+from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, read_steps, run_on_dev_server, run_steps
+from support.servers.server import BINARY, running_dev
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
+
+ENVIRONMENT = {"PATH": os.pathsep.join([str(BINARY.parent), os.environ["PATH"]]), "no_proxy": "127.0.0.1"}
+STORE_SECRET = Step("""
+strongroom audit enable file file_path="$PWD/audit.log"
+strongroom kv put secret/shop/db password=s3cret
+""")
+LOG_IN_ANN = Step("""
+echo 'path "secret/data/shop/*" { capabilities = ["read"] }' | strongroom policy write shop -
+strongroom auth enable userpass
+strongroom write auth/userpass/users/ann password=correct-horse token_policies=shop
+ann=$(strongroom login -token-only -method=userpass username=ann password=correct-horse)
+VAULT_TOKEN=$ann strongroom kv get secret/shop/db
+until strongroom audit find secret/shop/db | grep -w ann; do sleep 0.2; done
+""")
+REQUIRE_REVOKED_TOKEN = Step('strongroom token lookup "$ann" || true\n', "... bad token")
+REQUIRE_PASSWORD = Step("cat password\n", "s3cret")
+START_SERVER = Step("""
+mkdir data
+openssl rand -hex 32 > old.key
+format_seal() { printf 'seal "static" {\\n current_key_id = "%s"\\n current_key = "file://%s"\\n %s\\n}\\n' "$1" "$PWD/$1.key" "${2-}"; }
+cat > base.hcl <<END
+storage "raft" { path = "$PWD/data" }
+listener "tcp" {
+  address         = "127.0.0.1:8210"
+  cluster_address = "127.0.0.1:8211"
+  tls_disable     = true
+}
+api_addr     = "http://127.0.0.1:8210"
+cluster_addr = "https://127.0.0.1:8211"
+END
+{ cat base.hcl; format_seal old; } > server.hcl
+start() { strongroom server -config=server.hcl > server.log 2>&1 & server=$!; }
+start
+export VAULT_ADDR=http://127.0.0.1:8210
+until strongroom read sys/init > /dev/null 2>&1; do sleep 0.2; done
+strongroom operator init -recovery-shares=1 -recovery-threshold=1 -format=json > init.json
+export VAULT_TOKEN=$(jq -r .root_token init.json)
+jq -r '.recovery_keys_b64[0]' init.json > share
+until strongroom secrets enable -path=secret kv-v2; do sleep 0.2; done
+strongroom kv put secret/shop/db password=s3cret
+""")
+REQUIRE_SECRET = Step(
+    "until strongroom kv get -field=password secret/shop/db 2> /dev/null; do sleep 0.2; done\n", "s3cret"
+)
+
+
+def read_page(name: str) -> list[Step]:
+    return read_steps(PROJECT / "docs" / f"{name}.md")
+
+
+def enter_share(step: Step) -> Step:
+    """Run a key holder's step on a terminal, and type the key at its prompt."""
+    typist = "until grep -q hidden terminal.log; do sleep 0.2; done; cat share"
+    return Step(f": > terminal.log\n({typist}) | script -qefc {shlex.quote(step.commands)} terminal.log\n")
+
+
+def test_leaked_secret_is_replaced_and_the_token_revoked(tmp_path):
+    leak = Step("printf n3w > new-password\nLEAKED_TOKEN=$ann\n")
+    check = Step(
+        "strongroom kv get -field=password secret/shop/db\nstrongroom kv get -version=1 secret/shop/db\n",
+        "n3w ... destroyed true ...",
+    )
+    page = read_page("troubleshooting/leaked-secret")
+    run_on_dev_server([STORE_SECRET, LOG_IN_ANN, leak, *page, check, REQUIRE_REVOKED_TOKEN], tmp_path)
+
+
+def test_person_who_left_loses_their_tokens(tmp_path):
+    page = read_page("troubleshooting/person-left")
+    check = Step('strongroom read -field=disabled "identity/entity/id/$entity"\n', "true")
+    run_on_dev_server([STORE_SECRET, LOG_IN_ANN, *page, check, REQUIRE_REVOKED_TOKEN], tmp_path)
+
+
+def test_permission_denied_prints_the_missing_rule(tmp_path):
+    log_in = Step("VAULT_TOKEN=$(strongroom token create -policy=default -field=token)\n")
+    run_on_dev_server([log_in, *read_page("troubleshooting/permission-denied")], tmp_path)
+
+
+def test_lost_administrator_logs_in_again(tmp_path):
+    start, submit, decode, reset = read_page("troubleshooting/lost-root-token")
+    lose = Step("""
+strongroom auth enable userpass
+strongroom write auth/userpass/users/admin password=forgotten
+printf n3w > new-password
+strongroom token revoke -self
+unset VAULT_TOKEN
+""")
+    copy = Step("""
+OTP=$(awk '$1 == "OTP" && NF == 2 && !seen++ { print $2 }' transcript.log)
+ENCODED_TOKEN=$(tr -d '\\r' < terminal.log | awk '$1 == "Encoded" { print $3 }')
+""")
+    log_in = Step("strongroom login -no-store -method=userpass username=admin password=n3w\n")
+    run_steps([START_SERVER, lose, start, enter_share(submit), copy, decode, reset, log_in], tmp_path, ENVIRONMENT)
+
+
+def test_cluster_unseals_after_its_lost_key_is_replaced(tmp_path):
+    start, submit, save = read_page("troubleshooting/lost-seal-key")
+    lose = Step("""
+rm old.key
+openssl rand -hex 32 > new.key
+{ cat base.hcl; format_seal old 'disabled = "true"'; format_seal new; } > server.hcl
+kill -HUP $server
+until grep 'new seal staged' server.log; do sleep 0.2; done
+""")
+    restart = Step("kill $server\nwait $server\n{ cat base.hcl; format_seal new; } > server.hcl\nstart\n")
+    run_steps([START_SERVER, lose, start, enter_share(submit), save, restart, REQUIRE_SECRET], tmp_path, ENVIRONMENT)
+
+
+def test_lost_nodes_are_recovered_from_a_snapshot(tmp_path):
+    lose = Step("""
+BACKUP=backup.snap
+strongroom operator raft snapshot save $BACKUP
+kill $server
+wait $server
+rm -r data
+""")
+    run_steps([START_SERVER, lose, *read_page("troubleshooting/all-nodes-lost"), REQUIRE_SECRET], tmp_path, ENVIRONMENT)
+
+
+def test_full_disk_page_measures_the_storage(tmp_path):
+    run_steps([START_SERVER, *read_page("troubleshooting/full-disk")], tmp_path, {**ENVIRONMENT, "DATA": "data"})
+
+
+def test_renewed_cas_chain_to_the_old_root_and_the_new_one(tmp_path):
+    *tutorial, clean_up = read_page("tutorials/private-ca")
+    check = Step("""
+strongroom pki issue -issuer_name=third root/issuer/default pki common_name="Example Issuing 3" key_type=ec ttl=43000h
+strongroom write pki/config/issuers default=third
+strongroom write -format=json pki/issue/web common_name=app.example.com > app.json
+jq -r .data.certificate app.json > app.pem
+{ jq -r .data.issuing_ca app.json; cat cross.pem; } > chain.pem
+openssl verify -CAfile root.pem -untrusted chain.pem app.pem
+openssl verify -CAfile next.pem -untrusted chain.pem app.pem
+""")
+    run_steps([*tutorial, *read_page("troubleshooting/expiring-ca"), check, clean_up], tmp_path, ENVIRONMENT)
+
+
+def test_pod_reads_a_secret(tmp_path):
+    ca = trustme.CA()
+    with running_cluster_api(ca) as cluster:
+        ca.cert_pem.write_to_path(tmp_path / "cluster-ca.pem")
+        (tmp_path / "reviewer-token").write_text(REVIEWER)
+        (tmp_path / "token").write_text(cluster.token(aud=["vault"]))
+        variables = Step(f"KUBERNETES_URL={cluster.address} TOKEN_FILE=token\n")
+        run_on_dev_server(
+            [STORE_SECRET, variables, *read_page("operations/kubernetes-login"), REQUIRE_PASSWORD], tmp_path
+        )
+
+
+def test_github_actions_job_reads_a_secret(tmp_path):
+    with running_provider() as issuer, running_fake() as runner:
+        (tmp_path / "ca.pem").write_text(issuer.certificate)
+        token = issuer.sign(aud="strongroom", repository="acme/shop", ref="refs/heads/main")
+        runner.add_response("GET", "/token", {"value": token})
+        with running_dev({"SSL_CERT_FILE": str(tmp_path / "ca.pem")}) as server:
+            variables = {
+                "VAULT_ADDR": server.address,
+                "VAULT_TOKEN": server.token,
+                "ISSUER": issuer.address,
+                "ACTIONS_ID_TOKEN_REQUEST_URL": f"{runner.address}/token?api-version=2.0",
+                "ACTIONS_ID_TOKEN_REQUEST_TOKEN": "job-token",
+            }
+            steps = [STORE_SECRET, *read_page("operations/github-actions"), REQUIRE_PASSWORD]
+            run_steps(steps, tmp_path, ENVIRONMENT | variables)
