@@ -7,7 +7,8 @@ import pytest
 from support.fakes.scripted_http import respond
 
 from strongroom_client import auth
-from strongroom_client.errors import CredentialsUnavailable, SettingsInvalid
+from strongroom_client.auth.method import Credential
+from strongroom_client.errors import CredentialsUnavailable, RequestRejected, SettingsInvalid
 
 GRANTED = respond(body={"auth": {"client_token": "t"}})
 
@@ -60,6 +61,46 @@ async def test_secret_id_stays_cached_after_its_file_is_removed_until_a_new_file
         assert not file.exists()
         await method.log_in(session)
     assert [request.json["secret_id"] for request in scripted.requests] == ["one", "one", "two", "two"]
+
+
+@pytest.mark.parametrize(
+    ("create", "path"),
+    [
+        (lambda file: auth.approle("r", secret_id_file=file, remove_secret_id_file=True), "approle/login"),
+        (lambda file: auth.jwt("web", jwt_file=file, remove_file=True), "jwt/login"),
+        (lambda file: auth.userpass("ann", password_file=file, remove_file=True), "userpass/login/ann"),
+    ],
+)
+async def test_credential_file_stays_until_a_login_succeeds(scripted, session, tmp_path, create, path):
+    file = tmp_path / "credential"
+    file.write_text("s")
+    scripted.script(f"auth/{path}", respond(400), GRANTED)
+    with pytest.raises(RequestRejected):
+        await create(file).log_in(session)
+    await create(file).log_in(session)
+    assert not file.exists()
+
+
+async def test_wrapped_secret_id_file_stays_until_its_token_is_unwrapped(scripted, session, tmp_path):
+    file = tmp_path / "secret-id"
+    file.write_text("wrapping-token")
+    scripted.script("sys/wrapping/lookup", respond(400), respond(body={"data": {"creation_path": "p"}}))
+    scripted.script("sys/wrapping/unwrap", respond(body={"data": {"secret_id": "s"}}))
+    scripted.script("auth/approle/login", respond(400))
+    for error, remains in ((CredentialsUnavailable, True), (RequestRejected, False)):
+        with pytest.raises(error):
+            await auth.approle("r", secret_id_file=file, remove_secret_id_file=True, wrapping_path="p").log_in(session)
+        assert file.exists() == remains
+
+
+def test_credential_file_that_was_replaced_during_a_login_is_not_removed(tmp_path):
+    file = tmp_path / "secret-id"
+    file.write_text("old")
+    credential = Credential("secret ID", path=file, remove_option="remove")
+    credential.read()
+    file.write_text("new")
+    credential.remove_file()
+    assert file.read_text() == "new"
 
 
 @pytest.mark.parametrize(

@@ -49,6 +49,7 @@ class _WrappedAppRoleLogin:
                 "expired, someone else may have read it"
             ) from error
         self._used_wrapping_token = token
+        self._secret_id.remove_file()
         return str(response.data().get("secret_id") or "")
 
     def _describe_source(self) -> str:
@@ -77,4 +78,4 @@ def approle(
     )
     if wrapping_path.strip("/"):
         return _WrappedAppRoleLogin(role, secret, mount, wrapping_path)
-    return RequestLogin(lambda: build_approle_login(mount, role.read(), secret.read()))
+    return RequestLogin(lambda: build_approle_login(mount, role.read(), secret.read()), secret)

@@ -26,18 +26,28 @@ class LoginMethod(Protocol):
 
 
 class RequestLogin:
-    """A login method that sends one request, which `build` creates from the current credentials."""
+    """A login method that sends one request, which `build` creates from the current credentials.
 
-    def __init__(self, build: Callable[[], LoginRequest]) -> None:
+    The file of `removable` stays until a login has succeeded, so that a failure does not lose the credential.
+    """
+
+    def __init__(self, build: Callable[[], LoginRequest], removable: "Credential | None" = None) -> None:
         self._build = build
+        self._removable = removable
 
     def build_request(self) -> LoginRequest:
-        """Build the login request from the current credentials. Raises CredentialsUnavailable."""
-        return self._build()
+        """Build a login request that the caller sends, and remove the file. Raises CredentialsUnavailable."""
+        request = self._build()
+        if self._removable:
+            self._removable.remove_file()
+        return request
 
     async def log_in(self, session: "Session", *, wrap_ttl: str = "") -> ResponseEnvelope:
         """Send the login request."""
-        return await send_login(session, self._build(), wrap_ttl)
+        envelope = await send_login(session, self._build(), wrap_ttl)
+        if self._removable:
+            self._removable.remove_file()
+        return envelope
 
 
 async def send_login(session: "Session", request: LoginRequest, wrap_ttl: str) -> ResponseEnvelope:
@@ -64,7 +74,7 @@ def is_denied_by_policy(error: RequestRejected) -> bool:
 class Credential:
     """A credential that is either a value or the contents of a file.
 
-    If `remove_option` is set, the file is removed after it is read, and its value is cached until a new file appears.
+    If `remove_option` is set, `remove_file` removes the file, and its value is cached until a new file appears.
     `remove_option` is the name of the setting that enabled the removal, which error messages quote.
     """
 
@@ -101,8 +111,6 @@ class Credential:
                 reason += f"; an earlier run may have removed it, because {self._remove_option} is true"
             raise CredentialsUnavailable(f"cannot read the {self._name} from {self.path}: {reason}") from None
         self._value = value
-        if self._remove_option:
-            self._remove_file()
         return value
 
     def _read_file(self) -> str:
@@ -119,7 +127,13 @@ class Credential:
             raise ValueError("the file is empty")
         return value
 
-    def _remove_file(self) -> None:
+    def remove_file(self) -> None:
+        """Remove the file if `remove_option` is set, unless a new value has replaced the one that was read."""
+        try:
+            if not self._remove_option or self._read_file() != self._value:
+                return
+        except (OSError, ValueError):
+            return  # already removed, or being rewritten
         try:
             os.unlink(os.path.realpath(self.path) if self._follow_symlinks else self.path)  # noqa: PTH108
         except OSError as error:  # a read-only volume must not prevent the login

@@ -78,11 +78,11 @@ def jwt(
 ) -> LoginMethod:
     """Log in with a JWT.
 
-    `remove_file` deletes the file after reading it. With `follow_symlinks`, it deletes a symlink's target instead.
+    `remove_file` deletes the file after a successful login; with `follow_symlinks`, a symlink's target instead.
     """
     remove_option = "remove_jwt_after_reading" if remove_file else ""
     credential = Credential("JWT", jwt, jwt_file, remove_option=remove_option, follow_symlinks=follow_symlinks)
-    return RequestLogin(lambda: build_jwt_login(mount, credential.read(), role))
+    return RequestLogin(lambda: build_jwt_login(mount, credential.read(), role), credential)
 
 
 def kubernetes(
@@ -104,7 +104,7 @@ def userpass(
     """Log in with a user name and password. Only line endings are stripped from the end of a password file."""
     remove_option = "remove_password_after_reading" if remove_file else ""
     credential = Credential("password", password, password_file, keep_spaces=True, remove_option=remove_option)
-    return RequestLogin(lambda: build_password_login(mount, username, credential.read()))
+    return RequestLogin(lambda: build_password_login(mount, username, credential.read()), credential)
 
 
 def ldap(

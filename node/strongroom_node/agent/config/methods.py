@@ -27,7 +27,7 @@ _ROLE: Final = _required_string("The role to log in with.")
 _READ_PERIOD: Final = MethodSetting(
     values.read_duration, "How often to check for new credentials; 0 for the default of 1s.", 0.0
 )
-_REMOVE_AFTER_READING: Final = _boolean_setting("Delete the file after reading it.", default=True)
+_REMOVE_AFTER_READING: Final = _boolean_setting("Delete the file once the server accepts it.", default=True)
 
 _PASSWORD_METHOD_SETTINGS: Final = {
     "username": _required_string("The user to log in as."),
