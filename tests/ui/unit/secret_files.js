@@ -60,3 +60,17 @@ export function aKeyThatIsNoVariableNameIsNotExportedAsDotenv(assertEqual) {
 	for (const key of ["a b", "a\nb", "a\n", "$(id)", "a=b", "a-b", "#a", ""])
 		assertEqual(describeFailure(() => formatDotenv({ [key]: "x" })).includes("is not a valid name"), true);
 }
+
+export function aKubernetesSecretIsImportedAsItsDecodedValues(assertEqual) {
+	const head = "apiVersion: v1\nkind: Secret\nmetadata:\n  name: db\n";
+	const { data, warnings } = parseSecret(`${head}data:\n  a: w6Q=\n  b: eA==\n  c: /w==\nstringData:\n  b: new\n`);
+	assertEqual([data, warnings.length], [{ a: "ä", b: "new", c: "/w==" }, 2]);
+	assertEqual(describeFailure(() => parseSecret(`${head}data:\n  a: s3cret!`)).includes("“a” is not base64"), true);
+	assertEqual(parseSecret(head.replace("Secret", "SealedSecret")).warnings.length, 1);
+}
+
+export function aPEMFileIsImportedAsOneValue(assertEqual) {
+	const text = "-----BEGIN CERTIFICATE-----\r\nQQ==\r\n-----END CERTIFICATE-----\r\n";
+	assertEqual(parseSecret(text, "tls.crt").data, { "tls.crt": text });
+	assertEqual(parseSecret(text, "the clipboard").data, { pem: text });
+}

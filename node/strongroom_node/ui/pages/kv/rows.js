@@ -168,7 +168,7 @@ export function DataEditor(state) {
 			"div",
 			{ class: "row", key: "add" },
 			Button({ id: "add-key", icon: "plus", onclick: addRow }, "Add key"),
-			h("p", { class: "help" }, "Drop a .env, JSON or YAML file here, or paste its text into an empty key."),
+			h("p", { class: "help" }, "Drop a .env, JSON, YAML or PEM file here, or paste its text into an empty key."),
 		),
 	];
 	return DropZone(

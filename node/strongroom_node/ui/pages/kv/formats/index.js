@@ -3,6 +3,7 @@
 import { isObject } from "../../../diff.js";
 import { parseObject } from "../../../field_values.js";
 import { formatDotenv, isAssignment, parseDotenv } from "./dotenv.js";
+import { isManifest, parseManifest } from "./kubernetes.js";
 import { formatYAML, parseYAML } from "./yaml.js";
 
 export const FORMATS = [
@@ -21,23 +22,35 @@ function parseJSONFile(text) {
 	};
 }
 
+function parsePEM(text, name) {
+	const key = /^[\w.-]+$/.test(name) ? name : "pem";
+	return {
+		data: { [key]: text },
+		warnings: [`This is a PEM file. All of it becomes one value, with the key “${key}”.`],
+	};
+}
+
 function parseByContent(text, name) {
 	const lines = text.split(/\r\n?|\n/);
 	const first = lines.find((line) => !/^\s*(#|$)/.test(line)) ?? "";
+	// Tools such as `openssl pkcs12` write attributes above the first block.
+	if (/^(-----BEGIN |Bag Attributes|Certificate:$)/.test(first) && /^-----BEGIN /m.test(text))
+		return parsePEM(text, name);
 	if (/^\s*[[{]/.test(first)) return parseJSONFile(text);
 	const isYAML = /\.ya?ml$/i.test(name) || (!isAssignment(first) && /^---|^[^=]*:(\s|$)/.test(first));
 	return isYAML ? { data: parseYAML(lines), warnings: [] } : parseDotenv(lines);
 }
 
 /**
- * Parse `.env`, JSON or YAML text. `name` is the name of its file, if any. Throws an Error without any value in it.
+ * Parse `.env`, JSON, YAML or PEM text. `name` is the name of its file, if any. Throws an Error without any value in it.
  * @param {string} text
  * @returns {{data: Record<string, unknown>, warnings: string[]}}
  */
 export function parseSecret(text, name = "") {
 	if (text.includes("\0")) throw new Error("This is not UTF-8 text. Save the file as UTF-8.");
 	// DOS tools end a file with Ctrl+Z.
-	const result = parseByContent(text.replace(/^\uFEFF+|\x1a$/g, ""), name);
+	const parsed = parseByContent(text.replace(/^\uFEFF+|\x1a$/g, ""), name);
+	const result = isManifest(parsed.data) ? parseManifest(parsed.data) : parsed;
 	if (!Object.keys(result.data).length) throw new Error("There are no keys in it.");
 	return result;
 }
