@@ -6,6 +6,23 @@ import { h } from "../render.js";
 
 const { compare } = new Intl.Collator("en", { numeric: true });
 
+/** Only a longer word, such as an ID or a path, may be broken to make a table fit. */
+const WORD_LENGTH_MAX = 24;
+const LONG_WORD = new RegExp(`\\S{${WORD_LENGTH_MAX + 1}}`);
+
+function hasLongWord(content) {
+	if (typeof content === "string") return LONG_WORD.test(content);
+	return (Array.isArray(content) ? content : (content?.children ?? [])).some(hasLongWord);
+}
+
+/** Let long words break after their separators, rather than within a name. */
+function addBreaks(content) {
+	if (!hasLongWord(content) || ["pre", "select", "svg", "textarea"].includes(content.tag)) return content;
+	if (typeof content === "string")
+		return content.split(/(?<=[/_.])(?=\w)/).flatMap((part, index) => (index ? [h("wbr"), part] : part));
+	return Array.isArray(content) ? content.map(addBreaks) : { ...content, children: content.children.map(addBreaks) };
+}
+
 /**
  * Return `rows` in the `order` that the user chose. Rows without a value come last.
  * @param {any[]} rows
@@ -58,12 +75,15 @@ function Checkbox(label, selection, keys) {
 export function Table({ label, columns, rows, key, order, selection, nameOf = key, isSelectable = () => true, limit }) {
 	const shown = columns.filter(Boolean);
 	const visible = sortRows(rows, shown, order).slice(0, limit);
-	const Cell = (row, column, index) =>
-		h(
+	function Cell(row, column, index) {
+		const content = column.cell(row);
+		const classes = [column.class, hasLongWord(content) && "long"].filter(Boolean).join(" ") || null;
+		return h(
 			"td",
-			{ class: column.class, "data-title": index && column.class !== "end" ? column.title : null },
-			column.cell(row),
+			{ class: classes, "data-title": index && column.class !== "end" ? column.title : null },
+			addBreaks(content),
 		);
+	}
 	return h(
 		"table",
 		{ "aria-label": label, class: selection && "selectable" },
@@ -99,5 +119,7 @@ export const Properties = (pairs) =>
 	h(
 		"dl",
 		{ class: "properties" },
-		pairs.filter(Boolean).map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, value))),
+		pairs
+			.filter(Boolean)
+			.map(([name, value]) => h("div", null, h("dt", null, addBreaks(name)), h("dd", null, addBreaks(value)))),
 	);

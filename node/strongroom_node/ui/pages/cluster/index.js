@@ -22,6 +22,13 @@ const formatDisk = ({ disk_free_bytes: bytes }) => (bytes == null ? "unknown" : 
 // A sealed node looks unreachable, and its own UI unseals it.
 const Address = ({ api_address: address }) => NodeLink({ address, path: "sys/ha-status" });
 
+// Between releases, a version also has a time and a hash: 0.4.0.post20261229104553.src511b3abc.
+function Version({ version = "" }) {
+	const own = version.replace(/^.*strongroom\.|\.ent$/g, "");
+	const short = own.replace(/\.post\d+(?:\.(?:g|src)([0-9a-f]{7}))?.*/, (_, hash = "") => `+${hash}`);
+	return h("span", { title: own }, short);
+}
+
 function Nodes({ nodes, isStale }, can) {
 	return Table({
 		label: "Nodes",
@@ -31,13 +38,13 @@ function Nodes({ nodes, isStale }, can) {
 			{
 				title: "Node",
 				class: "cluster-node",
-				cell: (node) => [h("strong", null, node.id), h("div", null, Address(node))],
+				cell: (node) => [h("strong", null, node.id), h("div", { title: node.api_address }, Address(node))],
 			},
 			{ title: "Status", cell: (node) => (isStale ? Badge("", "Unknown") : Badge(node.tone, node.status)) },
 			{ title: isStale ? "Last role" : "Role", cell: (node) => node.role },
 			{ title: "Lag", cell: (node) => (node.active_node ? "–" : formatLag(node)) },
 			{ title: "Free disk", cell: formatDisk },
-			{ title: "Version", cell: (node) => node.version?.replace(/^.*strongroom\.|\.ent$/g, "") },
+			{ title: "Version", cell: Version },
 			{ title: "Actions", class: "end", cell: (node) => NodeAction(can, node) },
 		],
 	});
