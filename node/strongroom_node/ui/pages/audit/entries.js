@@ -8,6 +8,7 @@ import { Table } from "../../components/table.js";
 import { formatTime, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
+import { Caller } from "../people/caller.js";
 import { describeShare } from "../share/links.js";
 
 /** @typedef {{path: string, from?: string, caller: string, result: string}} Search */
@@ -89,7 +90,7 @@ const COLUMNS = [
 	{
 		title: "Caller",
 		cell: (row) => [
-			h("span", { title: row.policies.join(", ") }, row.caller || "No valid token"),
+			h("span", { title: row.policies.join(", ") }, Caller(row.entity_id, row.caller) || "No valid token"),
 			h("p", { class: "help" }, row.remote_address),
 		],
 	},

@@ -9,6 +9,7 @@ import { formatLabel, formatTimesIn, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { currentNamespace, link, navigate, reload } from "../../router.js";
 import { FIND } from "../audit/entries.js";
+import { Caller } from "../people/caller.js";
 import { describeShare, loadOpenLinks } from "../share/links.js";
 import { describeHeader } from "./secret.js";
 import { loadPermissions } from "./store.js";
@@ -22,8 +23,18 @@ const USAGE_COLUMNS = [
 	{ title: "Requests", class: "number kv-detail", cell: (row) => row.requests?.toLocaleString("en") },
 	{ title: "Last", class: "kv-detail", cell: (row) => row.last_time && Time(row.last_time) },
 ];
+/** Name a user as the People page does, and any other holder by its path. */
+function Holder({ path }) {
+	const [, mount, user] = path.match(/^auth\/(.+)\/users\/([^/]+)$/) ?? [];
+	return h(
+		"a",
+		{ class: user ? "entry" : "entry mono", href: link(path), title: path },
+		user ? `${user} (${mount})` : path,
+	);
+}
+
 const HOLDER_COLUMNS = [
-	{ title: "Holder", cell: ({ path }) => h("a", { class: "entry mono", href: link(path) }, path) },
+	{ title: "Holder", cell: Holder },
 	{ title: "Policies", cell: (row) => row.policies.join(", ") },
 	{ title: "Access", cell: Access },
 	...USAGE_COLUMNS,
@@ -45,7 +56,7 @@ const List = ({ title, columns, rows, total = rows.length, empty }) =>
 
 const SHARE_COLUMNS = [
 	{ title: "Link", cell: describeShare },
-	{ title: "Caller", cell: (row) => row.caller },
+	{ title: "Caller", cell: (row) => Caller(row.entity_id, row.caller) },
 	{ title: "Time", class: "kv-detail", cell: (row) => Time(row.time) },
 ];
 
@@ -116,7 +127,7 @@ export async function openAccess({ query, signal }, secret) {
 			data.has_usage &&
 				List({
 					title: "Callers in the last 30 days",
-					columns: [{ title: "Caller", cell: (row) => row.name }, ...USAGE_COLUMNS],
+					columns: [{ title: "Caller", cell: (row) => Caller(row.entity_id, row.name) }, ...USAGE_COLUMNS],
 					rows: data.callers,
 					total: data.totals.callers,
 					empty: "No request has been counted.",

@@ -10,6 +10,7 @@ import { formatCLI } from "../../copy_as.js";
 import { h, redraw } from "../../render.js";
 import { link } from "../../router.js";
 import { describeMountHeader, listMountPaths } from "../mount_header.js";
+import { Author } from "../people/caller.js";
 import { isAvailable } from "../registry.js";
 import { SecretResults, scanSecrets } from "../search.js";
 import { openShareDialog, WRAP_PATH } from "../share/create.js";
@@ -181,7 +182,7 @@ function createColumns(folder, can, signal) {
 		folder.isVersioned && {
 			title: "By",
 			class: "kv-detail",
-			cell: Detail(({ metadata }) => metadata.last_updated_by?.actor),
+			cell: Detail(({ metadata }) => Author(metadata.last_updated_by)),
 		},
 		{ title: "Actions", class: "end", cell: Actions },
 	].filter(Boolean);

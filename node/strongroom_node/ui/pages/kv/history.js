@@ -10,6 +10,7 @@ import { announce, reportErrors } from "../../components/status.js";
 import { Table } from "../../components/table.js";
 import { h } from "../../render.js";
 import { link, reload } from "../../router.js";
+import { Author } from "../people/caller.js";
 import { confirmRestore, describeHeader } from "./secret.js";
 import { describeState, loadPermissions, readSecret, undeleteVersion } from "./store.js";
 
@@ -36,7 +37,7 @@ export async function openHistory(_page, secret) {
 				),
 		},
 		{ title: "Written", cell: (version) => Time(version.created_time) },
-		hasAuthors && { title: "By", cell: (version) => version.created_by?.actor },
+		hasAuthors && { title: "By", cell: (version) => Author(version.created_by) },
 		{ title: "Actions", class: "end", cell: (version) => VersionActions(secret, may, version, isCurrent(version)) },
 	];
 	const comparison = may.read && live.length > 1 ? await openComparison(secret, live) : null;

@@ -8,6 +8,7 @@ import { reportErrors } from "../../components/status.js";
 import { Table } from "../../components/table.js";
 import { h } from "../../render.js";
 import { link, reload } from "../../router.js";
+import { Author } from "../people/caller.js";
 import { confirmReturn, describeChange, formatLocalTime } from "./bulk.js";
 import { describeFolderHeader, loadFolderCapabilities } from "./folder.js";
 import { describeState, loadPermissions, locate, undeleteVersion } from "./store.js";
@@ -54,7 +55,7 @@ function DeletedSecrets(folder, rows) {
 			class: "kv-detail",
 			cell: ({ details }) => details.deletion_time && Time(details.deletion_time),
 		},
-		{ title: "By", class: "kv-detail", cell: ({ details }) => details.deleted_by?.actor },
+		{ title: "By", class: "kv-detail", cell: ({ details }) => Author(details.deleted_by) },
 		{ title: "Actions", class: "end", cell: Action },
 	];
 	return Table({ label: "Deleted secrets", columns, rows, key: (row) => row.path });

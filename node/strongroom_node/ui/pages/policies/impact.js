@@ -7,13 +7,14 @@ import { Time } from "../../components/page.js";
 import { Table } from "../../components/table.js";
 import { formatTimesIn, pluralize } from "../../format.js";
 import { h } from "../../render.js";
+import { Caller } from "../people/caller.js";
 import { BASE, isParseError } from "./store.js";
 
 export const TRY_PATH = "sys/policies/try";
 const CHANGES_MAX = 20;
 const EFFECTS = { denied: ["danger", "Denied"], unknown: ["warning", "Undecided"], allowed: ["ok", "Allowed"] };
 const COLUMNS = [
-	{ title: "Caller", cell: (row) => row.caller.name },
+	{ title: "Caller", cell: (row) => Caller(row.caller.entity_id, row.caller.name) },
 	{ title: "Request", cell: (row) => h("code", null, `${row.operation} ${row.path}`) },
 	{ title: "Last sent", class: "policy-short", cell: (row) => Time(row.last_time) },
 	{

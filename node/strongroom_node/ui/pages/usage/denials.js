@@ -8,6 +8,7 @@ import { Table } from "../../components/table.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
+import { Caller } from "../people/caller.js";
 import { buildRequest, formatCaller, PERIODS, Report, ROWS_MAX, selectChoice } from "./frame.js";
 
 const Request = ({ operation, path, allowed, summary }) => [
@@ -34,7 +35,7 @@ export async function openDenials(page) {
 	const nameCaller = (denial) => formatCaller(denial.caller);
 	const columns = [
 		{ title: "Request", class: "usage-request", sortBy: (denial) => denial.path, cell: Request },
-		{ title: "Caller", sortBy: nameCaller, cell: nameCaller },
+		{ title: "Caller", sortBy: nameCaller, cell: (row) => Caller(row.caller.entity_id, nameCaller(row)) },
 		{
 			title: "Denials",
 			sortBy: (denial) => denial.requests,
