@@ -2,9 +2,10 @@
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
+from playwright.sync_api import expect
 from support.harness.clients.browser import Tab, limit_cases
 from support.harness.namespaces import EVERYTHING
-from support.samples.ui import MARKED_SECRET
+from support.samples.ui import LONG_NAME, MARKED_SECRET, build_long_nodes, create_long_names
 
 LIST_ROUTES = """async () => {
   const { PAGES, isAvailable } = await import("/ui/pages/registry.js");
@@ -20,6 +21,39 @@ CHECK_ACCESSIBILITY = """async () => [
 ]"""
 LIST_ATTRIBUTES = """() => [document.title, ...[...document.querySelectorAll("*")].flatMap(
   (element) => [...element.attributes].map(({ value }) => value))].join(" ")"""
+
+# Report what is split across lines: a badge, or a word that is short enough to fit (see table.js).
+LIST_BROKEN_WORDS = """() => {
+  const range = document.createRange();
+  const isSplit = () => new Set([...range.getClientRects()].map(({ bottom }) => Math.round(bottom))).size > 1;
+  const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+  const broken = [];
+  for (let node; (node = walker.nextNode()); ) {
+    range.selectNodeContents(node);
+    if (!isSplit() || node.parentElement.closest("svg, textarea, .wide, th.end")) continue;
+    if (node.parentElement.closest(".badge")) broken.push(node.data);
+    for (const word of node.data.matchAll(/(?<!\\S)\\S{2,24}(?!\\S)/g))
+      for (const part of word[0].matchAll(/[\\p{L}\\p{N}]{2,}/gu)) {
+        range.setStart(node, word.index + part.index);
+        range.setEnd(node, word.index + part.index + part[0].length);
+        if (isSplit()) broken.push(word[0]);
+      }
+  }
+  const clipped = [...document.querySelectorAll("table, .badge")].filter(
+    (box) => box.scrollWidth > box.clientWidth + 1 || box.getBoundingClientRect().right > innerWidth);
+  return [...broken, ...clipped.map((box) => `too wide: ${box.ariaLabel ?? box.textContent}`)];
+}"""
+
+
+def find_broken_words(tab: Tab, name: str) -> dict:
+    """Return the broken words and badges of the current state, on a phone and on a desktop."""
+    original = tab.page.viewport_size
+    problems = {}
+    for width in sorted((360, 1280), key=lambda width: width == original["width"]):
+        tab.page.set_viewport_size({**original, "width": width})
+        if broken := tab.page.evaluate(LIST_BROKEN_WORDS):
+            problems[name, f"breaks words at {width} px"] = broken
+    return problems
 
 
 def visit_all(tab: Tab):
@@ -53,7 +87,7 @@ def test_every_page_is_accessible_and_retains_no_secret(open_tab, api, server, s
     tab.log_in(token)
     attributes = []
     for route in visit_all(tab):
-        problems |= find_violations(tab, route)
+        problems |= find_violations(tab, route) | find_broken_words(tab, route)
         assert MARKED_SECRET not in tab.page.content(), route
         tab.page.evaluate("document.querySelectorAll('[aria-label^=Reveal]').forEach((button) => button.click())")
         attributes.append(tab.page.evaluate(LIST_ATTRIBUTES))
@@ -69,3 +103,21 @@ def test_every_page_is_accessible_and_retains_no_secret(open_tab, api, server, s
     assert token not in traces
     assert tab.page.evaluate(READ_STORAGE) == tab.page.context.cookies() == []
     assert all(url.startswith(f"{server.address}/") for url in urls)
+
+
+def test_long_versions_names_and_addresses_break_no_other_word(open_tab, api):
+    tenant = api.create_namespace()
+    routes = create_long_names(tenant)
+    tab = open_tab(viewport={"width": 1280, "height": 800})
+    seal = api.send("GET", "sys/seal-status")[1] | {"storage_type": "postgresql"}
+    tab.page.route("**/v1/sys/seal-status", lambda route: route.fulfill(json=seal))
+    tab.page.route("**/v1/sys/leader", lambda route: route.fulfill(json={"has_leader": True}))
+    tab.page.route("**/v1/sys/ha-status*", lambda route: route.fulfill(json={"data": {"nodes": build_long_nodes()}}))
+    tab.log_in(api.token, "sys/ha-status")
+    expect(tab.page.get_by_role("cell", name="0.4.0+8bc5182", exact=True)).to_have_count(3)
+    problems = find_broken_words(tab, "cluster")
+    for route in routes:
+        tab.go(f"{route}{'&' if '?' in route else '?'}namespace={tenant.namespace}")
+        tab.expect_text(LONG_NAME)
+        problems |= find_broken_words(tab, route)
+    assert not problems

@@ -37,6 +37,7 @@ const BY_PAGE = {
 	sites: "operations/site-failover",
 	sync: "reference/secret-sync",
 	takeover: "moving#the-hold",
+	tokens: "concepts/tokens-and-leases",
 	tools: "reference/api/sys",
 	transit: "reference/engines/transit",
 	usage: "operations/usage-tools",

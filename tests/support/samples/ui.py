@@ -6,6 +6,8 @@ from support.samples.ui_engines import create_database, create_external_key
 MARKED_SECRET = "marked-s3cret-value"
 """Part of every secret value, so that tests can search for leaks."""
 
+LONG_NAME = "customer_identity_reconciliation_production_europe_west"
+
 POLICY = """# The secrets of the team, and its certificates.
 path "secret/data/team/*" {
   capabilities = ["create", "read", "update"]
@@ -55,3 +57,37 @@ def create_sample(api: API) -> None:
     api.write("identity/group", name="payments", policies=["team"], member_entity_ids=[alice])
     api.write("sys/auth/approle", type="approle", description="Services")
     api.write("auth/approle/role/orders", token_policies="team", token_ttl="1h")
+
+
+def create_long_names(api: API) -> list[str]:
+    """Give one item of each common kind a long name, and return the routes that show them."""
+    name = LONG_NAME
+    api.write(f"sys/mounts/{name}", type="kv-v2", description=name)
+    api.write(f"sys/policies/acl/{name}", policy=f'path "{name}/*" {{ capabilities = ["create", "read"] }}')
+    api.write(f"sys/auth/{name}", type="userpass")
+    api.write(f"auth/{name}/users/{name}", password="pw", token_policies=name)
+    auth = api.write(f"auth/{name}/login/{name}", password="pw")["auth"]
+    API(api.address, auth["client_token"], api.namespace).write(f"{name}/data/{name}", data={name: "1"})
+    api.write("identity/group", name=name, policies=[name], member_entity_ids=[auth["entity_id"]])
+    return [
+        *("", "sys/mounts/", "sys/auth/", "sys/leases/owners/", f"sys/policies/acl/{name}"),
+        *("identity/entity/id/", f"identity/entity/id/{auth['entity_id']}", "identity/group/id/"),
+        *("auth/token/", f"auth/token/?accessor={auth['accessor']}"),
+        *(f"{name}/", f"{name}/{name}", f"{name}/{name}?view=history", f"{name}/{name}?view=access"),
+    ]
+
+
+def build_long_nodes() -> list[dict[str, object]]:
+    """Return the `nodes` of `sys/ha-status` for an installation from Git in Kubernetes."""
+    return [
+        {
+            "node_id": f"strongroom-production-{number}",
+            "api_address": f"https://strongroom-{number}.strongroom-internal.secrets-production.svc.cluster.local:8200",
+            "version": "1.21.0+strongroom.0.4.0.post20261229104553.g8bc5182df.ent",
+            "active_node": number == 0,
+            "disk_status": "low" if number == 2 else "ok",
+            "disk_free_bytes": 123 << 30,
+            "lag_seconds": 0,
+        }
+        for number in range(3)
+    ]

@@ -94,6 +94,16 @@ export const PAGES = [
 		needs: ["identity/mfa/login-enforcement/", "list"],
 		load: () => import("./mfa/index.js"),
 	},
+	{
+		id: "tokens",
+		path: "auth/token/",
+		matches: (path) => path === "auth/token",
+		when: () => Boolean(findMount("auth/token/")),
+		menu: { group: "Access", title: "Tokens", icon: "key" },
+		needs: ["auth/token/lookup-accessor", "update"],
+		load: () => import("./tokens/index.js"),
+		examples: ["auth/token/?view=create"],
+	},
 	{ id: "account", path: "auth/token/lookup-self", load: () => import("./account/index.js") },
 	{
 		id: "approle",
@@ -102,13 +112,13 @@ export const PAGES = [
 			/^(role\/[^/]+)?$/.test(path.slice(mount.path.length)) &&
 			path.startsWith(mount.path),
 		load: () => import("./approle/index.js"),
-		examples: ["auth/approle/?view=connect"],
+		examples: ["auth/approle/", "auth/approle/role/orders"],
 	},
 	{
 		id: "approvals",
 		path: "sys/control-group/pending",
 		endpoint: "sys/control-group/pending",
-		menu: { group: "Administration", title: "Approvals", icon: "ok" },
+		menu: { group: "Access", title: "Approvals", icon: "ok" },
 		needs: ["sys/control-group/authorize", "update"],
 		load: () => import("./approvals/index.js"),
 		widget: () => import("./approvals/widget.js"),
@@ -192,7 +202,7 @@ export const PAGES = [
 	{
 		id: "share",
 		path: "sys/wrapping/wrap",
-		menu: { group: "Administration", title: "Share a value", icon: "link" },
+		menu: { group: "Secrets", title: "Share a value", icon: "link" },
 		needs: ["sys/wrapping/wrap", "update"],
 		load: () => import("./share/create.js"),
 	},

@@ -1,0 +1,40 @@
+"""The token page."""
+
+from playwright.sync_api import expect
+from support.harness.clients.browser import API, unique
+
+
+def test_token_is_created_found_looked_up_and_revoked(open_tab, api):
+    tenant, name = api.create_namespace(), unique("deploy")
+    tenant.write_many(["auth/token/create"] * 60, policies=["other"])  # more than one step of the list
+    tab = open_tab(bypass_csp=True)
+    tab.allow("status of 403")
+    tab.log_in(api.token, f"auth/token/?namespace={tenant.namespace}")
+    tab.expect_text("Showing the first 50 tokens")
+    tab.click("Create")
+    tab.fill("Name", name)
+    tab.click("Create")
+    tab.click("Reveal token")
+    token = tab.page.locator("dd pre").inner_text()
+    holder = API(api.address, token, tenant.namespace)
+    assert holder.read("auth/token/lookup-self")["policies"] == ["default"]  # not the creator's
+    tab.click("Done")
+    tab.click("Leave")
+
+    tab.fill("Name, policy or login path", name.upper())
+    tab.click("Find")
+    tab.expect_text("Showing 1 of 61 tokens")
+    tab.check_accessibility()
+    tab.click("Look up")
+    for value in ("hvs.unknown", token):
+        tab.page.get_by_label("Token or accessor").fill(value)
+        tab.click("Look up")
+        if value != token:
+            expect(tab.page.get_by_role("dialog")).to_contain_text("There is no such token")
+    tab.expect_title(f"token-{name}")
+    assert token not in tab.page.url + tab.page.content()
+    tab.click("Revoke")
+    tab.page.get_by_label("to confirm").fill("revoke")
+    tab.click("Revoke")
+    tab.expect_status(f"Revoked token-{name}")
+    assert holder.send("GET", "auth/token/lookup-self")[0] == 403
