@@ -1,6 +1,6 @@
 """The pages of people, of the caller's account, and of AppRole."""
 
-import json
+import re
 import shlex
 import time
 
@@ -74,34 +74,6 @@ def test_user_changes_their_password_on_the_account_page(tab, api):
     assert api.write(f"auth/userpass/login/{name}", password="new")["auth"]["client_token"]
 
 
-def test_agent_configured_by_the_application_wizard_reads_only_its_own_secret(tab, api, tmp_path):
-    name, mount, path = unique("app"), api.mount("kv-v2"), 'it\'s "$HOME"'
-    for secret in ("it's%20%22$HOME%22", "other"):
-        api.write(f"{mount}/data/{secret}", data={"password": "p"})
-    tab.go("")
-    tab.go("auth/approle/")
-    tab.click("Connect an application")
-    tab.fill("Name", name)
-    tab.page.get_by_label("Secrets engine").select_option(f"{mount}/")
-    tab.fill("Secret to read", path)
-    tab.click("Create role")
-    for file in ("role-id", "secret-id", "agent.hcl"):
-        with tab.page.expect_download() as download:
-            tab.click(f"Download {file}")
-        download.value.save_as(tmp_path / file)
-    run_command(
-        api,
-        tmp_path,
-        f"cd {shlex.quote(str(tmp_path))} && timeout 60 strongroom agent -config=agent.hcl -exit-after-auth",
-    )
-    assert json.loads((tmp_path / "secrets.json").read_text()) == {"password": "p"}
-    assert API(api.address, (tmp_path / "token").read_text()).send("GET", f"{mount}/data/other")[0] == 403
-    tab.go("identity/entity/id/")
-    tab.page.get_by_label("Show", exact=True).select_option("Applications")
-    tab.click(f"{name} (approle)")
-    tab.expect_title(f"{name} (approle)")
-
-
 def test_commands_on_the_approle_page_log_an_application_in_without_the_agent(tab, api, tmp_path):
     name = unique("app")
     api.write(f"auth/approle/role/{name}", token_policies=[name])
@@ -111,7 +83,9 @@ def test_commands_on_the_approle_page_log_an_application_in_without_the_agent(ta
         with tab.page.expect_download() as download:
             tab.click(f"Download {file}")
         download.value.save_as(tmp_path / file)
-    commands = tab.page.locator("main pre", has_text="unwrap").inner_text()
+    commands = "\n".join(
+        tab.page.locator("main pre", has_text=re.compile("strongroom (unwrap|write)")).all_text_contents()
+    )
     output = run_command(api, tmp_path, f"cd {shlex.quote(str(tmp_path))}; unset VAULT_TOKEN VAULT_FORMAT\n{commands}")
     assert name in output
     assert (tmp_path / "unwrapped-id").stat().st_mode & 0o777 == 0o600
@@ -182,9 +156,9 @@ def test_wizard_and_its_rollback_use_the_original_namespace_after_a_namespace_sw
     first.mount("kv-v2")
     second.write("sys/policies/acl/orders", policy="# of another team")
     tab.allow("status of 400")
-    tab.go(f"auth/approle/?view=connect&namespace={first.namespace}")
+    tab.go(f"sys/connect/application?namespace={first.namespace}")
     tab.fill("Name", "orders")
-    tab.fill("Secret to read", "db")
+    tab.page.get_by_label("Secret or folder in").fill("db")
     url = "**/v1/auth/approle/role/orders"
     tab.page.route(url, lambda route: held.append(route) if route.request.method == "POST" else route.continue_())
     with tab.page.expect_request(lambda request: request.method == "POST" and request.url.endswith("role/orders")):

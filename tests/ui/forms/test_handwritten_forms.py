@@ -17,13 +17,13 @@ POLICY = 'path "a" { capabilities = ["read"] }'
 _NEW = "creates a record, and rejects the name of an existing one"
 _ACTION = "runs an action or a search, and edits no record"
 NO_CASE = {
-    **dict.fromkeys(("approle/connect.js", "audit/enable.js", "database/connect.js", "mount_enable.js"), _NEW),
+    **dict.fromkeys(("audit/enable.js", "database/connect.js", "mount_enable.js"), _NEW),
     **dict.fromkeys(("connect/guide.js", "namespaces/tree.js", "people/add.js", "pki/setup_role.js"), _NEW),
     **dict.fromkeys(("audit/search.js", "backups/drill.js", "database/credentials.js", "generic/action.js"), _ACTION),
     **dict.fromkeys(("home/grants.js", "kv/bulk.js", "kv/history.js", "kv/trash.js", "login.js"), _ACTION),
     **dict.fromkeys(("mfa/enroll.js", "pki/issue.js", "search.js", "setup/initialize.js", "setup/unseal.js"), _ACTION),
     **dict.fromkeys(("share/create.js", "sites/link.js", "sites/secondary.js", "sites/switchover.js"), _ACTION),
-    "transit/workbench.js": _ACTION,
+    **dict.fromkeys(("approle/index.js", "tokens/create.js", "tokens/index.js", "transit/workbench.js"), _ACTION),
     "backups/schedules.js": "needs Raft; tests/ui/jobs/test_backups.py compares the schedule",
     "denied.js": "adds a rule to a policy's text, which it shows in full",
     "generic/editor.js": "test_generated_forms.py",

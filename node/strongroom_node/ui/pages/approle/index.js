@@ -15,13 +15,12 @@ import { openGenerated } from "../engine_header.js";
 import { describeMountHeader, listMountPaths } from "../mount_header.js";
 import { AllOperations, createFilteredTable } from "../people/common.js";
 import { listAll } from "../people/directory.js";
-import { openConnect } from "./connect.js";
 import { canDeliver, createDelivery, listRolePaths } from "./delivery.js";
 
 export default function openAppRole(page) {
 	if (page.query.view === "edit") return openGenerated(page);
 	if (page.path !== page.mount.path) return openRole(page);
-	return page.query.view === "connect" ? openConnect(page) : openRoles(page);
+	return openRoles(page);
 }
 
 async function openRoles(page) {
@@ -33,7 +32,14 @@ async function openRoles(page) {
 	const Connect = () =>
 		can(`${base}name`, "read", "create") &&
 		canDeliver(can, `${base}name`) &&
-		Button({ kind: "primary", icon: "plus", href: link(mount.path, { view: "connect" }) }, "Connect an application");
+		Button(
+			{
+				kind: "primary",
+				icon: "plus",
+				href: link("sys/connect/application", { mount: mount.path.slice("auth/".length, -1) }),
+			},
+			"Connect an application",
+		);
 	const table = createFilteredTable({
 		label: "Roles",
 		searchText: ({ id }) => id,
@@ -65,7 +71,7 @@ async function openRole(page) {
 	const role = can(path, "read") && (await read(path));
 	if (!role) return openGenerated(page);
 	const delivery = createDelivery(page);
-	const deliver = reportErrors(() => delivery.generate(name));
+	const deliver = reportErrors(async () => (await delivery.confirmDiscard()) && delivery.generate(mount.path, name));
 	const formatTTL = (seconds, fallback) => (seconds ? formatSpan(seconds) : fallback);
 	const networks = [...(role.secret_id_bound_cidrs ?? []), ...(role.token_bound_cidrs ?? [])];
 	return () =>
@@ -83,6 +89,7 @@ async function openRole(page) {
 						Button({ kind: "primary", onclick: deliver }, "New secret ID"),
 				],
 			},
+			delivery.credentials && h("form", { onsubmit() {} }, delivery.Settings()),
 			delivery.view(),
 			Properties([
 				["Policies", References(POLICIES, role.token_policies)],

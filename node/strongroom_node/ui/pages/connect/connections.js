@@ -24,6 +24,15 @@ export const CONNECTIONS = [
 		load: () => import("./ldap.js"),
 	},
 	{
+		id: "application",
+		group: "Applications",
+		title: "Application with the agent",
+		summary: "On any host, the agent logs in with an AppRole and writes the secrets to a file.",
+		icon: "box",
+		types: ["approle"],
+		load: () => import("../approle/connect.js"),
+	},
+	{
 		id: "kubernetes",
 		group: "Applications",
 		title: "Kubernetes",
@@ -49,5 +58,14 @@ export const CONNECTIONS = [
 		icon: "terminal",
 		types: ["jwt", "oidc"],
 		load: () => import("./ci.js"),
+	},
+	{
+		id: "ssh",
+		group: "Servers",
+		title: "SSH servers",
+		summary: "People log in to servers with short-lived certificates.",
+		icon: "terminal",
+		types: ["ssh"],
+		load: () => import("./ssh.js"),
 	},
 ];
