@@ -10,7 +10,7 @@ from support.samples.ui import MARKED_SECRET
 
 # A route, and a text that both the page and the commands must show.
 READS = {
-    "": "Encryption for applications",
+    "sys/mounts/": "Encryption for applications",
     "secret/team/": "staging/",
     "secret/team/db?version=2": "pool_size",
     "secret/team/db?view=history": "token",
@@ -40,7 +40,11 @@ def test_copied_commands_return_what_the_page_shows(tab, api, run, route):
     assert READS[route] in tab.page.evaluate(READ_PAGE)
     cli, curl, rule = copy_as(tab)
     # These results depend on all of a token's rules.
-    token = api.token if not route or route.startswith(("sys/explain", "sys/search")) else api.create_token(rule)
+    token = (
+        api.token
+        if route == "sys/mounts/" or route.startswith(("sys/explain", "sys/search"))
+        else api.create_token(rule)
+    )
     assert READS[route] in run(cli, token)
     assert READS[route] in run(curl, token)
 

@@ -277,3 +277,15 @@ def test_file_chooser_loads_a_text_file_into_its_form_field(tab, api):
     tab.click("Create")
     tab.expect_status("Created web")
     assert api.read(f"auth/{mount}/certs/web")["certificate"] == certificate
+
+
+def test_generated_pages_spell_acronyms_and_hide_settings_that_have_no_effect(tab, api):
+    mount = unique("sso")
+    api.write(f"sys/auth/{mount}", type="oidc")
+    tab.go("")
+    tab.go(f"auth/{mount}/role/web?view=all&edit=true")
+    tab.expect_text("Allowed redirect URIs")
+    tab.go(f"auth/{mount}/config?view=all&edit=true")
+    tab.page.locator("summary", has_text="OIDC").click()
+    tab.expect_text("OIDC response mode")
+    assert "Namespace in state" not in tab.page.inner_text("main")

@@ -1,7 +1,7 @@
 """The home page of operators and of users, and the search box."""
 
 from playwright.sync_api import expect
-from support.harness.clients.browser import unique
+from support.harness.clients.browser import API, unique
 
 
 def test_operator_sees_an_expiring_ca_and_a_user_sees_only_usable_credentials(open_tab, api):
@@ -50,6 +50,7 @@ def test_search_box_finds_each_kind_of_item_and_works_with_the_keyboard(open_tab
         (mount, "Mounts", mount),
         (f"owner={word}", "Secrets", f"{mount}/<b>{word}"),
         ("shop.example.com", "Certificates", "shop.example.com"),
+        ("shop.exam", "Certificates", "shop.example.com"),
         (word, "People", f"{word}-ann"),
     ]:
         box.fill(text)
@@ -68,3 +69,41 @@ def test_search_box_finds_each_kind_of_item_and_works_with_the_keyboard(open_tab
     tab.switch_token(api.create_token("# nothing"))
     box.fill(word)
     expect(tab.page.get_by_role("search")).to_contain_text("0 results")
+
+
+def test_first_steps_disappear_as_they_are_done(tab, api):
+    tenant = api.create_namespace()
+    steps = tab.page.locator(".home-steps strong")
+    remaining = ["Store a secret", "Add a person", "Set up single sign-on", "Connect an application"]
+    tenant.write("sys/auth/approle", type="approle")
+    for path, count in ((f"{tenant.mount('kv-v2')}/data/db", 1), ("identity/entity/name/ann", 2)):
+        tab.go(f"?namespace={tenant.namespace}")
+        expect(steps).to_have_text(remaining)
+        tenant.write(path, data={"a": "1"})
+        remaining = remaining[count:]
+    tab.go(f"?namespace={tenant.namespace}")
+    expect(steps).to_have_text(["Connect an application"])
+    tenant.write("auth/approle/role/shop")
+    with tab.page.expect_response("**/v1/auth/approle/role/*"):
+        tab.go(f"?namespace={tenant.namespace}")
+    tab.expect_text("Show as a table")
+    expect(steps).to_have_count(0)
+
+
+def test_navigation_is_stable_and_names_a_caller_as_the_people_page_does(tab, api):
+    name, mounts = unique("ann"), [api.mount("kv-v2") for _ in range(5)]
+    api.write(f"sys/policies/acl/{name}", policy=f'path "{mounts[0]}/*" {{ capabilities = ["create"] }}')
+    api.write(f"auth/userpass/users/{name}", password="pw", token_policies=name)
+    token = api.write(f"auth/userpass/login/{name}", password="pw")["auth"]["client_token"]
+    API(api.address, token).write(f"{mounts[0]}/data/db", data={"a": "1"})
+    tab.go("")
+    before = tab.page.locator(".sidebar a").all_text_contents()
+    for route in (*(f"{mount}/" for mount in mounts), "pki/roles/{name}", ""):
+        tab.go(route)
+    assert tab.page.locator(".sidebar a").all_text_contents() == before
+    assert "{name}" not in tab.page.inner_text("main")
+    tab.go(f"{mounts[0]}/db?view=history")
+    tab.click(f"{name} (userpass)")
+    tab.expect_title(f"{name} (userpass)")
+    tab.switch_token(token)
+    expect(tab.page.locator(".topbar .account")).to_have_text(name)  # the expiry is weeks away

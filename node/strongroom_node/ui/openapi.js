@@ -22,6 +22,9 @@ export function describeField(name, schema, required, mountPath = "") {
 		required,
 		description: schema.description?.replaceAll("`", ""),
 		isSecret: schema.format === "password" || Boolean(schema["x-strongroom-secret"]),
+		hasNoEffect: /^Accepted for compatibility|^(Accepted, but |Stored, but )?has no effect/i.test(
+			schema.description ?? "",
+		),
 		isCommon: Boolean(schema["x-strongroom-common"]),
 		isBase64: Boolean(schema["x-strongroom-base64"]),
 		isCommaSeparated: schema.type === "array" && Boolean(schema["x-strongroom-comma-separated"]),

@@ -29,7 +29,7 @@ def change_annotations(tab, path):
 
 
 def expect_no_undo(tab):
-    tab.expect_status("Saved config.")
+    tab.expect_status("Saved the settings at")
     assert "Undo" not in tab.page.get_by_role("status").inner_text()
 
 
@@ -90,5 +90,5 @@ def test_change_of_a_field_that_a_read_omits_is_not_offered_for_undo(node, tab):
     tab.go("undo-nomad/config/access?view=edit")
     tab.fill("Token", "new")
     tab.click("Save")
-    tab.expect_status("Saved access.")
+    tab.expect_status("Saved the settings at")
     assert "Undo" not in tab.page.get_by_role("status").inner_text()

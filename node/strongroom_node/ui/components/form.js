@@ -15,7 +15,8 @@ const FILTER_FROM = 12;
  * Create a form. `values` are the current ones, and `submit(changes)` receives only the fields that the user changed.
  * `topics` are the sections of the optional fields (see topics.js). Returns `{view(button, ...otherButtons), isDirty, readChanges}`.
  */
-export function createForm({ fields, values = {}, submit, id = "field", topics = {} }) {
+export function createForm({ fields: declared, values = {}, submit, id = "field", topics = {} }) {
+	const fields = declared.filter((field) => !field.hasNoEffect);
 	const initial = Object.fromEntries(fields.map((field) => [field.name, formatField(field, values[field.name])]));
 	const state = {
 		id,

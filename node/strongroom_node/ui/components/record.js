@@ -143,7 +143,7 @@ export function Record(data, fields) {
 	const order = (name) => fields.findIndex((field) => field.name === name) >>> 0;
 	const rows = Object.entries(data)
 		.map(([name, value]) => ({ name, value, field: findField(fields, name) }))
-		.filter(({ field }) => !field?.deprecated)
+		.filter(({ field }) => !field?.deprecated && !field?.hasNoEffect)
 		.sort((a, b) => order(a.name) - order(b.name));
 	const unset = rows.filter(({ value, field }) => isEmpty(value) || (!value && !field?.default));
 	const collapsed = unset.length >= COLLAPSE_FROM && unset.length < rows.length ? unset : [];

@@ -4,7 +4,7 @@ import { catalog, findMount } from "../catalog.js";
 import { listPermitted } from "../pages/registry.js";
 import { h } from "../render.js";
 import { link } from "../router.js";
-import { listPinnedMounts, listRecentPaths } from "../shortlist.js";
+import { listPinnedMounts } from "../shortlist.js";
 import { Brand, Icon } from "./basics.js";
 
 const MOUNTS_MAX = 4;
@@ -12,10 +12,10 @@ const SECTIONS = ["", "Secrets", "Access", "Operations", "Administration"];
 const COLLAPSED_SECTION = "Administration";
 let isExpanded = false;
 
-/** Select the mounts to show: pinned, recent, key/value, then any. They keep their order, so that no link moves. */
+/** Select the mounts to show: pinned, key/value, then any. Only the user's pins change them, so no link moves. */
 function selectMounts() {
 	const engines = catalog.mounts.filter((mount) => !mount.isAuth && !["system", "identity"].includes(mount.type));
-	const preferred = [...listPinnedMounts(), ...listRecentPaths()].map(findMount);
+	const preferred = listPinnedMounts().map(findMount);
 	const rank = ({ type }) => ({ kv: 0, cubbyhole: 2 })[type] ?? 1;
 	const selected = [...new Set([...preferred, ...engines.toSorted((a, b) => rank(a) - rank(b))])]
 		.filter((mount) => engines.includes(mount))
@@ -36,7 +36,7 @@ function listEntries(section) {
 function findCurrentEntry(entries, path, pageID) {
 	const mountEntry = entries.find((entry) => !entry.id && `${path}/`.startsWith(entry.path));
 	const listID = findMount(path)?.isAuth ? "auth-methods" : "engines";
-	const isInMount = pageID !== "account" && !["system", undefined].includes(findMount(path)?.type);
+	const isInMount = !["account", "tokens"].includes(pageID) && !["system", undefined].includes(findMount(path)?.type);
 	return (
 		mountEntry ??
 		entries.find((entry) => entry.id === pageID) ??

@@ -14,6 +14,7 @@ import { SearchBox } from "./search_box.js";
 import { announce, copyText, reportErrors } from "./status.js";
 import { Properties } from "./table.js";
 
+const EXPIRY_NOTICE_SECONDS = 900;
 const EXPIRY_WARNING_SECONDS = 300;
 
 function NamespacePicker() {
@@ -55,10 +56,11 @@ export function TopBar({ isMenuOpen, toggleMenu, widgets }) {
 			{ kind: "quiet account", icon: "user", onclick: openAccount },
 			h("span", { class: "wide" }, session.token?.meta?.username ?? session.token?.display_name),
 			session.expiresAt > 0 &&
+				remaining < EXPIRY_NOTICE_SECONDS &&
 				h(
 					"span",
 					{ class: remaining < EXPIRY_WARNING_SECONDS ? "wide warning" : "wide muted" },
-					`${formatSpan(Math.max(remaining, 0))} left`,
+					`Session ends in ${formatSpan(Math.max(remaining, 0))}`,
 				),
 		),
 		Button({ kind: "quiet", icon: "logout", label: "Log out", onclick: logOut }),

@@ -27,7 +27,7 @@ export const AUTH_METHODS = {
 	samplePath: "sys/auth/new",
 	needs: ["update", "sudo"],
 };
-export const LIST_MOUNTS = { label: "List mounts", method: "GET", path: "sys/internal/ui/mounts" };
+const LIST_MOUNTS = { label: "List mounts", method: "GET", path: "sys/internal/ui/mounts" };
 
 /** Return the mounts of ENGINES or AUTH_METHODS, without those that have pages of their own. */
 export const listMounts = ({ isAuth }) =>

@@ -13,6 +13,7 @@ const RESULTS_MAX = 5;
 const LISTS_MAX = 40;
 const NAMES_MAX = 1000;
 const PKI_MOUNTS_MAX = 10;
+const CERTIFICATES_MAX = 500;
 const HOST_NAME = /^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.){1,8}[a-z]{2,24}$/;
 const ENGINE_LISTS = {
 	...Object.fromEntries(["azure", "consul", "kubernetes", "pki", "rabbitmq", "ssh"].map((type) => [type, ["roles/"]])),
@@ -79,20 +80,27 @@ async function findSecrets(text, signal) {
 	return data.results.map(({ path, deleted }) => ({ name: path, path, icon: "key", detail: deleted && "Deleted" }));
 }
 
-// The inventory finds a host name and its subdomains, not a part of a name.
-async function findCertificates(text, signal) {
-	const name = text.toLowerCase();
-	if (!HOST_NAME.test(name) || name.length > 253) return [];
+async function searchInventories(query, signal) {
 	const results = catalog.searchablePKI.slice(0, PKI_MOUNTS_MAX).map(async (mount) => {
-		const inventory = await read(`${mount}inventory`, { name, limit: RESULTS_MAX }, signal, PREVIEW);
+		const inventory = await read(`${mount}inventory`, query, signal, PREVIEW);
 		return Object.entries(inventory?.key_info ?? {}).map(([serial, certificate]) => ({
-			name: certificate.common_name || certificate.names[0],
+			name: certificate.common_name || certificate.names[0] || serial,
 			path: `${mount}cert/${serial}`,
 			icon: "certificate",
 			detail: certificate.revoked ? `${mount}, revoked` : `${mount}, until ${certificate.not_after.slice(0, 10)}`,
+			keywords: certificate.names.join(" "),
 		}));
 	});
-	return (await Promise.all(results)).flat().slice(0, RESULTS_MAX);
+	return (await Promise.all(results)).flat();
+}
+
+// The server's index finds a host name and its subdomains. A part of a name is looked for in `listExpiringFirst()`.
+async function findCertificates(text, signal, listExpiringFirst) {
+	const name = text.toLowerCase();
+	const isHostName = HOST_NAME.test(name) && name.length <= 253;
+	const indexed = isHostName ? await searchInventories({ name, limit: RESULTS_MAX }, signal) : [];
+	if (indexed.length) return indexed.slice(0, RESULTS_MAX);
+	return /^[a-z0-9*.-]{3,}$/.test(name) ? selectMatches(await listExpiringFirst(), name) : [];
 }
 
 const listPages = () =>
@@ -117,7 +125,8 @@ const listMounts = () =>
  * @returns {{title: string, find: (text: string, signal: AbortSignal) => Promise<Result[]>}[]}
  */
 export function createSources(signal) {
-	let loading;
+	let loading, certificates;
+	const listCertificates = () => (certificates ??= searchInventories({ limit: CERTIFICATES_MAX }, signal));
 	const listNamed = async (isUser) =>
 		(await (loading ??= listRolesAndUsers(signal))).filter((result) => result.isUser === isUser);
 	const listPeople = async () =>
@@ -136,6 +145,6 @@ export function createSources(signal) {
 		filtered("Policies", () => listReferences(POLICIES, "shield")),
 		filtered("People", listPeople),
 		filtered("Roles and keys", () => listNamed(false)),
-		{ title: "Certificates", find: findCertificates },
+		{ title: "Certificates", find: (text, textSignal) => findCertificates(text, textSignal, listCertificates) },
 	];
 }

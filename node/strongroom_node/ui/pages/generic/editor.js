@@ -116,7 +116,9 @@ async function save(edit, request) {
 			throw Object.assign(error, { field: isNew && endpoint.parameters.at(-1)?.name });
 		});
 	const response = await send(request);
-	const text = [`${isNew ? "Created" : "Saved"} ${name}.`, ...(response.warnings ?? [])].join(" ");
+	const summary =
+		endpoint.type === "settings" ? `Saved the settings at ${path}.` : `${isNew ? "Created" : "Saved"} ${name}.`;
+	const text = [summary, ...(response.warnings ?? [])].join(" ");
 	const expected = before ? await read().catch(() => null) : null; // the change itself has succeeded
 	const undoRequest = buildUndoRequest(edit, changed, expected);
 	if (isReadable && isNew && endpoint.isSetting && endpoint.canDelete && isAllowed(can, endpoint, path, "delete")) {

@@ -9,7 +9,7 @@ import { Cell, findField } from "../../components/record.js";
 import { announce } from "../../components/status.js";
 import { formatCLI } from "../../copy_as.js";
 import { formatLabel, pluralize } from "../../format.js";
-import { fillTemplate, listRelated } from "../../openapi.js";
+import { fillTemplate } from "../../openapi.js";
 import { NAME_KEYS, POLICIES } from "../../references.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
@@ -27,7 +27,6 @@ import { buildQuery, link } from "./routes.js";
 import { formatItemName, formatListTitle, formatNoun, formatTitle } from "./titles.js";
 
 const COLUMNS_MAX = 3;
-const USES_MAX = 3;
 const PAGE_ROWS = 50; // each row can cost one read
 
 // Return the fields that the list reads from each item. It never reads a secret that the user did not ask for.
@@ -96,24 +95,18 @@ async function deleteSelected({ endpoint, values }, selection, names) {
 	if (selection.size < total) reload();
 }
 
-function EmptyList({ endpoint, endpoints, mount }, title, actions, createPath) {
+function EmptyList({ endpoint, mount }, title, actions, createPath) {
 	return Empty({
 		icon: mount.icon,
 		title: `No ${title.replace(/^[A-Z][a-z]+\b(?! [A-Z][a-z])/, (word) => word.toLowerCase())} yet`,
-		text: describeUses(endpoint, endpoints, mount),
+		text: describeUses(endpoint, mount),
 		action: h("div", { class: "actions" }, actions),
 		command: createPath && formatCLI({ cli: ["path-help", createPath.replace(/\{\w+\}/g, "example")] }),
 	});
 }
 
-// Say what the items are for, from the actions that take one.
-function describeUses(list, endpoints, mount) {
+function describeUses(list, mount) {
 	if (!list.item) return list.description;
-	const titles = listRelated(list.item, endpoints)
-		.filter(({ endpoint, isBelow }) => endpoint.type === "action" && !isBelow)
-		.map(({ endpoint }) => formatTitle(endpoint, mount.path).replace(/^./, (letter) => letter.toLowerCase()));
-	const uses = new Intl.ListFormat("en", { type: "disjunction" }).format([...new Set(titles)].slice(0, USES_MAX));
-	if (uses) return `You need one to ${uses}.`;
 	const grantsPolicies = mount.isAuth && list.item.fields.some(({ of }) => of === POLICIES.key);
 	return grantsPolicies ? `Each ${formatNoun(list)} decides which policies a login gets.` : list.item.description;
 }

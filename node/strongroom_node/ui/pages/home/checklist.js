@@ -52,10 +52,11 @@ function Item(item) {
 
 /**
  * Return the view of the checklist, for a token that may list the audit devices. It starts open on a new cluster, where
- * most items are still to do.
+ * first steps or most items are still to do.
  * @param {ReturnType<typeof import("./facts.js").startFacts>} facts
+ * @param {{remaining: unknown[]}} firstSteps
  */
-export const openChecklist = (facts) => () => {
+export const openChecklist = (facts, firstSteps) => () => {
 	if (facts.isBusy || !facts.values.audit || !session.token) return null;
 	const items = listItems(facts.values);
 	const done = items.filter((item) => item.isDone).length;
@@ -63,7 +64,7 @@ export const openChecklist = (facts) => () => {
 		done < items.length &&
 		h(
 			"details",
-			{ class: "card home-checklist", open: done < items.length / 2 },
+			{ class: "card home-checklist", open: firstSteps.remaining.length > 0 || done < items.length / 2 },
 			h("summary", null, "Production checklist ", Muted(`${done} of ${items.length} done`)),
 			h("ul", null, items.map(Item)),
 		)

@@ -6,10 +6,11 @@ import { Page } from "../../components/page.js";
 import { h } from "../../render.js";
 import { listRecentPaths } from "../../shortlist.js";
 import { formatType } from "../mount_header.js";
-import { AUTH_METHODS, ENGINES, EnableButton, LIST_MOUNTS, listMounts } from "../mounts.js";
+import { AUTH_METHODS, ENGINES, EnableButton, listMounts } from "../mounts.js";
 import { openAttention } from "./attention.js";
 import { openChecklist } from "./checklist.js";
 import { FACT_PATHS, isOperator, startFacts } from "./facts.js";
+import { listStepPaths, openFirstSteps } from "./first_steps.js";
 import { ACL_PATH, openGrants } from "./grants.js";
 import { openOverview, REQUESTS_PATH } from "./overview.js";
 import { Links, Note, Panel } from "./panel.js";
@@ -31,6 +32,7 @@ function Mounts(kind, can) {
 function Recent(isShownEmpty) {
 	const entries = listRecentPaths()
 		.filter((path) => findMount(path) && !catalog.mounts.some((mount) => mount.path === path))
+		.filter((path) => !path.includes("{")) // the form for a new item
 		// An ID would tell the user nothing.
 		.filter((path) => !/[0-9a-f]{8}-[0-9a-f]{4}-|([0-9a-f]{2}[:-]){8}/.test(path))
 		.slice(0, RECENT_MAX)
@@ -46,6 +48,7 @@ export default async function openHome(page) {
 		ACL_PATH,
 		REQUESTS_PATH,
 		...FACT_PATHS,
+		...listStepPaths(),
 	]);
 	// `can` allows everything, even a path that it never looked up, if the token may not look up its capabilities.
 	const canLoad = can("", "read") ? () => false : can;
@@ -54,22 +57,13 @@ export default async function openHome(page) {
 	const hasOperations = isOperator(canLoad);
 	const overview = openOverview(canLoad, page);
 	const attention = openAttention(facts, hasOperations);
-	const checklist = openChecklist(facts);
+	const firstSteps = openFirstSteps(canLoad, page.signal);
+	const checklist = openChecklist(facts, firstSteps);
 	const grants = openGrants({ can: canLoad, signal: page.signal, withSearch: !hasOperations });
-	const requests = () => [
-		LIST_MOUNTS,
-		{ label: "What this token may do", method: "GET", path: ACL_PATH },
-		can(REQUESTS_PATH, "read", "sudo") && {
-			label: "Requests by hour",
-			method: "GET",
-			path: REQUESTS_PATH,
-			query: { interval: "hour" },
-			sudo: true,
-		},
-	];
 	return () =>
 		Page(
-			{ title: "Home", requests },
+			{ title: "Home" },
+			firstSteps.view(),
 			overview.Figures(),
 			h("div", { class: "home-panels" }, attention(), overview.Chart()),
 			checklist(),
