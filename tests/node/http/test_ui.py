@@ -87,7 +87,7 @@ def collect_imports(module, *, has_dynamic=False, loaded=frozenset()):
     while pending:
         if (path := pending.pop()) not in files | loaded:
             files.add(path)
-            if path.name != "registry.js":  # its dynamic imports are the other pages
+            if path.name not in {"registry.js", "connections.js"}:  # their dynamic imports are the other pages
                 pending += [(path.parent / name).resolve() for name in re.findall(pattern, path.read_text())]
     return files
 

@@ -26,7 +26,7 @@ export const canDeliver = (can, path) => can(`${path}/role-id`, "read") && can(`
 function parseServer(state) {
 	const address = state.address.trim().replace(/\/(ui\/?)?(#.*)?$/, "");
 	if (!/^https?:\/\/[^\s/@]+(\/\S*)?$/.test(address))
-		throw new Error("The address must be a URL such as https://strongroom.example.com:8200.");
+		throw new Error("The address must be a URL that starts with https:// or http://.");
 	const ca = address.startsWith("https:") ? extractCertificates(state.ca, CA_LABEL) : "";
 	return { address, ca, hasCA: Boolean(ca), namespace: currentNamespace() };
 }
