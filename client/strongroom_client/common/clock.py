@@ -9,7 +9,8 @@ from typing import Final, Protocol
 SLEEP_SECONDS_MAX: Final = 30.0
 """The interval at which a long sleep checks the clock, because asyncio timers stop while the machine is suspended."""
 
-_CLOCK_ID: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+_CLOCK_ID: Final[int | None] = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
+"""None on Windows, where `time.monotonic` includes the time that the machine was suspended."""
 
 
 class Clock(Protocol):
@@ -33,7 +34,7 @@ class SystemClock:
 
     def monotonic(self) -> float:
         """Return seconds since boot."""
-        return time.clock_gettime(_CLOCK_ID)
+        return time.monotonic() if _CLOCK_ID is None else time.clock_gettime(_CLOCK_ID)
 
     def time(self) -> float:
         """Return Unix time."""

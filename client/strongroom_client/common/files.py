@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import sys
 
 
 def write_atomically(path: str, content: bytes, mode: int) -> None:
@@ -15,7 +16,8 @@ def write_atomically(path: str, content: bytes, mode: int) -> None:
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     try:
         with os.fdopen(descriptor, "wb") as file:
-            os.fchmod(descriptor, mode)
+            if sys.platform != "win32":  # there, the file inherits the access list of its directory
+                os.fchmod(descriptor, mode)
             file.write(content)
             file.flush()
             os.fsync(descriptor)
@@ -27,6 +29,8 @@ def write_atomically(path: str, content: bytes, mode: int) -> None:
 
 def sync_directory(directory: str | os.PathLike[str]) -> None:
     """Make the creations and renames in a directory durable. Raises OSError."""
+    if sys.platform == "win32":  # it cannot open a directory
+        return
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)

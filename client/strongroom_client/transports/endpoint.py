@@ -1,6 +1,7 @@
 """Request building, redirects and proxy selection, shared by the blocking and the async client."""
 
 import os
+import sys
 from base64 import b64encode
 from typing import Final, NamedTuple
 from urllib.parse import SplitResult, unquote, urljoin, urlsplit, urlunsplit
@@ -40,6 +41,8 @@ class Endpoint:
             raise SettingsInvalid("the namespace contains characters that are invalid in an HTTP header")
         self._settings = settings
         self.base_url = "http://localhost"
+        if address.scheme == "unix" and sys.platform == "win32":
+            raise SettingsInvalid("a unix:// address is not supported on Windows")
         if address.scheme != "unix":
             self.base_url = redact_address(f"{address.scheme}://{address.netloc}") + address.path.rstrip("/")
 

@@ -7,7 +7,7 @@ from itertools import takewhile
 
 from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import DryRun
-from strongroom_node.cli.command import UNLIMITED, Command, CommandGroup
+from strongroom_node.cli.command import UNLIMITED, Command, CommandEntry, CommandGroup
 from strongroom_node.cli.context import PROGRAM, Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import parse_flags
@@ -56,7 +56,7 @@ def _open_standard_streams() -> Streams:
             setattr(sys, stream_name, open(os.devnull, mode))  # noqa: PTH123, SIM115  -- stays open until exit
     for stream in (sys.stdout, sys.stderr):
         if hasattr(stream, "reconfigure"):
-            stream.reconfigure(encoding="utf-8", errors="surrogateescape")
+            stream.reconfigure(encoding="utf-8", errors="surrogateescape", newline="\n")  # no CRLF on Windows
     return Streams(sys.stdin.buffer, sys.stdout, sys.stderr)
 
 
@@ -77,7 +77,7 @@ def run(words: Sequence[str], environment: Mapping[str, str], streams: Streams, 
         return _report_unknown_command(match, streams, program)
     if isinstance(match.node, CommandGroup):
         return _run_group(match, match.node, streams, program)
-    return _run_command(match, load_command(match.node), Invocation(program, environment, streams))
+    return _load_and_run_command(match, match.node, Invocation(program, environment, streams))
 
 
 class Invocation:
@@ -142,6 +142,18 @@ def _run_group(match: CommandMatch, group: CommandGroup, streams: Streams, progr
         )
     streams.print_stderr(text)
     return USAGE_ERROR
+
+
+def _load_and_run_command(match: CommandMatch, entry: CommandEntry, invocation: Invocation) -> int:
+    try:
+        return _run_command(match, load_command(entry), invocation)
+    except ModuleNotFoundError as error:
+        has_all_dependencies = sys.platform == "linux"
+        if has_all_dependencies:  # the installation is broken
+            raise
+        name = f"{invocation.program} {match.name}"
+        invocation.streams.print_stderr(f'"{name}" needs Linux: {error.name} is not available on this system.')
+        return USAGE_ERROR
 
 
 def _run_command(match: CommandMatch, command: Command, invocation: Invocation) -> int:

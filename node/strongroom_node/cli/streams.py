@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import sys
 from collections.abc import Sequence
 from typing import BinaryIO, NamedTuple, TextIO
 
@@ -114,6 +115,10 @@ def _read_limited(file: BinaryIO, name: str) -> bytes:
 
 def _read_hidden(descriptor: int) -> str:
     """Read one line with terminal echo disabled, and always restore the terminal settings."""
+    if sys.platform == "win32":
+        import getpass
+
+        return getpass.getpass("")
     import termios
 
     saved_attributes = termios.tcgetattr(descriptor)

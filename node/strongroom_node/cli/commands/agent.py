@@ -1,5 +1,6 @@
 """`agent` and `proxy`: parse the flags and pass them to the `agent` package."""
 
+import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal
 
@@ -49,6 +50,8 @@ def _build_options(context: Context, program: Literal["agent", "proxy"]) -> "Age
 
 def run_agent_or_proxy(context: Context, program: Literal["agent", "proxy"]) -> int:
     """Load the configuration, then check it or run the agent or the proxy until it exits."""
+    if sys.platform == "win32":
+        raise UsageFailed(f'The {program} needs Linux or macOS. To give secrets to a program: "{context.program} run"')
     from strongroom_node.agent.errors import AgentFailed
     from strongroom_node.agent.plan import load_plan
     from strongroom_node.agent.run import run

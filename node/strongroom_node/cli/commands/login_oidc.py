@@ -212,6 +212,14 @@ def _complete_login(client: SyncClient, path: str, parameters: dict[str, str], n
 
 def _open_browser(url: str, credentials: LoginCredentials) -> bool:
     """Open a URL in the user's browser, and return whether a launcher was found."""
+    if sys.platform == "win32":
+        if not url.startswith(("https://", "http://")):  # the server chose it, and Windows would also start a program
+            return False
+        try:
+            os.startfile(url)  # noqa: S606 -- only a web address
+        except OSError:
+            return False
+        return True
     program = shutil.which("open" if sys.platform == "darwin" else "xdg-open", path=credentials.environment.get("PATH"))
     if program is None:
         return False

@@ -50,6 +50,8 @@ def build_server_options(context: Context) -> ServerOptions:
 
 
 def _run_server(context: Context) -> int:
+    if sys.platform != "linux":
+        raise UsageFailed("The server needs Linux. On this system, run it in a container.")
     options = build_server_options(context)
     for name in _IGNORED_FLAGS:
         if context.flags.is_provided(name):

@@ -1,6 +1,7 @@
 """Lists the addresses of this host on Linux. The standard library has no binding of getifaddrs(3)."""
 
 import ctypes
+import errno
 import os
 import socket
 import sys
@@ -29,6 +30,8 @@ class _IfAddrs(ctypes.Structure):
 
 def list_interface_addresses() -> list[InterfaceAddress]:
     """Return every IP address, in the order of the interfaces. Raises OSError."""
+    if sys.platform != "linux":  # the layout of an address and the flags differ
+        raise OSError(errno.ENOSYS, "network interfaces can be listed only on Linux")
     libc, head = ctypes.CDLL(None, use_errno=True), ctypes.c_void_p()
     default_interface = _find_default_interface()
     if libc.getifaddrs(ctypes.byref(head)):
