@@ -24,6 +24,7 @@ PROGRAMS = {
     "replication": "benchmarks.macro.replication",
     "replication-cost": "benchmarks.macro.replication_cost",
     "report": "benchmarks.report.run",
+    "run": "benchmarks.macro.run_command",
     "scale": "benchmarks.macro.scale",
     "move": "benchmarks.macro.move",
     "namespaces": "benchmarks.macro.namespaces",

@@ -298,6 +298,7 @@ COMMANDS: Final[dict[str, CommandNode]] = {
     "delete": _create_leaf("data:DELETE", "Delete secrets and configuration", is_common=True),
     "list": _create_leaf("data:LIST", "List data or secrets", is_common=True),
     "login": _create_leaf("login:LOGIN", "Authenticate locally", is_common=True),
+    "run": _create_leaf("run:RUN", "Run a program with secrets in its environment", is_common=True),
     "agent": _AGENT,
     "server": _create_leaf("server:SERVER", "Start a server", is_common=True),
     "status": _create_leaf("status:STATUS", "Print seal and HA status", is_common=True),

@@ -1,0 +1,97 @@
+"""`run`: start a program with secrets in its environment."""
+
+import sys
+from typing import Final
+
+from strongroom_node.cli.command import UNLIMITED, Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import UsageFailed
+from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.http_flags import build_client_settings
+from strongroom_node.cli.launcher.program import find_program
+from strongroom_node.cli.launcher.reader import SourceReader
+from strongroom_node.cli.launcher.variables import EnvironmentBuilder, Source, parse_source
+
+
+def _list_sources(context: Context) -> list[Source]:
+    sources = []
+    for text in context.flags.get_list("path"):
+        try:
+            sources.append(parse_source(text))
+        except ValueError as error:
+            raise UsageFailed(f'invalid value "{text}" for flag -path: {error}') from error
+    environment = context.flags.get_string("env")
+    if context.flags.is_provided("env") and not environment:  # an unset shell variable must not select the default
+        raise UsageFailed("-env is empty")
+    if sources and not environment:
+        return sources
+    from strongroom_node.cli.launcher.project import load_sources
+
+    return load_sources(environment) + sources
+
+
+def _run_program(context: Context) -> int:
+    flags = context.flags
+    for name in ("output-curl-string", "output-policy", "wrap-ttl"):
+        if flags.is_set(name):
+            raise UsageFailed(f'-{name} does not apply to this command. Use it with "kv get" or "read".')
+    sources = _list_sources(context)
+    program = find_program(context.arguments, context.environment)
+    client = context.create_client()
+    reader = SourceReader(client)
+    is_windows = sys.platform == "win32"
+    builder = EnvironmentBuilder(
+        context.environment,
+        allowed_names=flags.get_list("allow"),
+        token=client.token if flags.get_bool("pass-token") else "",
+        ignores_case=is_windows,
+    )
+    mounts = [reader.find_mount(source) for source in sources]
+    if all(mount.is_kv for mount in mounts) and not flags.get_bool("watch") and not is_windows:
+        program.replace_process(
+            builder.build(builder.convert(source, reader.read(source).secrets) for source in sources)
+        )
+    from strongroom_client.session import Session
+    from strongroom_node.cli.launcher.supervisor import Launch, supervise
+
+    launch = Launch(program, sources, reader, builder, restarts_on_change=flags.get_bool("watch"))
+    session = Session(build_client_settings(flags, context.environment))
+    supervise(launch, session, client.token, context.streams.print_stderr)
+
+
+RUN: Final = Command(
+    "[options] -- PROGRAM [ARGUMENTS...]",
+    """Runs a program with each key of the given secrets as an environment variable. A later
+path wins. A path that ends in a slash is a folder. If a path is missing or denied, nothing
+is started.
+
+    $ vault run -path=secret/shop/common -path=secret/shop/prod -- ./app
+
+PREFIX=PATH prefixes the keys and writes them in upper case, here as DB_USERNAME and
+DB_PASSWORD. Leases are renewed while the program runs, and revoked when it exits.
+
+    $ vault run -path=DB_=database/creds/shop -- ./app
+
+Without -path, or with -env, the paths come from the nearest .strongroom.hcl:
+
+    $ vault run -env=staging -- ./app
+
+The exit code is the program's, or 126 or 127 if it cannot be executed or found.""",
+    _run_program,
+    flags=(
+        Flag(
+            "allow",
+            "A variable that a secret may set although it can control the program, such as PATH or NODE_OPTIONS, or"
+            " although shells do not accept its name. May be repeated.",
+            kind="strings",
+        ),
+        Flag("env", "An environment of the project file. Its paths come before those of -path."),
+        Flag("pass-token", "Give the program your token in VAULT_TOKEN.", kind="bool"),
+        Flag("path", "A secret or a folder, as PATH or PREFIX=PATH. May be repeated.", kind="strings"),
+        Flag("watch", "Restart the program when a secret changes or a lease cannot be extended.", kind="bool"),
+    ),
+    arguments_min=1,
+    arguments_max=UNLIMITED,
+    argument_completion="files",
+    forwards_arguments=True,
+)

@@ -1,0 +1,153 @@
+"""A child process that behaves as if it had been started directly.
+
+The child stays in this process group, so it shares the terminal and pipelines work. The terminal signals the whole
+group; only other signals are forwarded, or the child would get each Ctrl-C twice.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Final, NoReturn
+
+from strongroom_node.cli.launcher.program import Program, encode_environment
+
+_PR_SET_PDEATHSIG: Final = 1
+_SI_KERNEL: Final = 0x80
+_TERMINATING_NAMES: Final = ("SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGBREAK")
+_OTHER_NAMES: Final = ("SIGUSR1", "SIGUSR2", "SIGALRM", "SIGWINCH", "SIGTSTP", "SIGCONT")
+
+
+def _find_signals(names: tuple[str, ...]) -> set[int]:
+    return {getattr(signal, name) for name in names if hasattr(signal, name)}
+
+
+class ChildProcess:
+    """Runs one program, again after each exit if asked, and forwards this process's signals to it."""
+
+    def __init__(self, program: Program) -> None:
+        self._program = program
+        self._process: subprocess.Popen[bytes] | None = None
+        self._original_mask: set[int] = set()
+        self._is_suspending = False
+
+    def capture_signals(self, on_termination: Callable[[int], None]) -> None:
+        """Handle signals for the rest of this process's life. Call it before any other thread starts.
+
+        `on_termination` is called, from any thread, for each signal that asks a process to exit.
+        """
+        terminating_signals = {
+            number for number in _find_signals(_TERMINATING_NAMES) if signal.getsignal(number) != signal.SIG_IGN
+        }
+        if sys.platform == "win32":  # the console sends Ctrl-C and Ctrl-Break to the child too
+            for number in terminating_signals:
+                signal.signal(number, lambda received, _frame: on_termination(received))
+            return
+        signals = _find_signals(_TERMINATING_NAMES + _OTHER_NAMES)
+        self._original_mask = set(signal.pthread_sigmask(signal.SIG_BLOCK, signals))
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, the child's exit code is lost
+
+        def forward_signals() -> None:
+            while True:
+                number, is_from_terminal = _wait_for_signal(signals)
+                if number in {signal.SIGTSTP, signal.SIGCONT}:
+                    self._is_suspending = number == signal.SIGTSTP
+                if number in terminating_signals:
+                    on_termination(number)
+                if not is_from_terminal:
+                    self.send_signal(number)
+
+        threading.Thread(target=forward_signals, daemon=True).start()
+
+    def start(self, environment: Mapping[str, str]) -> None:
+        """Start the program. Call it on the main thread, whose end kills the child on Linux. Raises CommandFailed."""
+        is_windows = sys.platform == "win32"
+        try:
+            self._process = subprocess.Popen(  # noqa: S603 -- the user's own command line, without a shell
+                [self._program.path, *self._program.arguments[1:]] if is_windows else self._program.arguments,
+                executable=None if is_windows else self._program.path,
+                env=environment if is_windows else encode_environment(environment),
+                close_fds=False,  # the user's own descriptors; Python opens its own with close-on-exec
+                preexec_fn=None if is_windows else self._build_preparation(),  # noqa: PLW1509 -- it takes no lock
+            )
+        except OSError as error:
+            raise self._program.build_start_error(error) from error
+
+    def _build_preparation(self) -> Callable[[], None]:
+        prctl = None
+        if sys.platform == "linux":
+            import ctypes
+
+            prctl = ctypes.CDLL(None).prctl
+
+        def prepare() -> None:
+            if prctl is not None:
+                prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL))  # the one signal that cannot be forwarded
+            signal.pthread_sigmask(signal.SIG_SETMASK, self._original_mask)
+
+        return prepare
+
+    def wait(self) -> int:
+        """Block until the program exits, and return its exit code or its negated signal number.
+
+        While job control has suspended the program, this process is suspended too, so that the shell notices.
+        """
+        process = self._process
+        if process is None:
+            raise RuntimeError("the program was not started")
+        if sys.platform == "win32":
+            return process.wait()
+        while os.WIFSTOPPED(status := os.waitpid(process.pid, os.WUNTRACED)[1]):
+            if self._is_suspending or os.WSTOPSIG(status) == signal.SIGTSTP:
+                signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTSTP})
+                signal.raise_signal(signal.SIGTSTP)
+                signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTSTP})
+        process.returncode = os.waitstatus_to_exitcode(status)
+        return process.returncode
+
+    def send_signal(self, number: int) -> None:
+        """Send a signal to the program if it is running. On Windows, SIGTERM ends it at once."""
+        process = self._process
+        if process is not None and process.returncode is None:
+            with suppress(OSError):
+                os.kill(process.pid, number)  # Popen.send_signal could reap the child before `wait` does
+
+
+def _wait_for_signal(signals: set[int]) -> tuple[int, bool]:
+    """Wait for a signal, and return it with whether the terminal sent it to the whole process group."""
+    keyboard_signals = {signal.SIGINT, signal.SIGQUIT, signal.SIGTSTP, signal.SIGWINCH}
+    if hasattr(signal, "sigwaitinfo"):
+        info = signal.sigwaitinfo(signals)
+        return info.si_signo, info.si_signo in keyboard_signals and info.si_code == _SI_KERNEL
+    number = signal.sigwait(signals)  # macOS does not reveal the sender
+    return number, number in keyboard_signals and _is_in_foreground()
+
+
+def _is_in_foreground() -> bool:
+    try:
+        with open(os.ctermid(), "rb", buffering=0) as terminal:  # noqa: PTH123 -- pathlib costs 5 ms
+            return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
+    except OSError:
+        return False
+
+
+def exit_like(status: int) -> NoReturn:
+    """Exit with a child's exit code, or die of its signal: a shell ends a loop after Ctrl-C only in that case.
+
+    Threads are not awaited, because one may be blocked in a request.
+    """
+    sys.stderr.flush()
+    if sys.platform == "win32":
+        os._exit(128 - status if status < 0 else (status + 2**31) % 2**32 - 2**31)  # a DWORD as a C int
+    if status < 0:
+        import resource
+
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # a core dump would contain the secrets
+        with suppress(OSError):  # SIGKILL has no handler to reset
+            signal.signal(-status, signal.SIG_DFL)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, {-status})
+        signal.raise_signal(-status)  # returns in a container's first process
+    os._exit(128 - status if status < 0 else status)

@@ -1,0 +1,61 @@
+"""Find the program to run, and replace this process with it."""
+
+import errno
+import os
+import signal
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple, NoReturn
+
+from strongroom_node.cli.errors import CommandFailed
+
+EXIT_NOT_EXECUTABLE: Final = 126
+EXIT_NOT_FOUND: Final = 127
+
+
+class Program(NamedTuple):
+    """An executable file and its arguments, the first of which is its name."""
+
+    path: str
+    arguments: Sequence[str]
+
+    def build_start_error(self, error: OSError) -> CommandFailed:
+        """Create the error for a failed start, with the exit code that a shell would use."""
+        reason = (error.strerror or "").lower()
+        if error.errno == errno.E2BIG:
+            reason = "a value, or the environment as a whole, is larger than the system allows"
+        code = EXIT_NOT_FOUND if error.errno == errno.ENOENT else EXIT_NOT_EXECUTABLE
+        return CommandFailed(f"Cannot run {self.arguments[0]}: {reason}", code)
+
+    def replace_process(self, environment: Mapping[str, str]) -> NoReturn:
+        """Execute the program in this process, which keeps its ID, terminal and files. Raises CommandFailed."""
+        for signal_number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these, and exec would keep that
+            signal.signal(signal_number, signal.SIG_DFL)
+        try:
+            os.execve(self.path, list(self.arguments), encode_environment(environment))  # noqa: S606 -- no shell
+        except OSError as error:
+            raise self.build_start_error(error) from error
+
+
+def encode_environment(environment: Mapping[str, str]) -> dict[bytes, bytes]:
+    """Encode an environment for POSIX. A value that the locale cannot represent is encoded as UTF-8."""
+
+    def encode(text: str) -> bytes:
+        try:
+            return os.fsencode(text)
+        except UnicodeEncodeError:
+            return text.encode()
+
+    return {encode(name): encode(value) for name, value in environment.items()}
+
+
+def find_program(arguments: Sequence[str], environment: Mapping[str, str]) -> Program:
+    """Find a program on the user's own PATH, which no secret can change. Raises CommandFailed."""
+    import shutil
+
+    name = arguments[0]
+    path = shutil.which(name, path=environment.get("PATH", os.defpath))
+    if path is not None:
+        return Program(path, arguments)
+    if os.sep in name and os.path.exists(name):  # noqa: PTH110 -- pathlib costs 5 ms
+        raise CommandFailed(f"Cannot run {name}: it is not an executable file", EXIT_NOT_EXECUTABLE)
+    raise CommandFailed(f"Cannot run {name}: command not found", EXIT_NOT_FOUND)

@@ -1,0 +1,121 @@
+"""The project file, which names the paths of each environment.
+
+The file comes with a clone, so it is untrusted: it can name paths and nothing else.
+"""
+
+import os
+import stat
+import sys
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from strongroom_client.decoding import decode_document
+from strongroom_node import hcl
+from strongroom_node.cli.errors import UsageFailed
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.launcher.variables import Source, parse_source
+
+FILE_NAME: Final = ".strongroom.hcl"
+FILE_BYTES_MAX: Final = 64 * 1024
+
+
+class Project(NamedTuple):
+    """The sources that all environments share, those of each environment, and the default for `-env`."""
+
+    shared_sources: list[Source]
+    environments: dict[str, list[Source]]
+    default_environment: str
+
+    def select_sources(self, environment: str) -> list[Source]:
+        """Return the sources of an environment, or of the default one. Raises ValueError."""
+        name = environment or self.default_environment
+        if name not in self.environments and (name or self.environments):
+            problem = f'there is no environment "{name}"' if name else "select an environment with -env"
+            raise ValueError(f"{problem}; the file has: {', '.join(self.environments) or 'none'}")
+        sources = self.shared_sources + self.environments.get(name, [])
+        if not sources:
+            raise ValueError("no path is listed")
+        return sources
+
+
+def load_sources(environment: str) -> list[Source]:
+    """Return an environment's sources from the nearest project file. Raises UsageFailed."""
+    path = Path(FILE_NAME)
+    try:
+        path = _find_file(Path.cwd())
+        return parse_project(_read_file(path)).select_sources(environment)
+    except (OSError, ValueError) as error:
+        reason = error.strerror if isinstance(error, OSError) else error
+        raise UsageFailed(escape_controls(f"Error in {path}: {reason}")) from error
+
+
+def _find_file(start: Path) -> Path:
+    for directory in (start, *start.parents):
+        if os.path.lexists(directory / FILE_NAME):
+            return directory / FILE_NAME
+        if (directory / ".git").exists():
+            break
+    raise UsageFailed(f"No {FILE_NAME} was found in this directory or its parents. Create one, or use only -path.")
+
+
+def _read_file(path: Path) -> str:
+    status = path.lstat()
+    if not stat.S_ISREG(status.st_mode):  # a link to the token file would put the token into a syntax error
+        raise ValueError("it must be a regular file, not a link")
+    # Any user can create a file in a parent such as /tmp. One who owns the working directory controls it anyway.
+    if sys.platform != "win32" and status.st_uid not in {0, os.geteuid(), Path.cwd().stat().st_uid}:
+        raise ValueError("it belongs to another user")
+    if status.st_size > FILE_BYTES_MAX:
+        raise ValueError(f"it is longer than {FILE_BYTES_MAX} bytes")
+    return decode_document(path.read_bytes(), "the file")
+
+
+def parse_project(text: str) -> Project:
+    """Parse a project file. An unknown or repeated setting is an error. Raises ValueError."""
+    tree = hcl.parse(text)
+    _check_settings(tree, ("paths", "default_env", "env"))
+    environments: dict[str, list[Source]] = {}
+    for item in tree.find_all("env"):
+        if len(item.keys) != 2 or not isinstance(item.value, hcl.ObjectValue):
+            raise hcl.HCLError(item.position, 'expected env "NAME" { paths = [...] }')
+        name = item.keys[1].text
+        if name in environments:
+            raise hcl.HCLError(item.position, f'the environment "{name}" is defined twice')
+        _check_settings(item.value, ("paths",))
+        environments[name] = _parse_paths(item.value)
+    default = tree.find("default_env")
+    return Project(_parse_paths(tree), environments, "" if default is None else _parse_string(default))
+
+
+def _check_settings(body: hcl.ObjectValue, names: tuple[str, ...]) -> None:
+    for item in body.items:
+        if item.name not in names:
+            raise hcl.HCLError(
+                item.position,
+                f'"{item.name}" is not allowed here, only {", ".join(names)}. The server, its CA and exceptions such '
+                "as -allow come from your own flags and variables, never from a project file",
+            )
+        if item.name != "env" and (len(item.keys) > 1 or len(body.find_all(item.name)) > 1):
+            raise hcl.HCLError(item.position, f"{item.name} must be set once, without a label")
+
+
+def _parse_paths(body: hcl.ObjectValue) -> list[Source]:
+    paths = body.find("paths")
+    if paths is None:
+        return []
+    if not isinstance(paths, hcl.ListValue):
+        raise hcl.HCLError(paths.position, "paths must be a list of strings")
+    sources = []
+    for value in paths.items:
+        text = _parse_string(value)
+        try:
+            sources.append(parse_source(text))
+        except ValueError as error:
+            raise hcl.HCLError(value.position, str(error)) from error
+    return sources
+
+
+def _parse_string(value: hcl.Value) -> str:
+    if not isinstance(value, hcl.Literal) or value.kind is not hcl.Kind.STRING:
+        raise hcl.HCLError(value.position, "expected a string")
+    return value.text

@@ -1,0 +1,118 @@
+"""Read the secrets of each source with the blocking client, whose start costs far less than the async client's."""
+
+from typing import Any, Final, NamedTuple
+
+from strongroom_client.errors import ClientError
+from strongroom_client.response import Response, ResponseEnvelope
+from strongroom_client.sync_client import SyncClient
+from strongroom_node.cli.errors import CommandFailed, UsageFailed
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.launcher.variables import Source
+
+FOLDER_ENTRIES_MAX: Final = 1000
+"""The limit on the secrets and subfolders below one folder. More suggests a wrong path, such as a whole mount."""
+
+_KV_TYPES: Final = frozenset({"kv", "generic", "cubbyhole", "ns_cubbyhole"})
+_SYSTEM_TYPES: Final = frozenset({"system", "token", "ns_system", "ns_token"})
+
+
+class SourceMount(NamedTuple):
+    """A source's mount. `path` ends in a slash, and starts with `namespace` if the source names one."""
+
+    path: str
+    namespace: str
+    is_kv: bool
+    is_versioned: bool
+
+    def build_api_path(self, path: str, kv2_prefix: str) -> str:
+        """Return the API path of a secret or a folder, with `data` or `metadata` inserted on KV version 2."""
+        return f"{self.path}{kv2_prefix}/{path[len(self.path) :]}" if self.is_versioned else path
+
+
+class Reading(NamedTuple):
+    """The secrets of one source by path, the API paths that they depend on, and the response that has a lease."""
+
+    secrets: dict[str, dict[str, Any]]
+    api_paths: list[str]
+    lease: ResponseEnvelope | None = None
+
+    def __repr__(self) -> str:
+        """Omit the values."""
+        return f"<reading of {self.api_paths}>"
+
+
+class SourceReader:
+    """Reads sources. Every method raises CommandFailed."""
+
+    def __init__(self, client: SyncClient) -> None:
+        self._client = client
+        self._mounts: list[SourceMount] = []
+
+    def find_mount(self, source: Source) -> SourceMount:
+        """Return the mount of a source. Each mount is looked up once."""
+        path = source.path.removesuffix("/") + "/"
+        for mount in self._mounts:
+            if path.startswith(mount.path):
+                return mount
+        data = self._get(source.path, f"sys/internal/ui/mounts/{source.path}").data()
+        mount_path = str(data.get("path") or "")
+        start = f"/{path}".find(f"/{mount_path}")
+        if not mount_path or start < 0:
+            raise CommandFailed(f"No secrets engine is mounted at {source.path}")
+        # Otherwise a project file could obtain the token from auth/token/lookup-self.
+        if data.get("type") in _SYSTEM_TYPES or mount_path.startswith("auth/") or "auth" in path[:start].split("/"):
+            raise UsageFailed(f"{source.path} is not in a secrets engine")
+        is_kv = data.get("type") in _KV_TYPES
+        is_versioned = is_kv and str((data.get("options") or {}).get("version")) == "2"
+        self._mounts.append(SourceMount(path[:start] + mount_path, path[:start], is_kv, is_versioned))
+        return self._mounts[-1]
+
+    def read(self, source: Source) -> Reading:
+        """Read a source. The caller must revoke the lease of the result, if it has one."""
+        mount = self.find_mount(source)
+        if source.path.endswith("/"):
+            return self._read_folder(mount, source.path)
+        reading = self._read_secret(mount, source.path)
+        if not reading.secrets:
+            hint = f". For a folder, add a slash: {source.path}/" if mount.is_kv else ""
+            raise CommandFailed(f"No value found at {source.path}{hint}")
+        return reading
+
+    def _read_secret(self, mount: SourceMount, path: str) -> Reading:
+        api_path = mount.build_api_path(path, "data")
+        response = self._get(path, api_path)
+        envelope = None if response.status == 404 else response.envelope()
+        if envelope is None or envelope.data is None:
+            return Reading({}, [api_path])
+        values = dict((envelope.data.get("data") or {}) if mount.is_versioned else envelope.data)
+        if not mount.is_kv and "last_vault_rotation" in values:
+            values.pop("ttl", None)  # a static role's countdown, which would look like a change at each read
+        return Reading({path: values}, [api_path], envelope if envelope.lease_id else None)
+
+    def _read_folder(self, mount: SourceMount, folder: str) -> Reading:
+        if not mount.is_kv:
+            raise UsageFailed(f"{folder} ends in a slash, but only a KV engine has folders")
+        result = Reading({}, [])
+        pending_paths = [folder]
+        while pending_paths:
+            path = pending_paths.pop()
+            if path.endswith("/"):
+                result.api_paths.append(mount.build_api_path(path, "metadata"))
+                response = self._get(path, result.api_paths[-1], {"list": "true"})
+                names = [] if response.status == 404 else response.data().get("keys") or []
+                pending_paths += sorted((path + name for name in names), reverse=True)
+            else:
+                reading = self._read_secret(mount, path)  # empty for a deleted secret, which is still listed
+                result.secrets.update(reading.secrets)
+                result.api_paths.extend(reading.api_paths)
+            if len(result.api_paths) + len(pending_paths) > FOLDER_ENTRIES_MAX + 1:
+                raise UsageFailed(f"{folder} has more than {FOLDER_ENTRIES_MAX} secrets and folders")
+        if not result.secrets:
+            raise CommandFailed(f"No secret found below {folder}")
+        return result
+
+    def _get(self, path: str, api_path: str, query: dict[str, str] | None = None) -> Response:
+        try:
+            return self._client.call("GET", api_path, query=query, is_wrapped=False, not_found_ok=True)
+        except ClientError as error:
+            raise CommandFailed(f"Error reading {escape_controls(path)}: {error}") from error
