@@ -33,6 +33,9 @@ WRAP_TTL_DEFAULT = "5m"
 
 _APPROVAL_REQUIRED_MESSAGE = "the request was not executed: it requires approval, and this command cannot wait for it"
 
+_Connection = tuple[http.client.HTTPConnection, Mapping[str, str] | None]
+"""A connection, and its proxy headers."""
+
 
 class DryRun(ClientError):
     """Raised instead of sending a request in a dry run, where requests are only printed."""
@@ -65,6 +68,7 @@ class SyncClient:
         self._sleep = sleep
         self._tls: ssl.SSLContext | None = None
         self._endpoint = Endpoint(settings)
+        self._open_connections: dict[tuple[str, str], _Connection] | None = None
         check_token(token)
 
     @property
@@ -83,6 +87,20 @@ class SyncClient:
         return SyncClient(
             settings, self._token, is_dry_run=self.is_dry_run, sleep=self._sleep, on_pending=self._on_pending
         )
+
+    @contextlib.contextmanager
+    def keep_alive(self) -> Iterator[None]:
+        """Reuse connections for a quick series of calls on one thread, which saves a TLS handshake for each.
+
+        A call is repeated if the server closed its connection in the meantime, so each must be safe to repeat.
+        """
+        connections = self._open_connections = {}
+        try:
+            yield
+        finally:
+            self._open_connections = None
+            for connection, _ in connections.values():
+                connection.close()
 
     def call(
         self,
@@ -205,11 +223,19 @@ class SyncClient:
             attempt += 1
 
     def _send(self, request: Request) -> Response:
-        response = _read_response(self._open_response(request, None))
+        response = self._exchange(request)
         if response.status not in REDIRECTS or self.settings.disable_redirects:
             return response
         redirected = follow_redirect(request, response.get_header("Location"))
-        return response if redirected is None else _read_response(self._open_response(redirected, None))
+        return response if redirected is None else self._exchange(redirected)
+
+    def _exchange(self, request: Request) -> Response:
+        if self._open_connections is None:
+            return _read_response(self._open_response(request, None))
+        if self._open_connections:
+            with contextlib.suppress(ConnectionFailed):  # the connection is now closed, and the next use reopens it
+                return _read_response(self._connect(request, None, 0.0, "keep-alive")[1])
+        return _read_response(self._connect(request, None, 0.0, "keep-alive")[1])
 
     def _open_response(
         self, request: Request, upload: BinaryIO | None, timeout_seconds: float = 0.0
@@ -223,7 +249,13 @@ class SyncClient:
         if timeout_seconds > settings.timeout_seconds:
             settings = settings._replace(timeout_seconds=timeout_seconds)
         target = self._endpoint.resolve_target(request)
-        connection, proxy_headers = open_connection(target, settings, self._load_tls)
+        connections = (
+            {} if self._open_connections is None or connection_option != "keep-alive" else self._open_connections
+        )
+        origin = (target.url.scheme, target.url.netloc)
+        if origin not in connections:
+            connections[origin] = open_connection(target, settings, self._load_tls)
+        connection, proxy_headers = connections[origin]
         request_target = target.origin_form if proxy_headers is None else request.url
         headers = {
             **self._endpoint.build_auth_headers(target),

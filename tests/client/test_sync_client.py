@@ -354,3 +354,22 @@ def test_wrap_endpoint_gets_a_default_wrap_ttl(vault: FakeVault) -> None:
     client_of(vault).call("PUT", "sys/wrapping/wrap", {"a": "b"})
     client_of(vault, wrap_ttl="30s").call("PUT", "/sys/wrapping/wrap", {"a": "b"})
     assert [request.headers["X-Vault-Wrap-TTL"] for request in vault.requests] == ["5m", "30s"]
+
+
+def test_keep_alive_reuses_a_connection_and_reopens_it_after_the_server_closed_it() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+
+        def serve() -> None:
+            for requests in (2, 1):
+                with listener.accept()[0] as connection, connection.makefile("rb") as stream:
+                    for _ in range(requests):
+                        while stream.readline().strip():
+                            pass
+                        connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n%d" % requests)
+
+        thread = threading.Thread(target=serve, daemon=True)
+        thread.start()
+        client = SyncClient(Settings(f"http://127.0.0.1:{listener.getsockname()[1]}"))
+        with client.keep_alive():
+            assert [client.call("GET", "a").body for _ in range(3)] == [b"2", b"2", b"1"]
+        thread.join()

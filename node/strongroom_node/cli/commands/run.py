@@ -48,9 +48,9 @@ def _run_program(context: Context) -> int:
     )
     mounts = [reader.find_mount(source) for source in sources]
     if all(mount.is_kv for mount in mounts) and not flags.get_bool("watch") and not is_windows:
-        program.replace_process(
-            builder.build(builder.convert(source, reader.read(source).secrets) for source in sources)
-        )
+        with client.keep_alive():
+            layers = [builder.convert(source, reader.read(source).secrets) for source in sources]
+        program.replace_process(builder.build(layers))
     from strongroom_client.session import Session
     from strongroom_node.cli.launcher.supervisor import Launch, supervise
 
