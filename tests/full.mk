@@ -83,6 +83,10 @@ full-import: $(READY) ## Import 500 secrets from OpenBao, with three interruptio
 full-install: $(READY) ## Install the wheel and the repository URL elsewhere, and run the README's commands
 	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/packaging/test_install.py tests/packaging/test_client_package.py tests/packaging/test_plugins.py
 
+.PHONY: full-laptop
+full-laptop: $(READY) ## Run the tests of the CLI, client and agent as on macOS and Windows, and `run` through failovers
+	@$(BIN)/pytest --timeout 900 -m slow -rs $(ARGS) tests/packaging/test_laptop.py tests/interop/test_run.py
+
 .PHONY: full-logins
 full-logins: $(READY) ## Audit stanzas, inline authentication and OIDC polling on three nodes, with OpenBao's clients
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/audit/test_cluster.py tests/node/runtime tests/node/auth/jwt

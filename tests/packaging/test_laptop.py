@@ -128,3 +128,18 @@ def test_agent_renders_a_template_on_macos(node, tmp_path):
     run_on("macos", sys.executable, "-c", LOAD_AGENT)
     run_on("macos", BINARY, "agent", f"-config={tmp_path}/agent.hcl", "-exit-after-auth", VAULT_ADDR=node.address)
     assert (tmp_path / "out").read_text() == "s3cret"
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(
+    ("system", "arguments"),
+    [
+        ("macos", ["tests/node/agent"]),
+        ("windows", []),
+    ],
+)
+def test_suites_pass(system, arguments):
+    packages = "strongroom_client strongroom_node.cli strongroom_node.agent"
+    command = [sys.executable, "-m", "pytest", "--tb=line", "-m", "not slow", "tests/node/cli", "tests/client"]
+    run_on(system, *command, *arguments, LAPTOP_PACKAGES=packages, HOME=os.environ["HOME"])
