@@ -312,9 +312,10 @@ def test_unparsable_environment_variable_is_rejected(name: str) -> None:
 
 
 def test_request_is_sent_through_an_http_proxy(vault: FakeVault) -> None:
-    vault.add_response("GET", "http://vault.invalid:1234/v1/kv/a", {"data": {"k": 1}})
+    vault.add_response("GET", "kv/a", {"data": {"k": 1}})
     client = SyncClient(Settings(address="http://vault.invalid:1234", proxy=vault.address), "t")
     assert client.call("GET", "kv/a").json() == {"data": {"k": 1}}
+    assert vault.requests[0].target == "http://vault.invalid:1234/v1/kv/a"
 
 
 def test_reprs_contain_no_secret(vault: FakeVault) -> None:

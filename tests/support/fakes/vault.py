@@ -21,6 +21,8 @@ class FakeRequest:
     path: str
     headers: dict[str, str]
     body: bytes
+    target: str = ""
+    """The target of the request line, which is a complete URL if the fake is used as a proxy."""
 
     @property
     def json(self) -> Any:
@@ -72,7 +74,7 @@ def _build_handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
                 return
             body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
             path = unquote(self.path).removeprefix(f"http://{self.headers['Host']}").removeprefix("/v1/")
-            request = FakeRequest(self.command, path, dict(self.headers.items()), body)
+            request = FakeRequest(self.command, path, dict(self.headers.items()), body, self.path)
             vault.requests.append(request)
             response = vault.faults.pop(0) if vault.faults else vault.respond(request)
             self.send_response(response.status)
