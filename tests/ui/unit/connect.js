@@ -1,5 +1,5 @@
 import { formatPipeline, PROVIDERS, parseAudience, parseRepository } from "/ui/pages/connect/ci_providers.js";
-import { extractCertificates } from "/ui/pages/connect/guide.js";
+import { extractCertificates, parseIssuer } from "/ui/pages/connect/guide.js";
 import { deriveBaseDN } from "/ui/pages/connect/ldap.js";
 import { quoteHCL, quoteYAML } from "/ui/pages/connect/quoting.js";
 
@@ -41,6 +41,11 @@ export function onlyCertificatesAreTakenFromPastedText(assertEqual) {
 	const block = (label, end = "\n") => `-----BEGIN ${label}-----${end}QUJD${end}-----END ${label}-----${end}`;
 	assertEqual(extractCertificates(block("PRIVATE KEY") + block("CERTIFICATE", "\r\n"), "It"), block("CERTIFICATE"));
 	assertEqual(tryParse(extractCertificates, block("PRIVATE KEY")), null);
+}
+
+export function anIssuerIsAHostOrAURL(assertEqual) {
+	for (const text of [" a.example/b/ ", "https://a.example/b", "https://a.example/b/.well-known/openid-configuration"])
+		assertEqual(parseIssuer(text), "https://a.example/b");
 }
 
 export function theSearchBaseIsTheDomainOfTheSearchAccount(assertEqual) {

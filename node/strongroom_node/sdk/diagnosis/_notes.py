@@ -10,8 +10,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-_CREDENTIAL_CLAIMS: Final = frozenset({"_claim_sources", "access_token", "id_token", "refresh_token"})
-"""Claims that hold tokens. OpenID Connect Core 1.0, section 5.6.2, puts access tokens in `_claim_sources`."""
+_CREDENTIAL_CLAIMS: Final = frozenset({"_claim_sources", "access_token", "id_token", "nonce", "refresh_token"})
+"""Claims that hold tokens or secrets of the login. OpenID Connect Core 1.0, section 5.6.2, puts access tokens in `_claim_sources`."""
 
 
 @dataclass(slots=True)

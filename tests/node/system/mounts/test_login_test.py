@@ -47,7 +47,7 @@ async def set_up_ci(node, provider, prefix=""):
 
 async def set_up_ldap(node, slapd, **changes):
     await node.request("update", "sys/auth/ldap", type="ldap")
-    config = {"url": slapd.tls_url, "certificate": slapd.ca_pem, "binddn": ADMIN, "bindpass": ADMIN_PASSWORD}
+    config = {"url": slapd.url, "binddn": ADMIN, "bindpass": ADMIN_PASSWORD}
     await node.request("update", "auth/ldap/config", "root", config | {"userdn": PEOPLE, "groupdn": GROUPS} | changes)
 
 
@@ -199,7 +199,7 @@ async def test_an_address_outside_the_bound_cidrs_is_named(node, provider):
 @pytest.mark.parametrize(
     ("changes", "name", "reason", "remedy"),
     [
-        ({"certificate": ""}, "ann", "not trusted", "(certificate)"),
+        ({"starttls": True}, "ann", "not trusted", "(certificate)"),
         ({"bindpass": "other"}, "ann", "bind as the search account", "bindpass"),
         ({"userdn": f"ou=none,{BASE}"}, "ann", "search for users: LDAP result code 32", "userdn"),
         ({"userattr": "uid"}, "ann", "no user with this name", "uid holds the login name"),

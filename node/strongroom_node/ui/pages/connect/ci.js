@@ -7,20 +7,20 @@ import { createAccess } from "./access.js";
 import { loadAuthMount } from "./auth_mount.js";
 import { formatPipeline, PROVIDERS, parseAudience, parseRepository } from "./ci_providers.js";
 import { createTokenReader } from "./ci_token.js";
-import { CertificateField, createGuide, extractCertificates, Snippet } from "./guide.js";
+import { CertificateField, createGuide, extractCertificates, parseIssuer, Snippet } from "./guide.js";
 import { createSaver, parseName } from "./resources.js";
 import { TestResult } from "./result.js";
 import { testLogin } from "./test_login.js";
 
 function buildConfig(state) {
-	const issuer = state.issuer.trim().replace(/\/(\.well-known\/.*)?$/, "");
+	const issuer = parseIssuer(state.issuer);
 	const ca = extractCertificates(state.ca, "The issuer's CA certificate");
 	return { oidc_discovery_url: issuer, oidc_discovery_ca_pem: ca, bound_issuer: issuer };
 }
 
 const IssuerFields = (state, provider, mount) =>
 	mount.view(
-		TextField(state, "issuer", "Issuer URL", { required: true, type: "url", help: provider.issuerHelp }),
+		TextField(state, "issuer", "Issuer URL", { required: true, help: provider.issuerHelp }),
 		(state.issuer !== provider.issuer || Boolean(state.ca)) &&
 			CertificateField(state, "ca", "Issuer's CA certificate", {
 				help: "Only if a private CA issued its certificate.",

@@ -75,8 +75,8 @@ export const PROVIDERS = {
 	github: {
 		mount: "github-actions",
 		noun: "Repository",
-		issuer: "https://token.actions.githubusercontent.com",
-		issuerHelp: "For GitHub Enterprise Server, it is https://HOST/_services/token.",
+		issuer: "token.actions.githubusercontent.com",
+		issuerHelp: "For GitHub Enterprise Server, it is HOST/_services/token.",
 		branchHelp: "Leave it empty to allow every branch, tag and pull request.",
 		file: "a workflow in .github/workflows/",
 		userClaim: "repository",
@@ -86,7 +86,7 @@ export const PROVIDERS = {
 	gitlab: {
 		mount: "gitlab",
 		noun: "Project",
-		issuer: "https://gitlab.com",
+		issuer: "gitlab.com",
 		issuerHelp: "For your own GitLab, it is that server's address.",
 		branchHelp: "It must be protected. Leave it empty to allow every branch, tag and merge request.",
 		file: ".gitlab-ci.yml",

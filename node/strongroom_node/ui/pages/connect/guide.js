@@ -87,6 +87,12 @@ export function CertificateField(state, name, label, options = {}) {
 	return h("div", { key: name }, DropZone({ onfile }, area, FileButton({ onfile, label: `Choose a file: ${label}` })));
 }
 
+/** Return an issuer's URL from what people copy: its host, its URL, or the URL of its discovery document. */
+export function parseIssuer(/** @type {string} */ text) {
+	const address = text.trim().replace(/\/(\.well-known\/.*)?$/, "");
+	return address.includes("://") ? address : `https://${address}`;
+}
+
 /**
  * Return the certificates in pasted text, or "" if it is blank. Everything else, such as a private key, is dropped.
  * @param {string | undefined} text

@@ -16,6 +16,7 @@ import {
 	REVIEWER_MANIFEST,
 	TOKEN_FILE,
 } from "./kubernetes_manifests.js";
+import { quoteShell } from "./quoting.js";
 import { createSaver, parseName } from "./resources.js";
 import { TestResult } from "./result.js";
 import { testLogin } from "./test_login.js";
@@ -63,7 +64,7 @@ function ClusterFields(state, mount) {
 		}),
 		TextField(state, "host", "Address of the API", {
 			placeholder: host ?? "From the output",
-			help: "Only if Strongroom uses another one. Inside the cluster, it is https://kubernetes.default.svc.",
+			help: "Only if Strongroom uses another one. Inside the cluster, it is kubernetes.default.svc.",
 		}),
 	);
 }
@@ -83,7 +84,7 @@ function PodFields(state, mount) {
 		Snippet({ title: "2. Add this to the pod's spec", text: formatPodSpec(workload) }),
 		Snippet({
 			title: "3. Log in from the pod",
-			text: formatCLI({ cli }, currentNamespace()),
+			text: `VAULT_ADDR=${quoteShell(location.origin)} \\\n  ${formatCLI({ cli }, currentNamespace())}`,
 			help: "The agent and Vault's client libraries take the same mount path, role and token file.",
 		}),
 	];

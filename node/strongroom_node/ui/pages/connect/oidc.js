@@ -9,12 +9,13 @@ import { currentNamespace } from "../../router.js";
 import { authorizeInPopup, formatRedirectURI } from "../oidc.js";
 import { createAccess } from "./access.js";
 import { loadAuthMount } from "./auth_mount.js";
-import { CertificateField, createGuide, extractCertificates, Snippet } from "./guide.js";
+import { CertificateField, createGuide, extractCertificates, parseIssuer, Snippet } from "./guide.js";
 import { createSaver, parseName } from "./resources.js";
 import { TestResult } from "./result.js";
 import { LOGIN_FAILED, testLogin } from "./test_login.js";
 
-const CLI_REDIRECT_URI = "http://localhost:8250/oidc/callback";
+const CLI_LISTENER = "localhost:8250"; // the default of `login -method=oidc`; this page only shows it
+const CLI_REDIRECT_URI = `http://${CLI_LISTENER}/oidc/callback`;
 const USEFUL_SCOPES = ["profile", "email", "groups"];
 // The default is RS256 alone. The provider's key decides which of these it can use.
 const ALGORITHMS = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"];
@@ -27,7 +28,7 @@ const UNVERIFIED_EMAIL = "The provider has not verified this email address. Use 
 const listRedirectURIs = (mount) => [formatRedirectURI(mount.getName()), CLI_REDIRECT_URI];
 
 const buildConfig = (state) => ({
-	oidc_discovery_url: state.issuer.trim().replace(/\/\.well-known\/.*/, ""),
+	oidc_discovery_url: parseIssuer(state.issuer),
 	oidc_discovery_ca_pem: extractCertificates(state.ca, "The provider's CA certificate"),
 	oidc_client_id: state.clientID.trim(),
 	oidc_client_secret: state.clientSecret.trim(),
@@ -56,8 +57,7 @@ const ProviderFields = (state, mount) =>
 		Snippet({ title: "Redirect URI of the CLI", text: CLI_REDIRECT_URI }),
 		TextField(state, "issuer", "Issuer URL", {
 			required: true,
-			type: "url",
-			placeholder: "https://login.example.com/realms/staff",
+			placeholder: "login.example.com/realms/staff",
 			help: "The URL of its discovery document works too.",
 		}),
 		TextField(state, "clientID", "Client ID", { required: true }),

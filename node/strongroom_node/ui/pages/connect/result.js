@@ -17,7 +17,7 @@ const Code = (text) =>
 	h(
 		"code",
 		null,
-		text.split(/(?<=[/:@.,_])/).map((part) => [part, h("wbr")]),
+		text.split(/(?<=[/:@,]|\w\.)/).map((part) => [part, h("wbr")]),
 	);
 
 const Capabilities = (names) =>
