@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 _CREDENTIAL_CLAIMS: Final = frozenset({"_claim_sources", "access_token", "id_token", "nonce", "refresh_token"})
-"""Claims that hold tokens or secrets of the login. OpenID Connect Core 1.0, section 5.6.2, puts access tokens in `_claim_sources`."""
+"""Claims with secrets. OpenID Connect Core 1.0, section 5.6.2, puts access tokens in `_claim_sources`."""
 
 
 @dataclass(slots=True)
