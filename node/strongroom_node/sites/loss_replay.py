@@ -36,7 +36,7 @@ async def replay_lost_revocations(tree: NamespaceTree, report: LossReport) -> Lo
             with tree.keep_open(namespace_id) as runtime:
                 await _repeat_denials(runtime.components, revocations)
                 await _revoke_tokens(runtime.components, revocations)
-                await _revoke_certificates(runtime.components, revocations)
+                await _revoke_issuers_and_certificates(runtime.components, revocations)
                 unrevoked += await _revoke_leases(runtime.components, revocations)
         else:
             path = report.namespace_paths.get(namespace_id, f"{namespace_id}/")
@@ -108,18 +108,21 @@ async def _revoke_tokens(components: Components, revocations: LostRevocations) -
     await components.tokens.revoke(*[key async for key in iter_yielding(tokens) if was_revoked(key)])
 
 
-async def _revoke_certificates(components: Components, revocations: LostRevocations) -> None:
+async def _revoke_issuers_and_certificates(components: Components, revocations: LostRevocations) -> None:
     for mount in list(components.mounts.all().values()):
         exported = [
             (lost.serial, lost.revocation, lost.certificate)
             for lost in revocations.certificates
             if lost.mount_uuid == mount.uuid
         ]
-        if exported and mount.type == "pki" and not (mount.tainted or mount.is_external):
+        issuers = {lost.issuer_id: lost.revoked_at for lost in revocations.issuers if lost.mount_uuid == mount.uuid}
+        if (exported or issuers) and mount.type == "pki" and not (mount.tainted or mount.is_external):
             # Imported here, because a server loads an engine on first use.
-            from strongroom_node.engines.pki.revocation import repeat_revocations  # noqa: PLC0415
+            from strongroom_node.engines.pki.revocation import repeat_issuer_revocations, repeat_revocations  # noqa: PLC0415
 
-            await repeat_revocations(cast("PKIEngine", components.router.get_route(mount).engine), exported)
+            engine = cast("PKIEngine", components.router.get_route(mount).engine)
+            await repeat_issuer_revocations(engine, issuers)
+            await repeat_revocations(engine, exported)
 
 
 async def _revoke_leases(components: Components, revocations: LostRevocations) -> list[UnrevokedLease]:

@@ -36,6 +36,14 @@ class LostCertificateRevocation(msgspec.Struct, frozen=True, array_like=True):
     certificate: bytes
 
 
+class LostIssuerRevocation(msgspec.Struct, frozen=True, array_like=True):
+    """The revocation of an issuer in a PKI mount, in Unix seconds. A root CA is on no CRL, so nothing else shows it."""
+
+    mount_uuid: str
+    issuer_id: str
+    revoked_at: int
+
+
 class LostRevocations(msgspec.Struct, array_like=True):
     """What the new primary must revoke in one namespace. Tokens are identified by their salted IDs."""
 
@@ -60,6 +68,7 @@ class LostRevocations(msgspec.Struct, array_like=True):
     The token is also in `tokens`, so that an older version, which ignores this field, revokes it instead.
     """
     certificates: list[LostCertificateRevocation] = []
+    issuers: list[LostIssuerRevocation] = []
 
 
 class UnrevokedLease(msgspec.Struct, frozen=True, array_like=True):

@@ -23,7 +23,13 @@ from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sites.context import SiteContext
-from strongroom_node.sites.loss_report import LossReport, LostCertificateRevocation, LostChange, LostRevocations
+from strongroom_node.sites.loss_report import (
+    LossReport,
+    LostCertificateRevocation,
+    LostChange,
+    LostIssuerRevocation,
+    LostRevocations,
+)
 from strongroom_node.sites.object_names import APIPathResolver, split_namespace
 from strongroom_node.tokens.record import decode_entry
 from strongroom_storage.barrier.barrier import Barrier
@@ -34,7 +40,7 @@ T = TypeVar("T")
 
 _READ_BYTES_MAX: Final = 256 << 10
 _CERTIFICATE_REVOCATION_KEY: Final = re.compile(r"logical/([^/]+)/revoked/([^/]+)")
-_ISSUER_KEY: Final = re.compile(r"logical/[^/]+/issuer/[^/]+")
+_ISSUER_KEY: Final = re.compile(r"logical/([^/]+)/issuer/([^/]+)")
 _SLICE_KEYS: Final = 500
 """Keys processed between yields to the event loop. Like one read of the log, a slice takes a few milliseconds."""
 
@@ -206,9 +212,19 @@ class _RevocationCollector:
         if not is_deleted:
             self._engine_keys.append(full_key)
         namespace_id, key = split_namespace(full_key.decode())
-        if (match := _CERTIFICATE_REVOCATION_KEY.fullmatch(key)) is None:
-            return
-        mount_uuid, serial = match.groups()
+        if match := _CERTIFICATE_REVOCATION_KEY.fullmatch(key):
+            self._add_certificate(namespace_id, full_key, *match.groups())
+        elif match := _ISSUER_KEY.fullmatch(key):
+            self._add_issuer(namespace_id, full_key, *match.groups())
+
+    def _add_issuer(self, namespace_id: str, full_key: bytes, mount_uuid: str, issuer_id: str) -> None:
+        # Imported here, because a server loads an engine on first use.
+        from strongroom_node.engines.pki.revocation import export_issuer_revocation  # noqa: PLC0415
+
+        if revoked_at := export_issuer_revocation(self._changed.read_last_value(self._barrier, full_key) or b""):
+            self._revocations[namespace_id].issuers.append(LostIssuerRevocation(mount_uuid, issuer_id, revoked_at))
+
+    def _add_certificate(self, namespace_id: str, full_key: bytes, mount_uuid: str, serial: str) -> None:
         # Imported here, because a server loads an engine on first use.
         from strongroom_node.engines.pki.revocation import export_revocation  # noqa: PLC0415
 

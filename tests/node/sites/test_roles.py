@@ -165,6 +165,32 @@ async def test_certificate_revocation_lost_in_a_failover_is_repeated_with_its_or
     assert {entry.serial_number for entry in crl} == {int(serial.replace(":", ""), 16) for serial in serials}
 
 
+async def test_issuer_revocation_lost_in_a_failover_is_repeated_even_if_the_issuer_was_then_deleted(pair):
+    east, west = pair.east, pair.west
+    await east.request("update", "sys/mounts/pki", type="pki")
+    generate = partial(east.write, "pki/root/generate/internal", common_name="ca", key_type="ec", ttl="24h")
+    for name in ("revoked", "deleted", "edited"):
+        await generate(issuer_name=name)
+    await east.request("update", "pki/roles/r", allow_any_name=True, key_type="ec", ttl="1h")
+    await pair.link()
+    await pair.partition()
+    await generate(issuer_name="lost")
+    times = {
+        name: (await east.write(f"pki/issuer/{name}/revoke"))["revocation_time"]
+        for name in ("revoked", "deleted", "lost")
+    }
+    await east.request("delete", "pki/issuer/deleted")
+    await east.request("patch", "pki/issuer/edited", leaf_not_after_behavior="truncate")
+    west.skew_seconds = 5
+    await west.dr("secondary/promote", force=True)
+    await reconnect(pair, west)
+    for name in ("revoked", "deleted"):
+        assert (await west.read(f"pki/issuer/{name}")).get("revocation_time") == times[name]
+        with pytest.raises(RequestError, match="issuing-certificates"):
+            await west.write(f"pki/issuer/{name}/issue/r", common_name="app")
+    assert await west.write("pki/issuer/edited/issue/r", common_name="app")
+
+
 async def test_token_renewed_on_the_new_primary_stays_valid_although_it_expired_on_the_old_one(pair):
     east, west = pair.east, pair.west
     await east.request("update", "sys/policies/acl/p", policy=RULES)

@@ -1,6 +1,6 @@
 """Revoke a certificate and publish the revocation in its CA's CRL. Used by the API, leases and ACME."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
@@ -15,9 +15,9 @@ from strongroom_node.engines.pki.crl_publisher import (
     publish_if_pending,
     put_pending_entry,
 )
-from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, ISSUING_CERTIFICATES, PKIEngine
+from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, ISSUER_PREFIX, ISSUING_CERTIFICATES, PKIEngine
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
-from strongroom_node.engines.pki.issuer_store import NO_CRL_SIGN_WARNING, has_crl_sign
+from strongroom_node.engines.pki.issuer_store import NO_CRL_SIGN_WARNING, has_crl_sign, put_issuer
 from strongroom_node.engines.pki.records import Issuer, RevocationRecord
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.crl_builder import encode_entry
@@ -135,6 +135,24 @@ def mark_issuer_revoked(issuer: Issuer, revoked_at: int) -> Issuer:
     """Return an issuer's record as revoked, so that it can no longer issue."""
     usage = tuple(allowed_usage for allowed_usage in issuer.usage if allowed_usage != ISSUING_CERTIFICATES)
     return msgspec.structs.replace(issuer, revoked_at=revoked_at, usage=usage)
+
+
+def export_issuer_revocation(packed: bytes) -> int:
+    """Return when a stored issuer was revoked, or 0 if it was not, or if the record is of a mount of another type."""
+    try:
+        return records.decode_issuer(packed).revoked_at
+    except msgspec.DecodeError:
+        return 0
+
+
+async def repeat_issuer_revocations(engine: PKIEngine, revocation_times: Mapping[str, int]) -> None:
+    """Revoke the issuers, by ID, that another copy of this mount has revoked, if this one has them. Idempotent."""
+    for issuer_id, revoked_at in revocation_times.items():
+        with engine.view.transaction() as tx:
+            packed = tx.get(ISSUER_PREFIX + issuer_id)
+            if packed is not None and not (issuer := records.decode_issuer(packed)).revoked_at:
+                put_issuer(tx, issuer_id, mark_issuer_revoked(issuer, revoked_at))
+        await tx.commit()
 
 
 def export_revocation(read: Callable[[str], bytes | None], serial: str) -> tuple[bytes, bytes] | None:

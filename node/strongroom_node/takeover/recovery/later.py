@@ -9,16 +9,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from strongroom_cluster.shipping.local_keys import merge_replicated_operations
-from strongroom_node.engines.pki import records as pki_records
-from strongroom_node.engines.pki.engine import ISSUER_PREFIX
-from strongroom_node.engines.pki.revocation import mark_issuer_revoked
 from strongroom_node.ha.log_archive.errors import ArchiveGap
 from strongroom_node.lease_index.lease import decode_lease
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sites.loss_replay import replay_lost_revocations
 from strongroom_node.sites.loss_report import LossReport, format_change
 from strongroom_node.sites.loss_scan import ChangedKeys, describe_lost_changes
-from strongroom_node.takeover.recovery.outdated import find_outdated_objects, iter_mount_records
+from strongroom_node.takeover.recovery.outdated import find_outdated_objects
 from strongroom_node.takeover.recovery.rebuild import RebuiltState
 from strongroom_node.takeover.scratch import BufferedStore
 from strongroom_node.takeover.target import TargetStore
@@ -67,7 +64,6 @@ async def repeat_revocations(recovered: TargetStore, later: TargetStore, changed
     token_count = _count_stored_tokens(recovered, losses)
     lease_count = _count_new_leases(recovered, losses)
     report = await replay_lost_revocations(recovered.namespaces, losses)
-    await _revoke_issuers(recovered, later, changed)
     return {
         "revoked": {
             "tokens": token_count - _count_stored_tokens(recovered, losses),
@@ -79,19 +75,6 @@ async def repeat_revocations(recovered: TargetStore, later: TargetStore, changed
         "missing_keys": outdated.missing_keys,
         "unrevoked_leases": [{"path": lease.lease_id, "account": lease.account} for lease in report.unrevoked],
     }
-
-
-async def _revoke_issuers(recovered: TargetStore, later: TargetStore, changed: ChangedKeys) -> None:
-    """Revoke the issuers that were revoked later. A root CA is on no CRL, so only its own record shows that."""
-    for key, mount, _, record_key in iter_mount_records(recovered.namespaces, changed.payloads):
-        is_issuer = mount.type == "pki" and record_key.startswith(ISSUER_PREFIX)
-        if not is_issuer or (stored := recovered.barrier.read(key)) is None:
-            continue
-        if revoked_at := pki_records.decode_issuer(changed.read_last_value(later.barrier, key) or stored).revoked_at:
-            with recovered.barrier.root_view.transaction() as tx:
-                issuer = mark_issuer_revoked(pki_records.decode_issuer(stored), revoked_at)
-                tx.put(key.decode(), pki_records.encode(issuer))
-            await tx.commit()
 
 
 async def repeat_rekey(recovered: TargetStore) -> str:

@@ -39,7 +39,7 @@ class OutdatedObjects:
 def find_outdated_objects(recovered: NamespaceTree, later: NamespaceTree, keys: Iterable[bytes]) -> OutdatedObjects:
     """Compare the records under `keys` in the recovered state with those in a later state."""
     outdated = OutdatedObjects()
-    for key, mount, path, record_key in iter_mount_records(later, keys):
+    for key, mount, path, record_key in _iter_mount_records(later, keys):
         is_key = mount.type in {"pki", "transit"} and record_key.startswith(KEY_PREFIX)
         if not (is_key or mount.type in _CREDENTIAL_MOUNT_TYPES) or (new := later.node.barrier.read(key)) is None:
             continue
@@ -55,7 +55,7 @@ def find_outdated_objects(recovered: NamespaceTree, later: NamespaceTree, keys: 
     return outdated
 
 
-def iter_mount_records(tree: NamespaceTree, keys: Iterable[bytes]) -> Iterator[tuple[bytes, Mount, str, str]]:
+def _iter_mount_records(tree: NamespaceTree, keys: Iterable[bytes]) -> Iterator[tuple[bytes, Mount, str, str]]:
     """Yield each key of a built-in mount with that mount, the record's API path, and its key within the mount."""
     mounts: dict[str, dict[str, tuple[Mount, str]]] = {}
     for key in sorted(keys):
