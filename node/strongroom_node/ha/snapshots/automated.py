@@ -22,6 +22,7 @@ from strongroom_node.ha.snapshots.schedule import (
     SCHEDULES_MAX,
     ScheduleStatus,
     SnapshotSchedule,
+    append_saved_name,
     apply_changes,
     compute_next_start,
     compute_next_verification,
@@ -269,14 +270,16 @@ class AutoSnapshots:
         seal_digest = self._compute_seal_digest()
         try:
             with closing(await self.destinations.open(name, schedule)) as target:
+                url = await self._save(name, target, started_at)
                 status = ScheduleStatus(
                     attempted_at=started_at,
                     started_at=started_at,
-                    url=await self._save(name, target, started_at),
+                    url=url,
                     finished_at=self._now(),
                     verification_passed_at=previous_status.verification_passed_at,
                     passed_url=previous_status.passed_url,
                     seal_digest=seal_digest,
+                    saved_names=append_saved_name(schedule, previous_status, url),
                 )
                 if not schedule.has_series:  # first, because the status needs space on the same disk
                     await self._rotate(name, target, status)

@@ -69,7 +69,8 @@ class Destination:
         async with self._limit_duration():
             snapshots = await list_snapshots(self.store, self.series)
             latest, passed = self._get_name(status.url), self._get_name(status.passed_url)
-            for snapshot in select_expired(snapshots, self.schedule.retain, latest, passed):
+            saved = set(map(self._get_name, status.saved_names))
+            for snapshot in select_expired(snapshots, self.schedule.retain, latest, passed, saved):
                 await self.store.delete(snapshot.name)
                 snapshots.remove(snapshot)
                 on_delete(f"{self.store.url}/{snapshot.name}")

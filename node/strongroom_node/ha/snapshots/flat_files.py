@@ -67,14 +67,20 @@ class FlatFiles:
         with file:
             return await verifier.verify_file(file.fileno())
 
-    async def rotate(self, _status: ScheduleStatus, on_delete: Callable[[str], None]) -> list[int]:
-        """Delete the oldest snapshots in excess of `retain`, and return the sizes of the others."""
+    async def rotate(self, status: ScheduleStatus, on_delete: Callable[[str], None]) -> list[int]:
+        """Delete the oldest snapshots in excess of `retain`, and return the sizes of the others.
+
+        Files that are dated after the latest snapshot do not count, or they would displace it.
+        """
         with await self._io_thread.run(SnapshotDirectory, self._location) as directory:
             stored = await self._list_files(directory, SUFFIX)
-            for snapshot in stored[: -self._schedule.retain]:
+            latest = status.url.rpartition("/")[2]
+            counted = [snapshot for snapshot in stored if snapshot.name <= latest]
+            expired = counted[: -self._schedule.retain]
+            for snapshot in expired:
                 await self._io_thread.run(directory.delete, snapshot.name)
                 on_delete(str(directory.path / snapshot.name))
-        return [snapshot.size for snapshot in stored[-self._schedule.retain :]]
+        return [snapshot.size for snapshot in stored[len(expired) :]]
 
     def close(self) -> None:
         """Stop the I/O thread."""

@@ -2,7 +2,7 @@
 
 import math
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 from msgspec import Struct, field, msgpack
@@ -86,7 +86,8 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
 
     The `verified` fields describe the snapshot at `url`, and are empty until its verification has finished.
     `passed_url` is the last snapshot that passed verification, at `verification_passed_at`. `seal_digest` identifies
-    the seals and key holders that can open the snapshot at `url`.
+    the seals and key holders that can open the snapshot at `url`. `saved_names` has the file names of the latest
+    `retain` snapshots in a bucket, where others may be able to add objects.
     """
 
     consecutive_errors: int = field(name="errors", default=0)
@@ -101,6 +102,7 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     verification_passed_at: float = field(name="passed", default=0.0)
     passed_url: str = ""
     seal_digest: bytes = b""
+    saved_names: tuple[str, ...] = ()
 
 
 def decode_schedule(packed: bytes) -> SnapshotSchedule:
@@ -176,13 +178,28 @@ def compute_next_verification(status: ScheduleStatus) -> float:
     return status.verified_at + max(RETRY_DELAY_SECONDS, status.verified_at - status.finished_at)
 
 
-def select_expired(snapshots: Sequence[StoredSnapshot], retain: int, latest: str, passed: str) -> list[StoredSnapshot]:
+def append_saved_name(schedule: SnapshotSchedule, status: ScheduleStatus, url: str) -> tuple[str, ...]:
+    """Return a status's `saved_names` after a snapshot was saved at `url`."""
+    if schedule.storage_type not in BUCKET_TYPES:
+        return ()  # each node may have its own directory, so the cluster's latest names say little about this one
+    return (*status.saved_names, url.rpartition("/")[2])[-schedule.retain :]
+
+
+def select_expired(
+    snapshots: Sequence[StoredSnapshot], retain: int, latest: str, passed: str, saved: Collection[str] = ()
+) -> list[StoredSnapshot]:
     """Return the snapshots of a series, oldest first, that may be deleted.
 
     `latest` names this node's latest snapshot. Later ones are a successor's, and do not count. `passed` names the last
     one that passed verification. It is retained, and if it is missing, then so are all others.
+
+    If `saved` has names, only those count toward `retain`. Otherwise the right to add objects with such names would be
+    enough to have real snapshots deleted. The others expire once they are older than all retained snapshots.
     """
     names = [snapshot.name for snapshot in snapshots]
     if latest not in names or passed not in names:
         return []
-    return [snapshot for snapshot in snapshots[: names.index(latest) + 1][:-retain] if snapshot.name != passed]
+    counted = [name for name in names[: names.index(latest) + 1] if not saved or name in saved]
+    if len(counted) < retain:
+        return []
+    return [snapshot for snapshot in snapshots[: names.index(counted[-retain])] if snapshot.name != passed]

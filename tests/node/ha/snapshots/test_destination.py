@@ -4,8 +4,10 @@ import asyncio
 import base64
 import io
 import json
+import re
 import tarfile
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import pytest
 from support.fakes.object_store import MemoryObjectStore
@@ -127,6 +129,31 @@ async def test_last_verified_snapshot_outlives_corrupt_missing_and_replaced_ones
         assert bucket.objects.keys() - {name} == {verified_name}
     await run_scheduler(node)
     assert list(bucket.objects) == [await get_latest_name(node, bucket)]
+
+
+async def test_objects_that_others_add_do_not_displace_snapshots(node, bucket):
+    await configure(node, retain=3)
+    names = []
+    for number in range(5):
+        await run_scheduler(node)
+        names.append(await get_latest_name(node, bucket))
+        assert bucket.objects.keys() & names == set(names[-3:])
+        (latest,) = [snapshot for snapshot in await list_snapshots(bucket) if snapshot.name == names[-1]]
+        for nonce in (b"junk", b"more"):
+            name = latest.series.build_snapshot_name("x", latest.started_at + 1, latest.index, nonce)
+            bucket.objects[name] = b"%d" % number
+    assert b"1" not in bucket.objects.values()  # they expire with the snapshots around them
+
+
+async def test_local_file_with_a_future_date_does_not_displace_the_latest_snapshot(node):
+    await node.request("update", CONFIG + "daily", **LOCAL)
+    await run_scheduler(node)
+    first = Path((await read_status(node))["last_snapshot_url"].removeprefix("file://"))
+    future = first.with_name(re.sub(r"\d{8}T", "29990101T", first.name))
+    future.touch()
+    await run_scheduler(node)
+    latest = Path((await read_status(node))["last_snapshot_url"].removeprefix("file://"))
+    assert set(first.parent.iterdir()) == {latest, future}
 
 
 async def test_other_clusters_schedules_and_restored_copies_keep_their_snapshots(tmp_path, bucket):
