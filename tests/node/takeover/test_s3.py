@@ -23,3 +23,12 @@ def test_environment_overrides_the_stanza():
     assert build_client_config({"bucket": "b", "region": "x"}, environ) == {"bucket": "other", "region": "eu-west-1"}
     with pytest.raises(TakeoverFailed, match="no bucket"):
         build_client_config({}, {})
+
+
+@pytest.mark.parametrize("name", ["access_key", "session_token", "region", "bucket", "endpoint"])
+@pytest.mark.parametrize("character", ["\t", "\n", "\u00a0"])
+def test_setting_with_whitespace_is_named_but_not_quoted(name, character):
+    settings = {"bucket": "b", "access_key": "a", "secret_key": "s", name: f"hidden{character}"}
+    with pytest.raises(TakeoverFailed, match=f"{name} must not contain whitespace") as raised:
+        build_client_config(settings, {})
+    assert "hidden" not in str(raised.value)

@@ -21,7 +21,7 @@ SECRET_FIELDS: Final = ("aws_secret_access_key", "aws_session_token", "azure_acc
 BUCKET_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,254}")
 _REGION: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
 _AZURE_ACCOUNT: Final = re.compile(r"[a-z0-9]{3,24}")
-_HEADER_VALUE: Final = re.compile(r"[!-~]*")
+HEADER_VALUE: Final = re.compile(r"[!-~]*")
 
 S3_ENDPOINT_VARIABLES: Final = ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT")
 AZURE_ENDPOINT_VARIABLES: Final = ("AZURE_STORAGE_ENDPOINT", "AZURE_ENDPOINT")
@@ -62,7 +62,7 @@ class S3Bucket(Struct, frozen=True, kw_only=True, omit_defaults=True, tag="aws-s
         _require_match("aws_s3_bucket", self.aws_s3_bucket, BUCKET_NAME, "a bucket's name, without s3:// or a path")
         _require_match("aws_s3_region", self.aws_s3_region, _REGION, "a region, such as us-east-1")
         for name in ("aws_access_key_id", "aws_secret_access_key", "aws_session_token", "aws_s3_kms_key"):
-            if not _HEADER_VALUE.fullmatch(getattr(self, name)):
+            if not HEADER_VALUE.fullmatch(getattr(self, name)):
                 raise BadRequest(f"{name} must not contain spaces, line breaks or non-ASCII characters")
         if bool(self.aws_access_key_id) != bool(self.aws_secret_access_key):
             raise BadRequest("aws_access_key_id and aws_secret_access_key must both be set, or both be empty")
@@ -113,7 +113,7 @@ class AzureContainer(Struct, frozen=True, kw_only=True, omit_defaults=True, tag=
             raise BadRequest(f"azure_auth_mode must be one of {', '.join(AZURE_AUTH_MODES)}")
         if self.azure_auth_mode and (self.azure_auth_mode == "shared") != bool(self.azure_account_key):
             raise BadRequest("azure_account_key must be set for azure_auth_mode=shared, and empty for the other modes")
-        if self.azure_client_id and (self.azure_account_key or not _HEADER_VALUE.fullmatch(self.azure_client_id)):
+        if self.azure_client_id and (self.azure_account_key or not HEADER_VALUE.fullmatch(self.azure_client_id)):
             raise BadRequest("azure_client_id must be the ID of the node's identity, and excludes azure_account_key")
         if self.endpoint and not self.azure_account_key:
             _require_node_endpoint("azure_endpoint", self.endpoint, "azure_account_key", AZURE_ENDPOINT_VARIABLES)
@@ -175,7 +175,7 @@ def _parse_endpoint(field_prefix: str, endpoint: str, *, disables_tls: bool = Fa
         return ""
     scheme = "" if "://" in endpoint else "http://" if disables_tls else "https://"
     try:
-        if _HEADER_VALUE.fullmatch(endpoint):
+        if HEADER_VALUE.fullmatch(endpoint):
             return parse_base_url(scheme + endpoint)
     except ValueError:
         pass

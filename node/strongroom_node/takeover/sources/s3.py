@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from obstore import exceptions
 from obstore.store import S3Store
 
+from strongroom_node.ha.object_stores.buckets import HEADER_VALUE
 from strongroom_node.ha.object_stores.cloud import CLIENT_OPTIONS, RETRY_CONFIG, classify_error
 from strongroom_node.takeover.errors import TakeoverFailed
 from strongroom_node.takeover.sources.snapshot import RECORD_BYTES_MAX
@@ -51,6 +52,10 @@ def build_client_config(settings: Mapping[str, Any], environ: Mapping[str, str])
         is_virtual_host = not (_is_true(settings.get("s3_force_path_style")) or _IP_ADDRESS.match(host))
         config["endpoint"] = f"{scheme}://{bucket}.{host}" if is_virtual_host else f"{scheme}://{host}"
         config["virtual_hosted_style_request"] = is_virtual_host
+    for option, value in config.items():  # the client would report such a value as a failure to connect
+        if option != "secret_access_key" and not HEADER_VALUE.fullmatch(str(value)):  # that key is never sent
+            name = _CREDENTIAL_NAMES.get(option, option)
+            raise TakeoverFailed(f'the old storage "s3": {name} must not contain whitespace or non-ASCII characters')
     return config  # type: ignore[no-any-return]  # its keys are computed
 
 
