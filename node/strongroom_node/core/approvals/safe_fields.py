@@ -213,7 +213,7 @@ _NAMES_BY_TYPE: Final = {
         after algorithm allow_plaintext_backup allow_rotation auto_rotate_period base_key_name base_key_version bits
         bytes certificate_chain convergent_encryption csr decrypt_padding_scheme deletion_allowed derived
         derived_key_type disable_upsert encrypt_padding_scheme exportable external_key_ref for_openbao force format hash
-        hash_algorithm hash_function key_derivation_algorithm key_size key_version limit marshaling_algorithm
+        hash_algorithm hash_function kdf key_derivation_algorithm key_size key_version limit marshaling_algorithm
         min_available_version min_decryption_version min_encryption_version name padding_scheme parameter_set
         partial_failure_response_code peer_public_key prehashed public_key salt_length signature_algorithm size source
         type version

@@ -25,6 +25,10 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
 _RESTORE_ERROR_PREFIX: Final = "failed to restore the key: "
+_NOT_IMPORTED_WARNING: Final = (
+    "to keep its kdf, this key will not count as imported in Vault, so allow_rotation will not apply to it there; "
+    "for OpenBao, read the backup with for_openbao=true"
+)
 _INCOMPATIBILITY_WARNINGS: Final = {
     "hmac": "OpenBao would restore this backup as an xchacha20-poly1305 key; read it with for_openbao=true instead",
     "xchacha20-poly1305": "Vault does not support xchacha20-poly1305, and would restore this backup as an hmac key",
@@ -62,6 +66,8 @@ async def backup(engine: TransitEngine, request: Request) -> Response | None:
     response = Response(data={"backup": encode_base64(text)})
     if not for_openbao and key.type in _INCOMPATIBILITY_WARNINGS:
         response.warn(_INCOMPATIBILITY_WARNINGS[key.type])
+    if not for_openbao and gojson.protect_kdf_from_vault(key) is not key:
+        response.warn(_NOT_IMPORTED_WARNING)
     return response
 
 

@@ -145,10 +145,31 @@ def encode_backup(
         "Imported": key.imported,
         "AllowImportedKeyRotation": key.allow_rotation,
         "soft_deleted": key.soft_deleted,
+        **({} if for_openbao else _encode_vault_overrides(key)),
     }
     # The archive is indexed by version number and starts at 0 until the first trim.
     archive = entries if key.min_available_version else [_EMPTY_VERSION, *entries]
     return json.dumps({"policy": policy, "archived_keys": {"keys": archive}}).encode()
+
+
+def protect_kdf_from_vault(key: TransitKey) -> TransitKey:
+    """Return a key as Vault must receive it to keep its KDF: the argument itself, unless that needs a change.
+
+    When Vault 2.0 loads an imported key from its storage, it switches the key to HKDF, and no existing ciphertext
+    decrypts any more. A key with the counter KDF therefore must not count as imported there.
+    """
+    if not (key.imported and key.derived and key.kdf == COUNTER_KDF):
+        return key
+    return replace(key, imported=False, auto_rotate_period=key.auto_rotate_period if key.allow_rotation else 0)
+
+
+def _encode_vault_overrides(key: TransitKey) -> dict[str, Any]:
+    """Return fields that replace earlier ones in Vault, and that we ignore, like `Type` in `_encode_type`."""
+    protected = protect_kdf_from_vault(key)
+    if protected is key:
+        return {}
+    period = protected.auto_rotate_period * _NANOSECONDS_PER_SECOND
+    return {"imported": protected.imported, "Auto_rotate_period": period}
 
 
 def _encode_type(key_type: KeyType, *, for_openbao: bool) -> dict[str, int]:

@@ -77,6 +77,7 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
     derived = request.get("derived", False)
     if derived and not key_type.supports_derivation:
         raise BadRequest(f"key derivation not supported for keys of type {key_type.name}")
+    kdf = _select_kdf(request.get("kdf", ""), key_type, derived=derived)
     auto_rotate_period = record.validate_rotation_period(request.get("auto_rotate_period", 0.0))
     allow_rotation = request.get("allow_rotation", False)
     if auto_rotate_period and not allow_rotation:
@@ -93,8 +94,7 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
         type=key_type.name,
         creation_times=(engine.now(),),
         derived=derived,
-        # Vault uses its legacy KDF for imported symmetric keys, and its ciphertexts must decrypt here.
-        kdf=COUNTER_KDF if derived and key_type.family is KeyFamily.AEAD else HKDF,
+        kdf=kdf,
         exportable=request.get("exportable", False),
         plaintext_backup=request.get("allow_plaintext_backup", False),
         imported=True,
@@ -106,6 +106,16 @@ async def import_key(engine: TransitEngine, request: Request) -> Response | None
     await _store_new_key(engine, name, key, version_record)
     warnings = list_type_warnings(request, key_type)
     return Response(warnings=warnings) if warnings else None
+
+
+def _select_kdf(requested: str, key_type: KeyType, *, derived: bool) -> str:
+    """Return an imported key's KDF. The default decrypts what OpenBao and Vault 1.19 encrypt with the same material."""
+    default = COUNTER_KDF if derived and key_type.family is KeyFamily.AEAD else HKDF
+    if requested and not derived:
+        raise BadRequest("kdf requires derived to be true")
+    if requested not in {"", HKDF, default}:
+        raise BadRequest(f"kdf {requested} is not supported for keys of type {key_type.name}")
+    return requested or default
 
 
 async def _store_new_key(engine: TransitEngine, name: str, key: TransitKey, version_record: VersionRecord) -> None:
@@ -244,6 +254,10 @@ PATHS = (
             "type": Text("Type of the key.", default=KEY_TYPE_DEFAULT, choices=TYPE_NAMES),
             "parameter_set": PARAMETER_SET_FIELD,
             "derived": Bool("Whether to enable key derivation, which requires a context in every operation."),
+            "kdf": Text(
+                f"Key derivation function. Symmetric keys default to `{COUNTER_KDF}`; Vault 2.0 uses `{HKDF}`.",
+                choices=(COUNTER_KDF, HKDF),
+            ),
             "exportable": Bool("Whether the key may be exported. Cannot be undone."),
             "allow_plaintext_backup": Bool("Whether the key may be backed up in plaintext. Cannot be undone."),
             "allow_rotation": Bool("Whether the imported key may be rotated, which generates new versions."),

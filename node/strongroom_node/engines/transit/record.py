@@ -14,7 +14,7 @@ from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 
 HKDF: Final = "hkdf_sha256"
 COUNTER_KDF: Final = "hmac-sha256-counter"
-"""Vault's legacy KDF, which it still uses for derived keys that were imported."""
+"""Vault's legacy KDF, which OpenBao and Vault 1.19 still use for derived keys that were imported."""
 
 VERSIONS_MAX: Final = 10_000
 """Maximum versions per key: more than a year of hourly rotation. Reading a key costs up to 5 us per version."""

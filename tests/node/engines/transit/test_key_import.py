@@ -1,6 +1,7 @@
 """Key import (BYOK), wrapped export and key agreement."""
 
 import base64
+import json
 import os
 from functools import cache
 
@@ -319,6 +320,40 @@ async def test_imported_derived_key_uses_the_counter_kdf(transit, wrap, kind, si
     backup = (await transit.get("backup/k"))["backup"]
     await transit.request("update", "restore/copy", {"backup": backup})
     assert await transit.decrypt(openbao_ciphertext, "copy", context=b64(b"tenant")) == b"made elsewhere"
+
+
+async def test_imported_key_with_hkdf_decrypts_like_the_generated_key(transit, wrap):
+    await transit.post("keys/generated", derived=True, exportable=True)
+    secret = base64.b64decode((await transit.get("export/encryption-key/generated"))["keys"]["1"])
+    encrypted = await transit.post("encrypt/generated", plaintext=b64(b"text"), context=b64(b"tenant"))
+    await transit.request(
+        "update", "keys/k/import", {"ciphertext": wrap(secret), "derived": True, "kdf": "hkdf_sha256"}
+    )
+    assert await transit.decrypt(encrypted["ciphertext"], context=b64(b"tenant")) == b"text"
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({"kdf": "hkdf_sha256"}, "kdf requires derived"),
+        ({"kdf": "hmac-sha256-counter", "derived": True, "type": "ed25519"}, "not supported for keys of type ed25519"),
+        ({"kdf": "other", "derived": True}, "kdf"),
+    ],
+)
+async def test_inapplicable_kdf_is_rejected(transit, wrap, fields, message):
+    assert message in await transit.expect_error("update", "keys/k/import", ciphertext=wrap(bytes(32)), **fields)
+
+
+@pytest.mark.parametrize("for_openbao", [False, True])
+async def test_counter_kdf_key_in_a_backup_counts_as_imported_except_in_vault(transit, wrap, for_openbao):
+    fields = {"derived": True, "exportable": True, "allow_plaintext_backup": True}
+    await transit.request("update", "keys/k/import", {"ciphertext": wrap(bytes(32)), **fields})
+    response = await transit.request("read", "backup/k", {"for_openbao": for_openbao})
+    policy = json.loads(base64.b64decode(response.data["backup"]))["policy"]
+    as_go_reads_it = {name.lower(): value for name, value in policy.items()}
+    assert (as_go_reads_it["imported"], bool(response.warnings)) == (for_openbao, not for_openbao)
+    await transit.request("update", "restore/copy", {"backup": response.data["backup"]})
+    assert (await transit.get("keys/copy"))["imported_key"]
 
 
 # --- wrapped export

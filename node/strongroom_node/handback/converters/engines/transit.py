@@ -3,8 +3,6 @@
 import json
 from typing import Final
 
-from msgspec.structs import replace
-
 from strongroom_node.engines.transit import gojson
 from strongroom_node.engines.transit.batch import BatchItem
 from strongroom_node.engines.transit.crypto.material import VersionRecord
@@ -14,7 +12,7 @@ from strongroom_node.engines.transit.engine import CONFIG, KEYS, ROTATION_INDEX,
 from strongroom_node.engines.transit.exported import ExportedKey, ExportedVersion
 from strongroom_node.engines.transit.key_types import KeyFamily
 from strongroom_node.engines.transit.mac import HMACItem
-from strongroom_node.engines.transit.record import COUNTER_KDF, BackupInfo, Config, TransitKey
+from strongroom_node.engines.transit.record import BackupInfo, Config, TransitKey
 from strongroom_node.engines.transit.sign import SignItem, VerifyItem
 from strongroom_node.engines.transit.signature_options import SignatureOptions
 from strongroom_node.engines.transit.wrapping import WRAPPING_KEY
@@ -80,11 +78,10 @@ def _adapt_to_vault(item: HandbackItem, key: TransitKey) -> TransitKey:
         raise Omitted(f"Vault has no keys of type {key.type}")
     if key.soft_deleted:
         raise Omitted("Vault cannot enforce its soft_deleted: restore the key first to keep it")
-    if key.imported and key.derived and key.kdf == COUNTER_KDF:
-        # When Vault 2.0 loads such a key, it switches the key to HKDF, and no existing ciphertext decrypts any more.
+    protected = gojson.protect_kdf_from_vault(key)
+    if protected is not key:
         item.report_change("to keep its kdf it no longer counts as imported: allow_rotation does not apply to it")
-        return replace(key, imported=False, auto_rotate_period=key.auto_rotate_period if key.allow_rotation else 0)
-    return key
+    return protected
 
 
 def _put_key(
