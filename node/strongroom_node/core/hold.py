@@ -126,7 +126,7 @@ class TakeoverHold:
         return state is not None and lease.hold_start != 0 and lease.hold_start == state.converted_at
 
     def is_own_creation(self, time: float) -> bool:
-        """Return whether this cluster, not the old one, created a token or an entity at a time in Unix seconds."""
+        """Return whether this cluster, not the old one, created an entity at a time in Unix seconds."""
         state = self.get_state()
         return state is not None and time >= int(state.converted_at)
 

@@ -53,6 +53,8 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     They cannot approve its requests. Both IDs are empty for a root token without an entity. An older node drops this
     field when it rewrites the record."""
+    is_carried: bool = False
+    """Whether the source of a takeover issued the token. `creation_time` cannot show that, because clocks differ."""
 
     def __repr__(self) -> str:
         """Omit the metadata and the auth method's internal data."""

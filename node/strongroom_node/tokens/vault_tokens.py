@@ -167,6 +167,7 @@ def _parse_claims(claims: _Message) -> VaultBatchToken | None:
         bound_cidrs=parse_cidrs(_list_strings(claims, 15)),
         ttl=ttl,
         namespace="" if namespace_id == ROOT_ID else namespace_id,
+        is_carried=True,
     )
     return VaultBatchToken(
         entry=entry,

@@ -50,7 +50,7 @@ class HeldRequests:
             lease_ids = [name for name in (request.fields.get("url_lease_id"), request.data.get("lease_id")) if name]
             leases = [self._leases.get_stored(str(lease_id)) for lease_id in lease_ids]
             return bool(leases) and all(lease is not None and self._hold.is_own_lease(lease) for lease in leases)
-        is_own_token = request.auth is not None and self._hold.is_own_creation(request.auth.creation_time)
+        is_own_token = request.auth is not None and not request.auth.is_carried
         # With `token`, an unwrap consumes another token than the caller's, which may be a carried one.
         return is_own_token and declaration.namespace_from is NamespaceFrom.CALLER and not request.data.get("token")
 

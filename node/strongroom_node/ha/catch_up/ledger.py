@@ -31,8 +31,6 @@ class CatchUpSource(msgspec.Struct, frozen=True):
     """The key that authenticates a snapshot's checksums; empty if the source has auto-unseal."""
     settings: bytes = b""
     """What the converters need of the source's configuration, in their own encoding."""
-    token_key: str = ""
-    """The salted ID of the operator's token, if the last catch-up has kept it."""
 
     def __repr__(self) -> str:
         """Omit the key."""

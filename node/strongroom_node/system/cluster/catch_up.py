@@ -91,15 +91,15 @@ class _CatchUp:
             root_key=components.barrier.keys.root_key(),
             source=source,
             settings=NodeSettings(scalars, config.storage_type, config.user_lockout, devices),
-            token=self._encode_own_token(source),
+            token=self._encode_own_token(),
         )
 
-    def _encode_own_token(self, source: CatchUpSource) -> bytes:
+    def _encode_own_token(self) -> bytes:
         """Return the caller's stored token if this cluster issued it. Only the snapshot decides about the source's."""
         caller = self._request.auth
         hold = self._components.takeover_hold
         entry = self._components.tokens.get_stored(caller.key) if caller is not None and caller.key else None
-        if entry is None or not (entry.key == source.token_key or hold.is_own_creation(entry.creation_time)):
+        if entry is None or entry.is_carried:
             return b""
         entity = self._components.identity.get_entity(entry.entity_id) if entry.entity_id else None
         if entity is not None and hold.is_own_creation(entity.created / MICROSECONDS):

@@ -127,8 +127,8 @@ class _Rebuild:
                 raise _MountsChanged(changed_paths)
             manifest.finish(new_fingerprints, task.index)
             self._runner.run(DeviceTable(target.barrier).update(partial(_keep_audit_devices, audit_devices)))
-            kept_token_key = _keep_callers_token(target, task.token)
-            stored_source = msgspec.structs.replace(task.source, raft_index=source.raft_index, token_key=kept_token_key)
+            _keep_callers_token(target, task.token)
+            stored_source = msgspec.structs.replace(task.source, raft_index=source.raft_index)
             self._runner.run(target.namespaces.node.takeover_hold.catch_up.store_source(stored_source))
             self._runner.run(target.barrier.keyring.persist_counts())
             target.finish()
@@ -227,22 +227,21 @@ def _keep_audit_devices(current: Devices, converted: Devices) -> Devices:
     return devices | {path: device for path, device in current.items() if device.is_declared}
 
 
-def _keep_callers_token(target: TargetStore, packed_token: bytes) -> str:
-    """Store the token that the cluster issued to the operator, who needs it for the activation. Return its key."""
+def _keep_callers_token(target: TargetStore, packed_token: bytes) -> None:
+    """Store the token that the cluster issued to the operator, who needs it for the activation."""
     if not packed_token:
-        return ""
+        return
     entry = decode_entry(packed_token)
     components = target.namespaces.root.components
     has_auth_method = entry.path.startswith(tuple(components.mounts.all()))
     if not has_auth_method or (entry.entity_id and components.identity.get_entity(entry.entity_id) is None):
-        return ""  # the source has ended this operator's access
+        return  # the source has ended this operator's access
     with components.tokens.view.transaction() as tx:
         if components.tokens.is_stored(tx, entry.key) or (
             entry.parent and not components.tokens.is_stored(tx, entry.parent)
         ):
-            return ""
+            return
         components.tokens.import_in_transaction(tx, entry)
-    return entry.key
 
 
 def _renumber_records(state: LMDBBackend, final_indexes: dict[int, int], index: int) -> None:

@@ -146,6 +146,24 @@ async def test_callers_token_does_not_survive_its_revocation_in_the_source(node,
     assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token=token), InvalidToken)
 
 
+async def test_token_of_a_source_whose_clock_is_ahead_does_not_count_as_this_clusters_own(node, source):
+    token = put_token(source, policies=["root"], ttl=0, lease=None, creation_time=int(node.time) + 600)
+    assert (await node.catch_up(source.save_snapshot()))["applied"]
+    source.records = {key: value for key, value in source.records.items() if not key.startswith("sys/token/id/")}
+    assert (await node.catch_up(source.save_snapshot(), token=token))["applied"]
+    assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token=token), InvalidToken)
+
+
+async def test_clock_skew_does_not_decide_which_revocation_needs_consent(node, source):
+    carried = put_token(source, creation_time=int(node.time) + 600)
+    assert (await node.catch_up(source.save_snapshot()))["applied"]
+    node.time -= 60
+    for token, unaccepted in ((await create_token(node), []), (carried, [f"{WRITES}auth/token/"])):
+        await node.request("update", "auth/token/revoke-self", token=token)
+        data = await node.catch_up(source.save_snapshot(), path=f"{CATCH_UP}/plan")
+        assert data["unaccepted_omissions"] == unaccepted
+
+
 @pytest.mark.parametrize("removed", ["nothing", "entity", "auth method"])
 async def test_callers_login_does_not_survive_the_removal_of_its_entity_or_auth_method(node, source, removed):
     people = source.mount("auth/people/", "userpass")

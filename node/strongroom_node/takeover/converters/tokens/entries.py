@@ -103,6 +103,7 @@ def _read_record(fields: JSONFields) -> TokenEntry:
         period=fields.seconds("period"),
         entity_id=fields.text("entity_id"),
         role=fields.text("role", "Role"),
+        is_carried=True,
     )
 
 
