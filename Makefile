@@ -14,7 +14,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 RUNS := $(VENV)/.runs
 READY := $(VENV)/.ready
-SITE_READY := $(VENV)/.site
+OPENBAO_READY := $(VENV)/.openbao
 UV := .cache/uv/bin/uv
 SHARED ?= ../shared
 TESTS ?= tests
@@ -61,9 +61,9 @@ $(READY): $(RUNS) requirements/dev.lock
 	@printf '  to develop:'; $(INSTALL) requirements/dev.lock --no-compile | $(SHOW)
 	@touch $(READY)
 
-$(SITE_READY): $(RUNS) requirements/site.lock
-	@printf '  to build the manual:'; $(INSTALL) requirements/site.lock --no-compile | $(SHOW)
-	@touch $(SITE_READY)
+$(OPENBAO_READY): $(RUNS) requirements/openbao.lock
+	@printf '  to take over:'; $(INSTALL) requirements/openbao.lock --no-compile | $(SHOW)
+	@touch $(OPENBAO_READY)
 
 .PHONY: install
 install: $(READY) ## Create the environment in .venv (other targets do this when needed)
@@ -77,8 +77,8 @@ lock: $(READY) $(UV) ## Regenerate uv.lock and requirements/ from pyproject.toml
 	$(UV) export --quiet --frozen --only-group build $(EXPORT) --output-file requirements/build.lock
 	$(UV) export --quiet --frozen --no-default-groups --group demo $(EXPORT) --output-file requirements/run.lock
 	$(UV) export --quiet --frozen --no-default-groups --extra awskms --extra azure --extra backup --extra gcp --extra mongodb $(EXPORT) --output-file requirements/image.lock
-	$(UV) export --quiet --frozen --all-groups --no-group site $(EXPORT) --output-file requirements/dev.lock
-	$(UV) export --quiet --frozen --only-group site $(EXPORT) --output-file requirements/site.lock
+	$(UV) export --quiet --frozen --all-groups $(EXPORT) --output-file requirements/dev.lock
+	$(UV) export --quiet --frozen --only-group openbao $(EXPORT) --output-file requirements/openbao.lock
 
 EXPORT := --format requirements-txt --no-emit-project --no-header --no-annotate
 
@@ -93,7 +93,7 @@ stop-demo:
 	@if test -x $(BIN)/python; then $(BIN)/python demo/demo.py --stop; else echo "no demo server is running"; fi
 
 .PHONY: demo-takeover
-demo-takeover: $(READY) ## Take over an OpenBao server (`make demo-recovery` recovers from the loss of all nodes and a key)
+demo-takeover: $(OPENBAO_READY) ## Take over an OpenBao server (`make demo-recovery` recovers from the loss of all nodes and a key)
 	@$(BIN)/python demo/takeover.py
 
 .PHONY: demo-recovery
@@ -174,7 +174,7 @@ promises: $(READY) ## Check the interfaces and stored data of earlier releases (
 	@$(BIN)/python tests/compat/promises.py "$(SHARED)/promises"
 
 .PHONY: release
-release: $(READY) $(UV) site ## Build the wheels, an SBOM and checksums in dist; VERSION=x.y.z declares and records a new release
+release: $(READY) $(UV) ## Build the wheels, an SBOM and checksums in dist; VERSION=x.y.z declares and records a new release
 	@$(BIN)/python build_release.py --uv $(UV) $(VERSION)
 
 # --- Faults and simulations
@@ -234,7 +234,7 @@ fmt: $(READY) ## Format the code and fix what can be fixed
 	@$(BIN)/ruff check --fix --quiet .
 
 .PHONY: site
-site: $(SITE_READY) ## Build the manual in build/site and check its links; `make docs` regenerates its references
+site: $(RUNS) ## Build the manual in build/site and check its links; `make docs` regenerates its references
 	@$(BIN)/python -m docs.generator site
 
 .PHONY: docs

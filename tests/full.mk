@@ -156,7 +156,7 @@ full-templates: $(READY) ## Compare every template error with OpenBao's agent, i
 
 .PHONY: full-site
 full-site: $(READY) site ## Build the manual's site, and search it from a file and from a server (needs Chromium)
-	@$(BIN)/pytest -m slow -rs $(ARGS) tests/site
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/manual
 
 .PHONY: full-tutorials
 full-tutorials: $(READY) ## Run the commands of the README, the tutorials and the incident pages as printed

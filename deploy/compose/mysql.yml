@@ -18,6 +18,7 @@ x-node: &node
 
 x-configuration: &configuration |
   {
+    "ui": true,
     "storage": {"mysql": {"address": "database:3306", "username": "vault", "password": "vault_password", "plaintext_connection_allowed": "true"}},
     "listener": {"tcp": {"address": "0.0.0.0:8200", "tls_disable": true}},
     "enable_unauthenticated_access": [],

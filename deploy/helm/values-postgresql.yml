@@ -10,6 +10,7 @@ injector:
   enabled: false
 
 server:
+  # No image is published: build and push one as ../README.md shows, and name it here.
   image:
     repository: strongroom
     tag: latest
@@ -47,6 +48,8 @@ server:
     enabled: true
     replicas: 3
     config: |
+      ui = true
+
       storage "postgresql" {
         path = "/vault/data"
       }

@@ -11,6 +11,7 @@ injector:
   enabled: false
 
 server:
+  # No image is published: build and push one as ../README.md shows, and name it here.
   image:
     repository: strongroom
     tag: latest
@@ -50,6 +51,8 @@ server:
       enabled: true
       setNodeId: true
       config: |
+        ui = true
+
         storage "raft" {
           path = "/vault/data"
           retry_join {

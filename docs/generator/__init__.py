@@ -1,1 +1,1 @@
-"""Generates the manual's reference pages from the product's declarations, and builds its site."""
+"""Generates the manual's reference pages from the product's declarations, and checks and writes its site."""

@@ -2,9 +2,9 @@
 
 import sys
 
-from docs.generator.markdown import ManualInvalid
 from docs.generator.references import build_pages
 from docs.generator.site import build_site
+from strongroom_node.manual.markdown import ManualInvalid
 
 try:
     if sys.argv[1:] == ["site"]:

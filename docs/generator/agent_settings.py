@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
-from docs.generator.markdown import format_names
 from docs.generator.settings import Setting, format_parameters, format_rows, format_settings
 from strongroom_node.agent.config import connections, schema, templates
 from strongroom_node.agent.config.methods import METHODS
+from strongroom_node.manual.markdown import format_names
 
 
 def build_agent_page() -> Iterator[str]:

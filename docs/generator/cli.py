@@ -3,7 +3,6 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
-from docs.generator.markdown import format_table
 from strongroom_client.settings import TIMEOUT_SECONDS_DEFAULT
 from strongroom_node.cli.command import Command, CommandGroup
 from strongroom_node.cli.flags import Flag
@@ -11,6 +10,7 @@ from strongroom_node.cli.help import _format_flag_help, _format_value_hint
 from strongroom_node.cli.http_flags import HTTP_FLAGS
 from strongroom_node.cli.lookup import load_command
 from strongroom_node.cli.tree import COMMANDS, CommandNode
+from strongroom_node.manual.markdown import format_table
 
 # These variables have no flag, and so no declaration.
 CLI_VARIABLES = {

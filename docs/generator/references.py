@@ -5,9 +5,9 @@ from pathlib import Path
 
 from docs.generator.agent_settings import build_agent_page
 from docs.generator.cli import build_cli_page
-from docs.generator.markdown import ManualInvalid, escape_text, format_names, format_table, join_paragraphs
 from docs.generator.server_settings import build_configuration_page
 from strongroom_cluster.raft.events import EVENTS
+from strongroom_node.manual.markdown import ManualInvalid, escape_text, format_names, format_table, join_paragraphs
 from strongroom_node.telemetry.declared import DECLARED
 
 DOCS = Path(__file__).resolve().parents[1]

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from docs.generator.markdown import format_names
 from docs.generator.settings import format_parameters, format_settings
 from strongroom_node.config import (
     audit,
@@ -17,6 +16,7 @@ from strongroom_node.config import (
     telemetry,
 )
 from strongroom_node.config.load import _LOCKOUT_PARAMETERS
+from strongroom_node.manual.markdown import format_names
 
 INITIALIZE = """\
 Each named stanza holds named `request` blocks, which \

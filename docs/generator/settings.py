@@ -9,11 +9,11 @@ from dataclasses import MISSING, fields
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from docs.generator.markdown import ManualInvalid, format_names, format_table
 from strongroom_node.agent.config import connections
 from strongroom_node.agent.config import values as agent_values
 from strongroom_node.config import listener, schema, telemetry, values
 from strongroom_node.config.decode import Parameter
+from strongroom_node.manual.markdown import ManualInvalid, format_names, format_table
 from strongroom_node.sdk.parsing.durations import format_duration
 
 Reader = Callable[..., Any]

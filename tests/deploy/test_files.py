@@ -51,6 +51,7 @@ def test_shipped_configuration_has_no_unexpected_warning(name):
     assert [str(notice) for notice in loaded.notices if "TLS disabled" not in str(notice)] == []
     assert [request.name for request in loaded.config.initialize] == ["policy", "method", "user"]
     assert loaded.config.audit_devices
+    assert loaded.config.ui
     assert loaded.config.enable_unauthenticated_access == ()
     assert loaded.config.telemetry.disable_hostname or name in {"compose/postgresql", "compose/mysql"}
 

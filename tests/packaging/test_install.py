@@ -12,6 +12,10 @@ from support.servers.server import clean_environment
 PLACEHOLDER = "git+https://HOST/strongroom.git"
 SECONDS_MAX = 900
 """A busy machine needs minutes for the packages."""
+READ_MANUAL = Step(
+    """curl -sf "$VAULT_ADDR/ui/manual/reference/api/secrets-pki.html" | grep -o '<h1.*'\n""",
+    '<h1 id="api-pki-secrets-engine">API: pki secrets engine</h1>',
+)
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(SECONDS_MAX)]
 
@@ -39,5 +43,6 @@ def test_readme_commands_install_the_package_and_read_a_secret(tmp_path, source)
     assert PLACEHOLDER in install
     command = ["bash", "-euc", install.replace(PLACEHOLDER, source(tmp_path))]
     subprocess.run(command, cwd=tmp_path, env=clean_environment(tmp_path, environment), check=True)
-    run_steps([quick_start, Step("strongroom deploy-files\n", "Success! ...")], tmp_path, environment)
+    steps = [quick_start, Step("strongroom deploy-files\n", "Success! ..."), READ_MANUAL]
+    run_steps(steps, tmp_path, environment)
     assert os.access(tmp_path / "deploy/container/entrypoint.sh", os.X_OK)

@@ -9,7 +9,7 @@ import pytest
 pytestmark = pytest.mark.integration
 
 PROJECT = Path(__file__).resolve().parents[2]
-LOCKS = tuple(f"requirements/{name}.lock" for name in ("build", "run", "image", "dev", "site"))
+LOCKS = tuple(f"requirements/{name}.lock" for name in ("build", "run", "image", "dev", "openbao"))
 PUBLIC = {"pypi.org", "files.pythonhosted.org"}
 
 
@@ -28,7 +28,7 @@ def uv_lock() -> dict[str, str]:
 
 
 def test_requirements_lock_files_agree_with_uv_lock() -> None:
-    assert requirements("requirements/dev.lock") | requirements("requirements/site.lock") == uv_lock()
+    assert requirements("requirements/dev.lock") == uv_lock()
     for name in LOCKS:
         assert requirements(name).items() <= uv_lock().items()
 

@@ -4,8 +4,6 @@ import re
 
 import pytest
 
-from docs.generator.api import API, build_api_page, list_apis
-from docs.generator.markdown import ManualInvalid
 from docs.generator.references import DOCS, build_pages
 from docs.generator.settings import format_parameters, format_settings
 from strongroom_node.agent.config.connections import _RETRY_PARAMETERS
@@ -19,6 +17,8 @@ from strongroom_node.config.load import _LOCKOUT_PARAMETERS
 from strongroom_node.config.seal import _SETTING_NAMES
 from strongroom_node.config.storage import CONSUL_PARAMETERS
 from strongroom_node.identity.lockout import LockoutSettings
+from strongroom_node.manual.api import API, build_api_page, list_apis
+from strongroom_node.manual.markdown import ManualInvalid
 from strongroom_node.registration import consul, lock
 from strongroom_node.registration.agent import create_consul_agent
 from strongroom_node.sdk.fields import Text

@@ -15,7 +15,6 @@ PROJECT = Path(__file__).resolve().parents[2]
 PACKAGES = {"strongroom_storage", "strongroom_cluster", "strongroom_node", "strongroom_client"}
 DEPLOY = "strongroom_node/deploy/"
 DOCS = "strongroom_node/docs/"
-SITE = "strongroom_node/site/"
 MODULES_MAX = 125
 """Includes the standard library's modules, which are the majority."""
 SERVER_SIDE = (
@@ -60,9 +59,11 @@ def test_wheel_contains_only_code_type_markers_data_files_and_the_licence(wheel:
     names = wheel.namelist()
     assert {f"{package}/py.typed" for package in PACKAGES} <= set(names)
     assert any(name.endswith(".dist-info/licenses/LICENSE") for name in names)
-    inside = [name for name in names if name.split("/")[0] in PACKAGES and not name.startswith((DEPLOY, DOCS, SITE))]
+    inside = [name for name in names if name.split("/")[0] in PACKAGES and not name.startswith((DEPLOY, DOCS))]
     ui = PROJECT / "node" / "strongroom_node" / "ui"
     data_files = {f"strongroom_node/engines/gcp/{name}.txt" for name in ("resource_types", "regional_hosts")}
+    theme = ui.with_name("manual") / "theme"
+    data_files |= {f"strongroom_node/manual/theme/{path.name}" for path in theme.iterdir()}
     ui_files = {f"strongroom_node/ui/{path.relative_to(ui)}" for path in ui.rglob("*") if path.is_file()}
     assert {name for name in inside if not name.endswith((".py", ".typed"))} == ui_files | data_files
 
@@ -82,11 +83,9 @@ def test_wheel_holds_the_deployment_files(wheel: zipfile.ZipFile) -> None:
     assert {Path(name.removeprefix(DEPLOY)) for name in wheel.namelist() if name.startswith(DEPLOY)} == in_tree
 
 
-def test_wheel_contains_the_manual_pages_and_includes_the_html_site_if_it_was_built(wheel: zipfile.ZipFile) -> None:
-    site = PROJECT / "build" / "site"
+def test_wheel_contains_the_manual_pages(wheel: zipfile.ZipFile) -> None:
     expected = {f"{DOCS}{path.relative_to(PROJECT / 'docs')}" for path in list_manual_files(PROJECT / "docs")}
-    expected |= {f"{SITE}{path.relative_to(site)}" for path in site.rglob("*") if path.is_file()}
-    assert {name for name in wheel.namelist() if name.startswith((DOCS, SITE))} == expected
+    assert {name for name in wheel.namelist() if name.startswith(DOCS)} == expected
 
 
 def test_the_web_ui_loads_from_the_wheel(wheel: zipfile.ZipFile, tmp_path: Path) -> None:

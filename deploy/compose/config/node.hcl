@@ -1,4 +1,6 @@
 # A node of raft.yml; environment variables set its identity. Traffic stays on this machine, so TLS is off.
+ui = true
+
 storage "raft" {
   path = "/vault/data"
   retry_join { leader_api_addr = "http://one:8200" }

@@ -14,10 +14,19 @@ _CODE_OR_LINK: Final = re.compile(
 _SUFFIXES: Final = frozenset({".md", ".png", ".svg"})
 
 
+def find_manual_root() -> Path:
+    """Return the directory that contains `deploy/` and `docs/`: the installed package, or the root of a checkout.
+
+    An installation never looks outside the package, because other users may be able to write there.
+    """
+    package = Path(__file__).resolve().parents[1]
+    is_checkout = package.parent.name == "node" and (package.parents[1] / "build_version.py").is_file()
+    return package.parents[1] if is_checkout else package
+
+
 def list_manual_files(directory: Path) -> list[Path]:
-    """List the pages and images below a directory, except those of the site's theme."""
-    paths = (path for path in directory.rglob("*") if not path.is_relative_to(directory / "generator"))
-    return sorted(path for path in paths if path.suffix in _SUFFIXES)
+    """List the pages and images below a directory."""
+    return sorted(path for path in directory.rglob("*") if path.suffix in _SUFFIXES)
 
 
 def iter_link_targets(page: Path, text: str) -> Iterator[Path]:

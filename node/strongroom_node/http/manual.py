@@ -1,69 +1,102 @@
-"""Serve the HTML manual below `/ui/manual/`, if it is installed. Each file is read on its first request."""
+"""Serve the HTML manual below `/ui/manual/`. A child process renders it on the first request (ADR 0086)."""
 
-from collections.abc import Mapping
-from functools import cache
-from pathlib import Path
+import asyncio
+import gzip
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import PurePosixPath
 from typing import Final
 
+import msgspec
+import structlog
+
+from strongroom_node.ha.snapshots.verifier import build_child_environment
+from strongroom_node.http.errors import encode_error_body
 from strongroom_node.sdk.response import EncodedResponse
 
 ROOT: Final = "/ui/manual/"
-
-_PACKAGE: Final = Path(__file__).resolve().parents[1]
-_IS_CHECKOUT: Final = _PACKAGE.parent.name == "node" and (_PACKAGE.parents[1] / "build_version.py").is_file()
-DIRECTORY: Final = _PACKAGE.parents[1] / "build" / "site" if _IS_CHECKOUT else _PACKAGE / "site"
-"""The manual's directory.
-
-In an installation it is inside the package, because directories outside the package may be writable by other users.
-"""
+RENDER_SECONDS_MAX: Final = 120
+"""Rendering takes three seconds of CPU time; the rest is for a busy machine."""
+RETRY_INTERVAL_SECONDS: Final = 300
+"""The wait after a failure. Requests need no token, so without it anyone could keep a process running."""
 
 _CONTENT_TYPES: Final = {
     ".css": "text/css; charset=utf-8",
     ".html": "text/html; charset=utf-8",
     ".js": "text/javascript; charset=utf-8",
-    ".json": "application/json",
     ".png": "image/png",
     ".svg": "image/svg+xml",
 }
 CONTENT_SECURITY_POLICY: Final = (
     "sandbox allow-scripts allow-popups allow-popups-to-escape-sandbox; default-src 'none'; script-src 'self'; "
-    "style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'; worker-src blob:; form-action 'none'; "
-    "frame-ancestors 'none'; base-uri 'none'"
+    "style-src 'self' 'unsafe-inline'; img-src 'self' data:; form-action 'none'; frame-ancestors 'none'; "
+    "base-uri 'none'"
 )
-"""The manual's CSP. Without `sandbox`, its third-party scripts would share the UI's origin and could read its token."""
-_HEADERS: Final = {"Access-Control-Allow-Origin": "*"}
-"""The CORS header that lets a sandboxed page, whose origin is opaque, load the search index. All files are public."""
+"""The manual's CSP. Without `sandbox`, its pages would share the UI's origin and could read its token."""
+_UNAVAILABLE: Final = EncodedResponse(
+    503, encode_error_body(("the manual could not be rendered; `strongroom deploy-files` exports its pages",))
+)
+
+_log = structlog.get_logger("http")
 
 
-def find_directory() -> Path | None:
-    """Return the directory of the HTML manual, or None if the manual was not built."""
-    return DIRECTORY if (DIRECTORY / "index.html").is_file() else None
+class Manual:
+    """The manual's files, which `command` renders once. They take about 2 MB, compressed."""
+
+    def __init__(self, command: Sequence[str], clock: Callable[[], float] = time.monotonic) -> None:
+        self._command = command
+        self._clock = clock
+        self._files: Mapping[str, bytes] = {}
+        self._rendering: asyncio.Task[None] | None = None
+        self._retry_time = float("-inf")
+
+    async def serve(self, path: str, *, accepts_gzip: bool) -> EncodedResponse | None:
+        """Return the response for a URL path at or below `ROOT`, or None if there is no such file."""
+        if f"{path}/" == ROOT:
+            return EncodedResponse(307, headers={"Location": ROOT})
+        if not self._files and self._clock() >= self._retry_time:
+            if self._rendering is None or self._rendering.done():
+                self._rendering = asyncio.create_task(self._render())
+            await asyncio.shield(self._rendering)  # a client that disconnects must not restart it
+        if not self._files:
+            return _UNAVAILABLE
+        name = path.removeprefix(ROOT) or "index.html"
+        if name not in self._files:
+            return None
+        content_type = _CONTENT_TYPES[PurePosixPath(name).suffix]
+        if accepts_gzip:
+            return EncodedResponse(200, self._files[name], content_type, {"Content-Encoding": "gzip"})
+        return EncodedResponse(200, gzip.decompress(self._files[name]), content_type)
+
+    async def _render(self) -> None:
+        try:
+            self._files = msgspec.msgpack.decode(await self._run_command(), type=dict[str, bytes])
+        except (OSError, subprocess.TimeoutExpired, msgspec.DecodeError) as error:
+            self._retry_time = self._clock() + RETRY_INTERVAL_SECONDS
+            _log.warning("manual could not be rendered", error=str(error))
+
+    async def _run_command(self) -> bytes:
+        process = subprocess.Popen(  # noqa: S603, ASYNC220  -- this interpreter and constants
+            self._command,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            env=build_child_environment(),
+        )
+        try:
+            output, errors = await asyncio.to_thread(process.communicate, timeout=RENDER_SECONDS_MAX)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            await asyncio.to_thread(process.communicate)
+            raise
+        finally:
+            process.kill()  # a server that stops does not wait for the manual
+        if process.returncode:
+            last_line = errors.decode(errors="replace").strip().rpartition("\n")[2]
+            raise ChildProcessError(last_line or f"exit status {process.returncode}")
+        return output
 
 
-def serve_manual(directory: Path, path: str, *, accepts_gzip: bool) -> EncodedResponse | None:
-    """Return the response for a URL path at or below `ROOT`, or None if there is no such file."""
-    if f"{path}/" == ROOT:
-        return EncodedResponse(307, headers={"Location": ROOT})
-    # The path only selects one of the listed files. Joining it to the directory would allow path traversal.
-    files = _list_files(directory)
-    name = path.removeprefix(ROOT) or "index.html"
-    if name not in files or files[name].suffix not in _CONTENT_TYPES:
-        return None
-    gzip_file = files.get(f"{name}.gz") if accepts_gzip else None
-    try:
-        body = _read_file(gzip_file or files[name])
-    except OSError:  # the package was replaced on disk
-        return None
-    headers = {**_HEADERS, "Content-Encoding": "gzip"} if gzip_file else _HEADERS
-    return EncodedResponse(200, body, _CONTENT_TYPES[files[name].suffix], headers)
-
-
-@cache
-def _list_files(directory: Path) -> Mapping[str, Path]:
-    return {path.relative_to(directory).as_posix(): path for path in directory.rglob("*")}
-
-
-@cache
-def _read_file(path: Path) -> bytes:
-    """Read a file once. The cache is bounded by the manual's size, about 13 MB."""
-    return path.read_bytes()
+MANUAL: Final = Manual((sys.executable, "-P", "-m", "strongroom_node.manual"))

@@ -4,11 +4,11 @@ import base64
 import gzip
 import hashlib
 import re
-from collections.abc import Mapping
+from collections.abc import Coroutine, Mapping
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from strongroom_node.core.components import Components
 from strongroom_node.http import manual
@@ -33,9 +33,6 @@ _NOT_FOUND: Final = EncodedResponse(404, encode_error_body(()))
 _DISABLED: Final = EncodedResponse(
     404, encode_error_body(("the web UI is disabled; set `ui = true` in the configuration",))
 )
-_NO_MANUAL: Final = EncodedResponse(
-    404, encode_error_body(("the HTML manual is not installed; run `strongroom deploy-files` to export its pages",))
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +42,6 @@ class Assets:
     uncompressed: Mapping[str, EncodedResponse]
     compressed: Mapping[str, EncodedResponse]
     headers: Mapping[str, str]
-    manual_directory: Path | None
 
 
 @cache
@@ -56,8 +52,6 @@ def load_assets(*, disable_session_storage: bool) -> Assets:
     page = (DIRECTORY / "index.html").read_text("utf-8").replace("<style></style>", f"<style>{style}</style>")
     if disable_session_storage:
         page = page.replace("<title>", '<meta name="disable-session-storage">\n<title>', 1)
-    if manual_directory := manual.find_directory():
-        page = page.replace("<title>", '<meta name="manual">\n<title>', 1)
     uncompressed = dict.fromkeys(
         (ROOT, f"{ROOT}index.html"), EncodedResponse(200, page.encode(), "text/html; charset=utf-8")
     )
@@ -75,10 +69,12 @@ def load_assets(*, disable_session_storage: bool) -> Assets:
         "Referrer-Policy": "no-referrer",
         "Vary": "Accept-Encoding",
     }
-    return Assets(uncompressed, compressed, headers, manual_directory)
+    return Assets(uncompressed, compressed, headers)
 
 
-def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -> EncodedResponse | None:
+def serve_ui(
+    assets: Assets | None, head: RequestHead, components: Components
+) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse] | None:
     """Return the response to a request for `/` or below `/ui`, or None for any other request.
 
     `assets` is None if the UI is disabled.
@@ -97,22 +93,24 @@ def serve_ui(assets: Assets | None, head: RequestHead, components: Components) -
             # Browsers enforce every policy in a list, so an operator's policy can only tighten the built-in one.
             builtin_policies = [headers[_CSP_HEADER]] if name.lower() == _CSP_HEADER.lower() else []
             headers[builtin_names.get(name.lower(), name)] = ", ".join([*builtin_policies, *values])
-    return _select_response(assets, head, target[0]).with_headers(headers)
+    if head.method not in {"GET", "HEAD"}:
+        return _NOT_FOUND.with_headers(headers)
+    accepts_gzip = _ACCEPTS_GZIP.search(head.headers.get("Accept-Encoding", "")) is not None
+    if _is_manual(target[0]):
+        return _serve_manual(target[0], headers, accepts_gzip=accepts_gzip)
+    return _select_response(assets, target[0], accepts_gzip=accepts_gzip).with_headers(headers)
+
+
+async def _serve_manual(path: str, headers: Mapping[str, str], *, accepts_gzip: bool) -> EncodedResponse:
+    return (await manual.MANUAL.serve(path, accepts_gzip=accepts_gzip) or _NOT_FOUND).with_headers(headers)
 
 
 def _is_manual(path: str) -> bool:
     return f"{path}/".startswith(manual.ROOT)
 
 
-def _select_response(assets: Assets, head: RequestHead, path: str) -> EncodedResponse:
-    if head.method not in {"GET", "HEAD"}:
-        return _NOT_FOUND
+def _select_response(assets: Assets, path: str, *, accepts_gzip: bool) -> EncodedResponse:
     if path in {"/", "/ui"}:
         return EncodedResponse(307, headers={"Location": ROOT})
-    accepts_gzip = _ACCEPTS_GZIP.search(head.headers.get("Accept-Encoding", "")) is not None
-    if _is_manual(path):
-        if assets.manual_directory is None:
-            return _NO_MANUAL
-        return manual.serve_manual(assets.manual_directory, path, accepts_gzip=accepts_gzip) or _NOT_FOUND
     files = assets.compressed if accepts_gzip else assets.uncompressed
     return files.get(ROOT if _VAULT_PAGE.fullmatch(path) else path, _NOT_FOUND)

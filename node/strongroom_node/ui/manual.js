@@ -81,9 +81,8 @@ const BY_MOUNT = {
 	transit: "reference/engines/transit",
 };
 
-/** Draw the link from a page to the manual, if the server has one. */
+/** Draw the link from a page to the manual. */
 export function ManualLink(pageID, path) {
-	if (!document.querySelector('meta[name="manual"]')) return null;
 	const mount = ["generic", "kv"].includes(pageID) && findMount(path);
 	const type = mount && `${path.startsWith("auth/") ? "auth/" : ""}${mount.type}`;
 	const href = `/ui/manual/${(BY_MOUNT[type] ?? BY_PAGE[pageID] ?? "index").replace(/#|$/, ".html$&")}`;

@@ -7,11 +7,7 @@ from typing import Final
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed
-from strongroom_node.cli.manual_links import list_manual_files, relocate_links
-
-_PACKAGE_DIRECTORY: Final = Path(__file__).resolve().parents[2]
-_SOURCE_ROOTS: Final = (_PACKAGE_DIRECTORY, _PACKAGE_DIRECTORY.parents[1])
-"""Directories that may contain `deploy/` and `docs/`: the installed package, or the root of a checkout."""
+from strongroom_node.cli.manual_links import find_manual_root, list_manual_files, relocate_links
 
 
 def _copy_files(root: Path, target: Path) -> None:
@@ -29,11 +25,10 @@ def _copy_files(root: Path, target: Path) -> None:
 
 def _write_files(context: Context) -> int:
     target = Path(context.arguments[0] if context.arguments else "deploy")
-    root = next((path for path in _SOURCE_ROOTS if (path / "deploy").is_dir()), _PACKAGE_DIRECTORY)
     try:
         if target.exists() and any(target.iterdir()):
             raise CommandFailed(f'Error writing the deployment files: "{target}" is not empty', USAGE_ERROR)
-        _copy_files(root, target)
+        _copy_files(find_manual_root(), target)
     except OSError as error:
         raise CommandFailed(f"Error writing the deployment files: {error}", USAGE_ERROR) from None
     context.streams.print_line(f"Success! Wrote the deployment files to {target}. Start with {target / 'README.md'}.")

@@ -19,7 +19,7 @@ from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
 
-_VERSIONED_PATHS: Final = (
+VERSIONED_PATHS: Final = (
     *config.PATHS,
     *data.PATHS,
     *versions.PATHS,
@@ -31,7 +31,7 @@ _VERSIONED_PATHS: Final = (
 
 
 def _select_paths(mount: Mount) -> tuple[Path, ...]:
-    return _VERSIONED_PATHS if is_versioned(mount) else v1.PATHS
+    return VERSIONED_PATHS if is_versioned(mount) else v1.PATHS
 
 
 def _validate_mount(mount: Mount) -> None:

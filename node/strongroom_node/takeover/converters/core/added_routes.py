@@ -60,6 +60,7 @@ def _format_label(mount: Mount, declaration: Path) -> str:
 
 def build_query(mount: Mount, declaration: Path, operation: Operation) -> Query:
     """Build the query for a route and its equivalents, with `WILDCARD_ONLY_NAME` for each placeholder."""
+
     def fill(pattern: str) -> str:
         return mount.path + _PLACEHOLDER.sub(WILDCARD_ONLY_NAME, pattern)
 

@@ -1,6 +1,5 @@
 """The built site in Chromium, from a file and from a server. `make full AREA=site` builds it and runs these."""
 
-import json
 import re
 
 import pytest
@@ -38,9 +37,8 @@ def test_search_finds_a_setting_without_contacting_another_host(context, server,
     context.on("request", lambda request: urls.append(request.url))
     tab = Tab(context, server.address)
     tab.page.goto(f"{root}concepts/consistency.html")
-    tab.page.locator(".md-search__button").click()
-    tab.page.get_by_role("combobox").fill("proxy_protocol_authorized_addrs")
-    tab.page.locator('a[href*="reference/configuration.html"][href$="#listener"]').click()
+    tab.page.get_by_role("searchbox").fill("proxy_protocol_authorized_addrs")
+    tab.page.locator('#results a[href*="reference/configuration.html"][href$="#listener"]').click()
     expect(tab.page.get_by_role("heading", level=1)).to_contain_text("Configuration reference")
     assert not [url for url in urls if not url.startswith((root, "blob:", "data:"))]
     assert not tab.problems
@@ -59,11 +57,32 @@ def test_ui_links_to_the_manual_which_does_not_share_its_origin(context, server)
     assert opened.value.evaluate("[window.origin, window.opener]") == ["null", None]
 
 
-def test_search_omits_the_decision_records():
-    locations = {item["location"] for item in json.loads((SITE / "search.json").read_text())["items"]}
-    assert "policies.html" in locations
-    assert (SITE / "adr/index.html").exists()
-    assert not [location for location in locations if location.startswith("adr/")]
+@pytest.mark.parametrize(
+    ("query", "page"),
+    [
+        ("lost quorum", "troubleshooting/lost-quorum"),
+        ("restoring snapshots", "operations/backup-and-restore"),
+        ("how do I upgrade?", "operations/upgrade"),
+        ("pki/issue", "reference/api/secrets-pki"),
+        ("hapro", "operations/load-balancers"),
+    ],
+)
+def test_search_lists_the_expected_page_among_the_first_three(context, query, page):
+    tab = Tab(context, SITE.as_uri())
+    tab.page.goto(f"{SITE.as_uri()}/index.html")
+    tab.page.get_by_role("searchbox").fill(query)
+    expect(tab.page.locator(f'#results a:nth-child(-n+3)[href^="{page}.html"]').first).to_be_visible()
+
+
+def test_phone_has_a_menu_and_no_page_is_wider_than_its_screen(context):
+    page = context.new_page()
+    page.set_viewport_size({"width": 360, "height": 740})
+    for name in ("index", "reference/api/sys", "reference/configuration", "tutorials/cluster"):
+        page.goto(f"{SITE.as_uri()}/{name}.html")
+        assert page.evaluate("document.documentElement.scrollWidth") == 360, name
+    page.get_by_role("button", name="Menu").click()
+    page.get_by_role("link", name="A private CA").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("A private CA")
 
 
 def test_no_page_loads_a_file_from_another_host():

@@ -8,10 +8,10 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from docs.generator.markdown import ManualInvalid, escape_text, format_names, format_table, join_paragraphs
 from strongroom_node.auth import registry as auth_methods
 from strongroom_node.engines import identity, kv
 from strongroom_node.engines import registry as engines
+from strongroom_node.manual.markdown import ManualInvalid, escape_text, format_names, format_table, join_paragraphs
 from strongroom_node.sdk.fields import Field, Placeholder, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation
@@ -46,7 +46,7 @@ def list_apis() -> list[API]:
     secrets = [
         API("secrets-identity", "identity secrets engine", "identity/", identity.PATHS, "engines/identity.md"),
         API("secrets-kv-v1", "kv version 1 secrets engine", "kv/", kv.v1.PATHS, "engines/kv.md"),
-        API("secrets-kv-v2", "kv version 2 secrets engine", "secret/", kv._VERSIONED_PATHS, "engines/kv.md"),
+        API("secrets-kv-v2", "kv version 2 secrets engine", "secret/", kv.VERSIONED_PATHS, "engines/kv.md"),
     ]
     for name in engines.BUILTIN.keys() - {"kv"}:
         paths = engines.load_engine_type(name).paths
@@ -89,7 +89,7 @@ def format_field(name: str, field: Field, location: str = "") -> tuple[str, str,
         default not in (None, "", [], (), {})
         and f"Default: `{default if isinstance(default, str) else json.dumps(default)}`.",
     )
-    return f"`{name}`", TYPES.get(kind, kind), " ".join(filter(None, sentences))
+    return f"`{name}`", TYPES.get(kind, kind), " ".join(sentence for sentence in sentences if sentence)
 
 
 def format_request(path: Path) -> str:
@@ -120,7 +120,7 @@ def describe_path(api: API, path: Path) -> Iterator[str]:
         path.accepts_any_fields and "Accepts any fields.",
         api.name == "sys" and not path.in_namespaces and path not in direct.PATHS and "Only in the root namespace.",
     )
-    yield f"{methods}: {escape_text(path.help)} {' '.join(filter(None, notes))}".strip()
+    yield f"{methods}: {escape_text(path.help)} {' '.join(note for note in notes if note)}".strip()
     yield escape_text(path.description)
     yield format_request(path)
     if path.setting:

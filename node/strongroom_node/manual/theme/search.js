@@ -1,0 +1,68 @@
+// Ranks the manual's sections for a query with BM25. These are classic scripts: a sandboxed page cannot load modules.
+
+const STOP_WORDS = new Set("a an and are can do does for how i in is it my of on the to what why with".split(" "));
+const HEADING_WEIGHT = 6;
+const PAGE_TITLE_WEIGHT = 2;
+const PREFIX_WEIGHT = 0.5;
+/** The API pages repeat the same words for each path, and would otherwise displace the guides. */
+const API_WEIGHT = 0.6;
+const SATURATION = 1.6;
+const LENGTH_NORMALIZATION = 0.5;
+
+/** Split a text into stems. A name such as `retry_join` yields its parts and itself. */
+function splitTerms(text) {
+	const words = text.toLowerCase().match(/[\p{L}\p{N}_]+/gu) ?? [];
+	return words
+		.flatMap((word) => (word.includes("_") ? [word, ...word.split("_")] : word))
+		.filter((word) => word && !STOP_WORDS.has(word))
+		.map((word) => word.replace(/(?<=\w{3})(?:ies|ied|ions?|ing|ed|es|e|y|(?<!s)s)$/, ""));
+}
+
+/** Index the sections, and return a function from a query to the matching sections, best first. */
+globalThis.createSearch = (sections) => {
+	const postings = new Map();
+	for (const section of sections) {
+		const fields = { text: 1, title: HEADING_WEIGHT, page: PAGE_TITLE_WEIGHT };
+		for (const [field, weight] of Object.entries(fields)) {
+			for (const term of splitTerms(section[field])) {
+				if (!postings.has(term)) postings.set(term, new Map());
+				postings.get(term).set(section, (postings.get(term).get(section) ?? 0) + weight);
+			}
+		}
+	}
+	const meanLength = sections.reduce((sum, section) => sum + section.text.length, 0) / sections.length;
+
+	function scoreTerm(term, allowsPrefix) {
+		const counts = new Map(postings.get(term));
+		for (const [other, otherCounts] of allowsPrefix ? postings : []) {
+			if (other === term || !other.startsWith(term)) continue;
+			for (const [section, count] of otherCounts) {
+				counts.set(section, Math.max(counts.get(section) ?? 0, count * PREFIX_WEIGHT));
+			}
+		}
+		const rarity = Math.log(1 + sections.length / counts.size);
+		return [...counts].map(([section, count]) => {
+			const length = 1 - LENGTH_NORMALIZATION + (LENGTH_NORMALIZATION * section.text.length) / meanLength;
+			return { section, score: (rarity * count) / (count + SATURATION * length) };
+		});
+	}
+
+	return (query) => {
+		const terms = [...new Set(splitTerms(query))];
+		const phrase = query.trim().toLowerCase();
+		const matches = new Map();
+		for (const term of terms) {
+			for (const { section, score } of scoreTerm(term, term === terms.at(-1))) {
+				const match = matches.get(section) ?? { section, score: 0, terms: 0 };
+				matches.set(section, { section, score: match.score + score, terms: match.terms + 1 });
+			}
+		}
+		for (const match of matches.values()) {
+			const { title, text, page } = match.section;
+			const isPathMatch = phrase.includes("/") && title.includes(phrase);
+			match.score *= match.terms * (page.startsWith("API: ") && !isPathMatch ? API_WEIGHT : 1);
+			if (`${title} ${text}`.toLowerCase().includes(phrase)) match.score *= 1.5;
+		}
+		return [...matches.values()].sort((a, b) => b.score - a.score).map((match) => match.section);
+	};
+};
