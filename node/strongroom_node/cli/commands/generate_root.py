@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.key_shares import resolve_key_share
 from strongroom_node.cli.commands.pgp_keys import read_key
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
@@ -151,7 +152,7 @@ def _submit_share(context: Context) -> int:
 def read_share(context: Context, nonce: str) -> str:
     """Read a key share from the argument, standard input or a hidden prompt. Raises UsageFailed."""
     if context.arguments:
-        return context.streams.resolve_argument(context.arguments[0].strip())
+        return resolve_key_share(context.streams, context.arguments[0].strip())
     if context.flags.get_bool("non-interactive"):
         raise UsageFailed("Refusing to read from stdin with -non-interactive specified; specify the key as an argument")
     context.streams.print_stderr(f"Operation nonce: {nonce}")

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.key_shares import resolve_key_share
 from strongroom_node.cli.commands.pgp_keys import read_keys
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, UsageFailed
@@ -155,7 +156,7 @@ def _read_nonce_and_key(context: Context, current_nonce: str) -> tuple[str, str]
     """Return the nonce and the key share. A share passed as an argument requires an explicit `-nonce`."""
     nonce = context.flags.get_string("nonce")
     if context.arguments:
-        key = context.streams.resolve_argument(context.arguments[0].strip())
+        key = resolve_key_share(context.streams, context.arguments[0].strip())
         if not nonce:
             raise UsageFailed("Missing nonce value: specify it via the -nonce flag")
         return nonce, key

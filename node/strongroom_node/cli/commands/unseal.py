@@ -5,6 +5,7 @@ from typing import Final
 
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.key_shares import parse_key_shares
 from strongroom_node.cli.commands.status import merge_status, print_status, read_leader_status
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
@@ -42,8 +43,11 @@ def _unseal_server(context: Context) -> int:
     if flags.get_bool("reset"):
         seal_status = context.call("Error resetting unseal process", "PUT", "sys/unseal", {"reset": True}).data()
     else:
-        body = {"key": _read_share(context), "reset": False, "migrate": flags.get_bool("migrate")}
-        seal_status = _submit_share(context, body | ({"recovery": True} if flags.get_bool("recovery") else {}))
+        for share in _read_shares(context):
+            body = {"key": share, "reset": False, "migrate": flags.get_bool("migrate")}
+            seal_status = _submit_share(context, body | ({"recovery": True} if flags.get_bool("recovery") else {}))
+            if not seal_status.get("progress"):  # the threshold is reached, so a further share would start over
+                break
     leader_status = read_leader_status(context, is_sealed=bool(seal_status.get("sealed")))
     print_status(context, merge_status(seal_status, leader_status))
     return OK
@@ -85,13 +89,15 @@ def _read_progress(context: Context, error_prefix: str) -> int:
         raise
 
 
-def _read_share(context: Context) -> str:
+def _read_shares(context: Context) -> list[str]:
+    if context.arguments == ["-"]:
+        return parse_key_shares(context.streams.read_text()) or [""]
     if context.arguments:
-        return context.streams.resolve_argument(context.arguments[0]).strip()
+        return [context.arguments[0].strip()]
     if context.flags.get_bool("non-interactive"):
         raise UsageFailed("Refusing to read from stdin with -non-interactive specified; specify the key as an argument")
     try:
-        return context.streams.prompt_hidden(KEY_PROMPT).strip()
+        return [context.streams.prompt_hidden(KEY_PROMPT).strip()]
     except StdinNotTerminal as error:
         raise UsageFailed(NO_TERMINAL_MESSAGE.format(error=error)) from error
 
