@@ -19,7 +19,7 @@ from strongroom_cluster.archive.tar import ArchiveInvalid
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.fsm import GENERATION_CLASSES
 from strongroom_cluster.snapshots.staging import FREE_BYTES_MIN, StageDraft, StagingRejected, require_space
-from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser
+from strongroom_cluster.snapshots.stream import SnapshotForeign, SnapshotInvalid, SnapshotParser
 from strongroom_storage.backend import Get
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.crypto.aead import AEAD
@@ -153,6 +153,12 @@ def read_archive_records(
             read_bytes += len(data)
             on_read(read_bytes)
         contents = reader.finish()
+    except SnapshotForeign as error:
+        # Vault and OpenBao use the same archive, with another encoding of the state.
+        raise ArchiveInvalid(
+            f"the state in the snapshot cannot be read: {error}. If it is from Vault or OpenBao, convert it with"
+            ' "strongroom operator takeover -from-snapshot"'
+        ) from error
     except (SnapshotInvalid, lmdb.Error) as error:
         raise ArchiveInvalid(f"the state in the snapshot cannot be read: {error}") from error
     if not parser.is_complete or (parser.index, parser.term) != (contents.index, contents.term):

@@ -29,6 +29,10 @@ class SnapshotInvalid(ClusterError):
     """A snapshot is corrupt, truncated, or has an unsupported version."""
 
 
+class SnapshotForeign(SnapshotInvalid):
+    """The stream does not start like one of ours."""
+
+
 class ReadView(Protocol):
     """A read-only, point-in-time view of a store, ordered by key."""
 
@@ -127,7 +131,9 @@ class SnapshotParser:
             if len(buffer) < _HEADER.size:
                 return []
             magic, version, self.index, self.term = _HEADER.unpack_from(buffer)
-            if magic != MAGIC or version != VERSION:
+            if magic != MAGIC:
+                raise SnapshotForeign("this is not a Strongroom snapshot")
+            if version != VERSION:
                 raise SnapshotInvalid(f"this is not a snapshot of version {VERSION}")
             self._consume_bytes(_HEADER.size)
         records: list[tuple[bytes, bytes]] = []

@@ -349,3 +349,16 @@ async def test_record_index_just_above_the_restore_index_is_capped(stage):
     record = backend.get(b"logical/4")
     backend.close()
     assert int.from_bytes(record[:8], "big") == store.applied_index - 1
+
+
+def test_archive_of_vault_or_openbao_is_rejected_with_the_command_that_converts_it():
+    state = b"\x4a\x0a\x0acore/audit\x12\x3c" + bytes(60)  # a length-delimited Protocol Buffers record
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w:gz", format=tarfile.USTAR_FORMAT) as tar:
+        for name, content in ((layout.META_FILE, b'{"Version": 1, "Index": 7, "Term": 1}'), (layout.STATE_FILE, state)):
+            member = tarfile.TarInfo(name)
+            member.size = len(content)
+            tar.addfile(member, io.BytesIO(content))
+    archive.seek(0)
+    with pytest.raises(ArchiveInvalid, match=r"Vault or OpenBao.*operator takeover"):
+        unpacking.read_archive_records(archive, [].extend, 1 << 20, [].append)
