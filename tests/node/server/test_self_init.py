@@ -468,3 +468,22 @@ async def test_first_recovery_keys_need_sudo_and_are_created_once(tmp_path, requ
         assert "keys" not in await call(node, "update", "sys/rotate/recovery/init", **plan)
         attempt = await call(node, "update", "sys/generate-root/attempt", "")
         assert (await call(node, "update", "sys/generate-root/update", "", key=key, nonce=attempt["nonce"]))["complete"]
+
+
+@pytest.mark.integration
+async def test_wait_for_other_nodes_is_a_warning_only_if_it_persists(tmp_path, monkeypatch):
+    peer = f"http://127.0.0.1:{free_port()}"
+    path = write_config(tmp_path, TOKEN, "raft", storage_settings=f'retry_join {{ leader_api_addr = "{peer}" }}')
+    stream = io.StringIO()
+
+    def list_lines():
+        return [line for line in stream.getvalue().splitlines() if "waiting to initialize" in line]
+
+    monkeypatch.setattr(initializer, "STARTUP_SECONDS_MAX", float("inf"))
+    async with running_node(path, waits=False, stream=stream):
+        await wait_until(list_lines)
+        assert "warn" not in list_lines()[0].lower()
+        monkeypatch.setattr(initializer, "STARTUP_SECONDS_MAX", 0)
+        await wait_until(lambda: list_lines()[1:])
+        assert "warn" in list_lines()[1].lower()
+        assert peer in list_lines()[1]

@@ -31,6 +31,8 @@ from strongroom_storage.errors import StorageError
 from strongroom_storage.log import Operation
 
 _NOTHING_STORED: Final = "nothing was stored: correct the configuration of every node, and start this one again"
+STARTUP_SECONDS_MAX: Final = 30
+"""How long the nodes of a correct configuration may take to start and find each other. A longer wait is a warning."""
 
 _log = structlog.get_logger("server")
 
@@ -78,18 +80,23 @@ class SelfInitializer:
         """Return True once this node is elected to initialize, or False once it has joined. Only Raft storage waits."""
         if not isinstance(self._core.store, RaftStore):
             return True
+        start_time = time.monotonic()
         while not self._key_store.is_initialized:
             poll_results = await poll_nodes(self._core.config.retry_join, self._election.incarnation)
             decision = self._election.decide(read_storage_state(self._core), poll_results)
             if decision.is_bootstrap_node:
                 return True
             if decision.reason and not self._key_store.is_initialized:
-                await self._wait_to_retry(decision.reason)
+                is_starting = time.monotonic() - start_time < STARTUP_SECONDS_MAX
+                await self._wait_to_retry(decision.reason, is_expected=is_starting)
         return False
 
-    async def _wait_to_retry(self, reason: str) -> None:
+    async def _wait_to_retry(self, reason: str, *, is_expected: bool = False) -> None:
+        if not is_expected:
+            self._log_limiter.log(_log.warning, "waiting to initialize", reason=reason)
+        elif not self._waiting_reason:
+            _log.info("waiting to initialize", reason="the nodes are starting")
         self._waiting_reason = reason
-        self._log_limiter.log(_log.warning, "waiting to initialize", reason=reason)
         await asyncio.sleep(POLL_INTERVAL_SECONDS)
 
     async def _initialize_until_done(self) -> None:
