@@ -85,3 +85,21 @@ def test_init_keys_stay_visible_after_auto_unseal_and_a_downloaded_snapshot_is_r
     tab.expect_status("Restored good.snap")
     assert api.read("sys/policies/acl/before")
     assert api.read("sys/policies/acl/after") is None
+
+
+def test_recovery_keys_unseal_a_node_whose_seal_has_failed(start_node):
+    tab, cluster = start_node(STATIC_SEAL)
+    node = cluster["n0"]
+    body = {"recovery_shares": 2, "recovery_threshold": 2, "recovery_unseal": True}
+    shares = node.request("PUT", "sys/init", body=body).body["recovery_keys"]
+    cluster.wait(lambda: cluster.health(node) == 200, "the node is active")
+    cluster.stop(node)
+    cluster.seal = STATIC_SEAL.format(key="00" * 32)
+    cluster.start(node)
+    tab.page.reload()
+    tab.expect_text("the recovery keys can unseal this node")
+    tab.check_accessibility()
+    submit_share(tab, shares[0])
+    tab.expect_text("1 of 2 shares")
+    submit_share(tab, shares[1])
+    tab.expect_text("This node is now unsealed")

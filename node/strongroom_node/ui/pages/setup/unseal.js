@@ -41,12 +41,16 @@ function refresh(state) {
 	}));
 }
 
+/** Check whether the shares must replace an auto-unseal seal that has failed. */
+const needsRecoveryUnseal = (seal) => Boolean(seal.seal_unavailable && seal.recovery_unseal && !seal.migration);
+
 async function submit(state) {
 	if (state.isBusy) return;
 	Object.assign(state, { isBusy: true, error: "", message: null });
 	let seal;
 	try {
-		seal = await write("sys/unseal", { key: state.share.trim(), migrate: session.seal.migration });
+		const options = needsRecoveryUnseal(session.seal) ? { recovery: true } : { migrate: session.seal.migration };
+		seal = await write("sys/unseal", { key: state.share.trim(), ...options });
 		state.share = "";
 	} catch (error) {
 		state.error = error.message;
@@ -78,10 +82,13 @@ function Content(state, seal) {
 		return Notice("info", text, " Its log and ", h("code", null, "strongroom status"), " say what it is waiting for.");
 	}
 	const outage = seal.seal_unavailable;
-	if (outage && !seal.migration) {
-		return Notice("warning", `Auto-unseal failed: ${outage.reason}\nNext attempt in ${outage.retry_seconds} s.`);
-	}
+	const failure =
+		outage && Notice("warning", `Auto-unseal failed: ${outage.reason}\nNext attempt in ${outage.retry_seconds} s.`);
+	const isRecovery = needsRecoveryUnseal(seal);
+	if (outage && !seal.migration && !isRecovery) return failure;
+	const flag = isRecovery ? " -recovery" : seal.migration ? " -migrate" : "";
 	return [
+		isRecovery && [failure, h("p", null, "If the seal does not come back, the recovery keys can unseal this node.")],
 		seal.migration && Notice("warning", "Unsealing migrates this cluster to the newly configured seal."),
 		h(
 			"div",
@@ -111,9 +118,6 @@ function Content(state, seal) {
 			Button({ kind: "primary", type: "submit", busy: state.isBusy }, "Enter share"),
 			seal.progress > 0 && Button({ onclick: () => resetProgress(state) }, "Start over"),
 		),
-		CodeBlock(
-			`strongroom operator unseal \\\n  -address=${location.origin}${seal.migration ? " -migrate" : ""}`,
-			"command",
-		),
+		CodeBlock(`strongroom operator unseal \\\n  -address=${location.origin}${flag}`, "command"),
 	];
 }
