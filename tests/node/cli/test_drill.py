@@ -173,3 +173,11 @@ def test_a_tls_client_is_never_sent_to_a_plaintext_address(vault, monkeypatch):
 )
 def test_longest_downtime_includes_an_outage_without_recovery(samples, expected):
     assert summarize_samples(samples, 0, 10) == expected
+
+
+def test_reason_that_no_poll_has_seen_before_the_deadline_is_printed(strongroom, vault, monkeypatch):
+    vault.values = dict.fromkeys("abc")
+    vault.outcome = {"state": "aborted", "abort_reason": "another node failed: n2"}
+    monkeypatch.setattr(drill, "_wait_for_outcome", lambda _clients, started, *_: started)
+    outcome = run_drill(strongroom)
+    assert (outcome.code, "aborted: another node failed: n2" in outcome.out) == (1, True)

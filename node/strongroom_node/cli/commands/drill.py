@@ -214,6 +214,9 @@ def _measure_failover(context: Context, clients: Sequence[SyncClient], drill: Bo
         verification = load.verify(
             lambda verified_count, total: progress.show_count("Verifying", verified_count, "writes", total)
         )
+    if drill["state"] == "running":
+        # On an overloaded machine, each of the short polls may have timed out.
+        drill = _poll_drill(clients[0].with_settings(timeout_seconds=RECOVERY_SECONDS_MAX), drill)
     return build_report(drill, load, verification, max_gap_seconds)
 
 
@@ -224,10 +227,11 @@ def _wait_for_outcome(clients: Sequence[SyncClient], drill: Body, load: LoadGene
     resume_time = fault_time + drill["seconds"]
     load_end_time = resume_time + LOAD_AFTER_FAULT_SECONDS
     while (now := time.monotonic()) < resume_time + RECOVERY_SECONDS_MAX:
-        phase = (
-            "Warming up" if now < fault_time else "Active node is not responding" if now < resume_time else "Recovering"
-        )
-        progress.show_bar(phase, (now - load.start_time) / (load_end_time - load.start_time))
+        if now < resume_time:
+            phase = "Warming up" if now < fault_time else "Active node is not responding"
+            progress.show_bar(phase, (now - load.start_time) / (resume_time - load.start_time))
+        else:
+            progress.show_elapsed_time("Recovering")
         if not load.acknowledged and any(sample.failure == "403" for sample in load.writes):
             raise CommandFailed(f"Drill cancelled: the token cannot write to the mount. It needs:\n\n{POLICY}")
         if drill["state"] == "running":
@@ -265,7 +269,12 @@ DRILL: Final = Command(
     _run_drill,
     flags=(
         FORMAT,
-        Flag("config", "For recovery: a server configuration with seal stanzas. May be repeated.", kind="strings"),
+        Flag(
+            "config",
+            "For recovery: a server configuration with seal stanzas. May be repeated.",
+            kind="strings",
+            completion="files",
+        ),
         Flag("from", "For recovery: the schedule's path_prefix, as for operator recover."),
         Flag(
             "max-gap",

@@ -22,7 +22,9 @@ def build_report(drill: Body, load: LoadGenerator, verification: WriteVerificati
     if drill["state"] == "aborted":
         problems.append(f"the drill was aborted: {drill['abort_reason']}")
     elif drill["state"] != "completed":
-        problems.append(f"node {drill['node']} did not respond after the fault; check its log")
+        problems.append(
+            f"node {drill['node']} has not reported the outcome yet; check its log, and read sys/drill later"
+        )
     for keys, problem in (
         (verification.lost, "acknowledged writes are missing"),
         (verification.unverified, "acknowledged writes could not be read back"),
