@@ -2,10 +2,10 @@
 
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
-from typing import Final, Literal, NamedTuple
+from typing import Final, NamedTuple
 
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.flags import Completion, Flag
 from strongroom_node.cli.http_flags import HTTP_FLAGS
 
 UNLIMITED: Final = -1
@@ -24,7 +24,8 @@ class Command(NamedTuple):
     needs_data: bool = False
     """Whether K=V data must follow the required arguments. It affects only the expected count in error messages."""
     uses_api_client: bool = True
-    argument_completion: Literal["", "files", "paths"] = ""
+    argument_completions: tuple[Completion, ...] = ()
+    """What the shell completes for each argument. The last one repeats, if it is "files"."""
     forwards_arguments: bool = False
     """Whether everything after the first argument is passed to another program."""
 

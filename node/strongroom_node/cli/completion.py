@@ -11,10 +11,11 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_client.common.files import write_atomically
-from strongroom_node.cli.command import CommandEntry, CommandGroup
+from strongroom_node.cli.command import Command, CommandEntry, CommandGroup
+from strongroom_node.cli.commands.completion_names import list_names
 from strongroom_node.cli.context import PROGRAM, Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, UsageFailed
-from strongroom_node.cli.flags import Flag, parse_flags
+from strongroom_node.cli.flags import BOOLEAN_KINDS, Completion, Flag, parse_flags
 from strongroom_node.cli.lookup import find_command, load_command
 from strongroom_node.cli.path_completion import COMPLETION_ENVIRONMENT, complete_file, complete_path
 from strongroom_node.cli.streams import Streams
@@ -32,7 +33,7 @@ def print_candidates(words: Sequence[str], environment: Mapping[str, str], strea
         line = line.encode()[: int(cursor_offset)].decode("utf-8", "ignore")
     current_word = "" if line[-1:].isspace() else (line.split() or [""])[-1]
     replaced_word = words[1] if len(words) == 3 and current_word.endswith(words[1]) else current_word
-    for candidate in list_candidates(line) or _complete_paths(line, environment, streams):
+    for candidate in list_candidates(line) or _complete_value(line, environment, streams):
         streams.print_line(candidate.removeprefix(current_word[: len(current_word) - len(replaced_word)]))
     return OK
 
@@ -57,24 +58,43 @@ def list_candidates(line: str) -> list[str]:
     )
 
 
-def _complete_paths(line: str, environment: Mapping[str, str], streams: Streams) -> list[str]:
-    """Return the server paths or file names that can complete the line."""
+def _complete_value(line: str, environment: Mapping[str, str], streams: Streams) -> list[str]:
+    """Return the file names, server paths or names that can complete an argument or the value of a flag."""
     words, current_word = _split_line(line)
     match = find_command(words)
-    if not isinstance(match.node, CommandEntry) or current_word.startswith("-"):
+    if not isinstance(match.node, CommandEntry):
         return []
     command = load_command(match.node)
+    flags = {f"-{name}": flag for flag in command.list_flags() for name in (flag.name, *flag.aliases)}
+    words, flag, flag_prefix = match.remaining_words, None, ""
+    if current_word.startswith("-"):
+        name, equals, current_word = current_word.partition("=")
+        if not equals or name not in flags:
+            return []
+        flag, flag_prefix = flags[name], name + equals
+    elif words and words[-1] in flags and flags[words[-1]].kind not in BOOLEAN_KINDS:
+        flag = flags[words.pop()]
     completion_environment = {**environment, **COMPLETION_ENVIRONMENT}
     try:
-        parsed = parse_flags(command.list_flags(), match.remaining_words, completion_environment)
-    except UsageFailed:  # the preceding flag still lacks its value
+        parsed = parse_flags(command.list_flags(), words, completion_environment)
+    except UsageFailed:
         return []
-    if command.argument_completion == "files":
-        return complete_file(current_word)
-    if command.argument_completion != "paths" or parsed.arguments:
-        return []
-    context = Context(PROGRAM, [], parsed.flags, streams, completion_environment, is_completion=True)
-    return complete_path(context, current_word, is_kv_command=match.name.startswith("kv "))
+    context = Context(PROGRAM, parsed.arguments, parsed.flags, streams, completion_environment, is_completion=True)
+    completion = flag.completion if flag else _select_argument_completion(command, len(parsed.arguments))
+    if completion == "files":
+        values = complete_file(current_word)
+    elif completion == "paths":
+        values = complete_path(context, current_word, is_kv_command=match.name.startswith("kv "))
+    else:
+        values = _filter_by_prefix(list(set(list_names(context, completion))), current_word) if completion else []
+    return [flag_prefix + value for value in values]
+
+
+def _select_argument_completion(command: Command, position: int) -> Completion:
+    completions = command.argument_completions
+    if position < len(completions):
+        return completions[position]
+    return "files" if "files" in completions else ""
 
 
 def _complete_flags(flags: tuple[Flag, ...], previous_word: str, current_word: str) -> list[str]:

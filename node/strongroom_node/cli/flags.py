@@ -9,6 +9,11 @@ from strongroom_node.cli.errors import UsageFailed
 
 Kind = Literal["string", "bool", "*bool", "int", "uint", "duration", "strings", "key=value"]
 """The type of a flag. `*bool` is an optional boolean, as in Vault's help; `strings` and `key=value` are repeatable."""
+Completion = Literal[
+    "", "files", "paths", "policies", "namespaces", "engines", "engine-types", "auth-methods", "auth-paths",
+    "auth-types", "audit-devices", "audit-types", "plugins", "plugin-types",
+]  # fmt: skip
+"""What the shell completes for an argument or a flag's value. `auth-paths` are auth methods with the prefix `auth/`."""
 BOOLEAN_KINDS: Final = frozenset({"bool", "*bool"})
 COMMAND_OPTIONS: Final = "Command Options"
 
@@ -30,14 +35,15 @@ class Flag(NamedTuple):
     section: str = COMMAND_OPTIONS
     is_hidden: bool = False
     compatibility: Literal["", "ignored", "unsupported"] = ""
+    completion: Completion = ""
 
 
-_OUTPUT_OPTIONS = "Output Options"
+OUTPUT_OPTIONS: Final = "Output Options"
 FORMATS: Final = ("table", "json", "yaml", "pretty", "raw")
 FIELD: Final = Flag(
     "field",
     "Print only this field's value, without a trailing newline. Takes precedence over -format.",
-    section=_OUTPUT_OPTIONS,
+    section=OUTPUT_OPTIONS,
 )
 FORMAT: Final = Flag(
     "format",
@@ -45,7 +51,7 @@ FORMAT: Final = Flag(
     default="table",
     variable="FORMAT",
     choices=FORMATS,
-    section=_OUTPUT_OPTIONS,
+    section=OUTPUT_OPTIONS,
 )
 OUTPUT: Final = (FIELD, FORMAT)
 
@@ -220,7 +226,7 @@ def _parse_integer(flag: Flag, name: str, text: str) -> int:
 
 
 LOG_FLAGS: Final = (
-    Flag("log-file", "A file to log to, in addition to standard error."),
+    Flag("log-file", "A file to log to, in addition to standard error.", completion="files"),
     Flag("log-format", 'Log format: "standard" or "json".', variable="LOG_FORMAT", choices=("standard", "json")),
     Flag(
         "log-level",

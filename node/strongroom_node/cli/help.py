@@ -3,8 +3,9 @@
 from collections.abc import Mapping, Sequence
 
 from strongroom_node.cli.command import Command, CommandEntry, CommandGroup
-from strongroom_node.cli.flags import Flag
+from strongroom_node.cli.flags import OUTPUT_OPTIONS, Flag
 from strongroom_node.cli.formats.go_format import wrap_text
+from strongroom_node.cli.http_flags import HTTP_OPTIONS
 from strongroom_node.cli.tree import COMMANDS, CommandNode
 
 # Help prefixes for the flags that exist only for compatibility with Vault, by `Flag.compatibility`.
@@ -45,7 +46,8 @@ def format_command_help(program: str, name: str, command: Command, flags: Sequen
     lines = [f"Usage: {program} {name} {command.usage}".rstrip(), ""]
     lines += [f"  {line}" if line else "" for line in command.help.replace("vault ", f"{program} ").split("\n")]
     sections: dict[str, list[Flag]] = {}
-    for flag in flags:
+    # The options that all commands share come last.
+    for flag in sorted(flags, key=lambda flag: (flag.section == HTTP_OPTIONS, flag.section == OUTPUT_OPTIONS)):
         if not flag.is_hidden:
             sections.setdefault(flag.section, []).append(flag)
     for section, section_flags in sections.items():

@@ -8,13 +8,13 @@ from strongroom_client.settings import Settings, check_header, settings_from_env
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.flags import Flag, Flags
 
-_SECTION: Final = "HTTP Options"
+HTTP_OPTIONS: Final = "HTTP Options"
 
 
 def _declare_flag(name: str, help_text: str, variable: str = "", **options: object) -> Flag:
     if variable:
         help_text += f" The VAULT_{variable} environment variable sets the default."
-    return Flag(name, help_text, section=_SECTION)._replace(**options)  # type: ignore[arg-type]  # fields of Flag
+    return Flag(name, help_text, section=HTTP_OPTIONS)._replace(**options)  # type: ignore[arg-type]  # fields of Flag
 
 
 HTTP_FLAGS: Final = (
@@ -24,14 +24,19 @@ HTTP_FLAGS: Final = (
         "ca-cert",
         "A PEM file with the CA certificate used to verify the server. Takes precedence over -ca-path.",
         "CACERT",
+        completion="files",
     ),
-    _declare_flag("ca-path", "A directory of PEM files with CA certificates.", "CAPATH"),
-    _declare_flag("client-cert", "A PEM file with a client certificate; requires -client-key.", "CLIENT_CERT"),
-    _declare_flag("client-key", "A PEM file with the client certificate's private key.", "CLIENT_KEY"),
+    _declare_flag("ca-path", "A directory of PEM files with CA certificates.", "CAPATH", completion="files"),
+    _declare_flag(
+        "client-cert", "A PEM file with a client certificate; requires -client-key.", "CLIENT_CERT", completion="files"
+    ),
+    _declare_flag(
+        "client-key", "A PEM file with the client certificate's private key.", "CLIENT_KEY", completion="files"
+    ),
     _declare_flag("disable-redirects", "Do not follow a redirect.", "DISABLE_REDIRECTS", kind="bool"),
     _declare_flag("header", "A key=value header to send with requests. May be repeated.", kind="key=value"),
     _declare_flag("mfa", "Credentials for the X-Vault-MFA header. May be repeated.", "MFA", kind="strings"),
-    _declare_flag("namespace", "The namespace to work in.", "NAMESPACE", aliases=("ns",)),
+    _declare_flag("namespace", "The namespace to work in.", "NAMESPACE", aliases=("ns",), completion="namespaces"),
     _declare_flag("non-interactive", "Never prompt for input.", kind="bool"),
     _declare_flag(
         "output-curl-string", "Print an equivalent curl command instead of sending the request.", kind="bool"

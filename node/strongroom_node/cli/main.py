@@ -209,7 +209,7 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
     elif not context.resolve_token():
         print_note(f'\nNo token was sent. To log in: "{program} login"')
     elif not name.startswith("token "):
-        path = f" {context.arguments[0]}" if command.argument_completion == "paths" and context.arguments else ""
+        path = f" {context.arguments[0]}" if "paths" in command.argument_completions and context.arguments else ""
         from strongroom_node.cli.explain_hint import format_explain_hint, is_namespace_missing
 
         if is_namespace_missing(context.resolve_token(), error.__cause__):

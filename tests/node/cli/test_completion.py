@@ -3,7 +3,11 @@ from pathlib import Path
 import pytest
 from support.fakes.vault import FakeVault
 
+from strongroom_node.audit.devices import registry as audit_devices
+from strongroom_node.auth import registry as auth_methods
+from strongroom_node.cli.commands import completion_names
 from strongroom_node.cli.completion import list_candidates
+from strongroom_node.engines import registry as secrets_engines
 
 
 def test_commands_flags_and_flag_values_are_completed() -> None:
@@ -43,6 +47,10 @@ def engines(vault: FakeVault) -> FakeVault:
     patterns = "PATHS\n\n    ^mounts$\n        text\n\n    ^policies/acl/{name}$\n\n    ^policies/acl$\n"
     vault.add_response("GET", "sys?help=1", {"help": patterns})
     vault.add_response("GET", "sys/policies?help=1", {"help": patterns})
+    vault.add_response("GET", "sys/policies/acl?list=true", {"data": {"keys": ["app", "default", "a\x1b[2J"]}})
+    vault.add_response("GET", "sys/namespaces?list=true", {"data": {"keys": ["shop/"]}})
+    vault.add_response("GET", "sys/audit", {"data": {"file/": {}}})
+    vault.add_response("GET", "sys/plugins/catalog", {"data": {"auth": ["aws", "cert"], "secret": ["aws", "kv"]}})
     return vault
 
 
@@ -60,6 +68,30 @@ def engines(vault: FakeVault) -> FakeVault:
         ("read sys/pol", "sys/policies/acl sys/policies/acl/"),
         ("read -field ", ""),
         ("status ", ""),
+        ("policy read ", "app default"),
+        ("policy read app ", ""),
+        ("policy delete d", "default"),
+        ("token create -policy=a", "-policy=app"),
+        ("token create -policy a", "app"),
+        ("token create -orphan ", ""),
+        ("token create -absent=", ""),
+        ("secrets enable t", "totp transit"),
+        ("secrets disable se", "secret/"),
+        ("secrets tune ", "secret/ sys/"),
+        ("secrets move se", "secret/"),
+        ("auth enable u", "userpass"),
+        ("auth help u", "userpass"),
+        ("auth disable ", "token/"),
+        ("auth tune ", "token/"),
+        ("auth move ", "auth/token/"),
+        ("audit enable s", "socket syslog"),
+        ("audit disable ", "file/"),
+        ("plugin info ", "auth database secret"),
+        ("plugin deregister auth ", "aws cert"),
+        ("secrets enable -plugin-name ", "aws cert kv"),
+        ("namespace delete ", "shop/"),
+        ("status -ns=", "-ns=shop/"),
+        ("lease revoke se", "secret/"),
     ],
 )
 def test_paths_are_completed_from_the_server(strongroom, engines: FakeVault, line: str, expected: str) -> None:
@@ -67,8 +99,15 @@ def test_paths_are_completed_from_the_server(strongroom, engines: FakeVault, lin
     assert (outcome.out.split(), outcome.err) == (expected.split(), "")
 
 
-def test_shell_completion_prints_nothing_if_the_server_is_unreachable(strongroom) -> None:
-    outcome = strongroom(COMP_LINE="vault read s", VAULT_ADDR="http://127.0.0.1:1")
+def test_completed_types_are_those_of_the_server() -> None:
+    assert set(completion_names.AUDIT_TYPES) == audit_devices.BUILTIN.keys()
+    assert set(completion_names.AUTH_TYPES) == auth_methods.BUILTIN.keys()
+    assert {"cubbyhole", *completion_names.ENGINE_TYPES} == {*secrets_engines.BUILTIN, *secrets_engines.ALIASES}
+
+
+@pytest.mark.parametrize("line", ["vault read s", "vault policy read "])
+def test_shell_completion_prints_nothing_if_the_server_is_unreachable(strongroom, line: str) -> None:
+    outcome = strongroom(COMP_LINE=line, VAULT_ADDR="http://127.0.0.1:1")
     assert (outcome.code, outcome.out, outcome.err) == (0, "", "")
 
 
@@ -80,6 +119,7 @@ def test_file_arguments_are_completed_from_the_file_system(strongroom, tmp_path:
     assert strongroom(COMP_LINE=line).out.split() == [f"{tmp_path}/team-old.hcl", f"{tmp_path}/team/"]
     assert strongroom(COMP_LINE=f"{line}/").out.split() == [f"{tmp_path}/team/app.hcl", f"{tmp_path}/team/ops.hcl"]
     assert strongroom(COMP_LINE=f"{line}/none").out == ""
+    assert strongroom(COMP_LINE=f"vault server -config={tmp_path}/team-").out == f"-config={tmp_path}/team-old.hcl\n"
 
 
 def test_autocomplete_install_fails_without_a_shell_file_and_succeeds_if_already_installed(

@@ -80,6 +80,15 @@ def test_help_flag_prints_the_usage_and_succeeds(strongroom, word: str) -> None:
     assert strongroom("kv", "get", "a", word).code == 0
 
 
+def test_help_lists_the_options_of_the_command_first(strongroom) -> None:
+    lines = strongroom("replication", "link", "-h").out.splitlines()
+    assert [line for line in lines if line.endswith(" Options:")] == [
+        "Command Options:",
+        "Output Options:",
+        "HTTP Options:",
+    ]
+
+
 def test_help_flag_after_a_double_dash_is_an_argument(strongroom, vault: FakeVault) -> None:
     vault.add_response("GET", "-h", {"data": {"a": "b"}})
     assert strongroom("read", "-field=a", "--", "-h").out == "b"

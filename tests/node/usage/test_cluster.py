@@ -162,6 +162,8 @@ def test_usage_and_policy_commands_reveal_no_secret_in_their_output_or_errors(cl
     for words in (("apb", proposal), ("-delete", "apb"), (f"-audit={audit}", "apb", proposal)):
         code, _, err = strongroom("policy", "try", *words)
         assert (code, 'does not exist, and is not attached to anything. Did you mean "app"?' in err) == (3, True), err
+    code, _, err = strongroom("policy", "holders", "apb")
+    assert (code, 'The policy "apb" does not exist. Did you mean "app"?' in err) == (2, True), err
     assert strongroom("usage", "callers")[2].startswith("Note: Counting began")
     for words, message in [
         (("policy", "try", "app"), "Specify either"),

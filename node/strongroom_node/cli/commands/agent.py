@@ -16,7 +16,12 @@ if TYPE_CHECKING:
 
 FLAGS: Final = (
     Flag("check", "Validate the configuration and its templates, report all errors, and exit.", kind="bool"),
-    Flag("config", "A configuration file, or a directory of .hcl and .json files. May be repeated.", kind="strings"),
+    Flag(
+        "config",
+        "A configuration file, or a directory of .hcl and .json files. May be repeated.",
+        kind="strings",
+        completion="files",
+    ),
     Flag("exit-after-auth", "Exit with 0 once every sink and template is written.", kind="bool"),
     *LOG_FLAGS,
 )

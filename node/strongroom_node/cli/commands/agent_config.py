@@ -176,5 +176,5 @@ The configuration logs in with the token that "vault login" stored. Change that 
         Flag("type", 'The type of configuration; only "env-template" is supported.', choices=("env-template",)),
     ),
     arguments_max=1,
-    argument_completion="files",
+    argument_completions=("files",),
 )

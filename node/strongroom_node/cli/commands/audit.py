@@ -86,6 +86,7 @@ ENABLE: Final = Command(
         Flag("path", "Path of the device; defaults to its type."),
     ),
     arguments_max=UNLIMITED,
+    argument_completions=("audit-types",),
 )
 DISABLE: Final = Command(
     "[options] PATH",
@@ -95,6 +96,7 @@ DISABLE: Final = Command(
     _disable_device,
     arguments_min=1,
     arguments_max=1,
+    argument_completions=("audit-devices",),
 )
 LIST: Final = Command(
     "[options]",

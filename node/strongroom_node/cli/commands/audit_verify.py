@@ -132,5 +132,5 @@ is the last record whose hash is stored in the cluster; each node stores its lat
     ),
     arguments_min=1,
     arguments_max=UNLIMITED,
-    argument_completion="files",
+    argument_completions=("files",),
 )

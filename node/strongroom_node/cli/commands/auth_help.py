@@ -32,4 +32,5 @@ HELP: Final = Command(
     _run_auth_help,
     arguments_min=1,
     arguments_max=1,
+    argument_completions=("auth-types",),
 )

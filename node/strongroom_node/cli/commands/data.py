@@ -175,7 +175,7 @@ READ: Final = Command(
     flags=(*OUTPUT, SNAPSHOT_ID),
     arguments_min=1,
     arguments_max=UNLIMITED,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 WRITE: Final = Command(
     "[options] PATH [DATA K=V...]",
@@ -191,7 +191,7 @@ and "-" alone are JSON objects. Escape a literal leading "@" with a backslash.
     flags=(*OUTPUT, FORCE),
     arguments_min=1,
     arguments_max=UNLIMITED,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 PATCH: Final = WRITE._replace(
     help="""Changes only the named keys of the data at a path.
@@ -208,7 +208,7 @@ DELETE: Final = Command(
     flags=OUTPUT,
     arguments_min=1,
     arguments_max=UNLIMITED,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 LIST: Final = Command(
     "[options] PATH",
@@ -226,7 +226,7 @@ LIST: Final = Command(
     ),
     arguments_min=1,
     arguments_max=1,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 UNWRAP: Final = Command(
     "[options] [TOKEN]",

@@ -197,7 +197,7 @@ DEBUG: Final = Command(
         Flag("interval", "Polling interval.", kind="duration", default="30s"),
         Flag("log-format", "Format of the captured log.", default="standard", choices=FORMATS),
         Flag("metrics-interval", "How often to collect metrics.", kind="duration", default="10s"),
-        Flag("output", "The path of the bundle."),
+        Flag("output", "The path of the bundle.", completion="files"),
         Flag("target", "Target to collect. May be repeated.", kind="strings", choices=TARGETS),
     ),
 )

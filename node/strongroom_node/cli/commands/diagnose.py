@@ -63,7 +63,13 @@ Exit codes: 0 no problems, 1 errors, 2 warnings only, 3 no configuration given."
     _run_diagnose,
     flags=(
         FORMAT,
-        Flag("config", "A configuration file or directory. May be repeated.", kind="strings", variable="CONFIG_PATH"),
+        Flag(
+            "config",
+            "A configuration file or directory. May be repeated.",
+            kind="strings",
+            variable="CONFIG_PATH",
+            completion="files",
+        ),
         Flag("debug", "Accepted for compatibility; all results are always shown.", kind="bool"),
         Flag(
             "skip",

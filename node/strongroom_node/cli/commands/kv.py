@@ -230,7 +230,7 @@ GET: Final = Command(
     flags=(*OUTPUT, MOUNT, Flag("version", "The version to read.", kind="int", section=_SECTION)),
     arguments_min=1,
     arguments_max=1,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 PUT: Final = Command(
     "[options] KEY [DATA]",
@@ -253,7 +253,7 @@ PUT: Final = Command(
     arguments_min=1,
     arguments_max=UNLIMITED,
     needs_data=True,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 PATCH: Final = Command(
     "[options] KEY [DATA]",
@@ -277,7 +277,7 @@ PATCH: Final = Command(
     arguments_min=1,
     arguments_max=UNLIMITED,
     needs_data=True,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 LIST: Final = Command(
     "[options] PATH",
@@ -287,5 +287,5 @@ LIST: Final = Command(
     _list_secrets,
     flags=(FORMAT, MOUNT),
     arguments_max=1,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )

@@ -108,7 +108,7 @@ GET: Final = Command(
     flags=(FORMAT, MOUNT),
     arguments_min=1,
     arguments_max=1,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 PUT: Final = Command(
     "[options] KEY",
@@ -119,7 +119,7 @@ PUT: Final = Command(
     flags=(FORMAT, *SETTING_FLAGS, MOUNT),
     arguments_min=1,
     arguments_max=1,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 PATCH: Final = Command(
     "[options] KEY",
@@ -135,7 +135,7 @@ PATCH: Final = Command(
     ),
     arguments_min=1,
     arguments_max=1,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 DELETE: Final = Command(
     "[options] PATH",
@@ -146,5 +146,5 @@ DELETE: Final = Command(
     flags=(MOUNT,),
     arguments_min=1,
     arguments_max=1,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )

@@ -110,7 +110,7 @@ DELETE: Final = Command(
     flags=(*OUTPUT, MOUNT, VERSIONS),
     arguments_min=1,
     arguments_max=1,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 UNDELETE: Final = Command(
     "[options] KEY",
@@ -121,7 +121,7 @@ UNDELETE: Final = Command(
     flags=(FORMAT, MOUNT, VERSIONS),
     arguments_min=1,
     arguments_max=1,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 DESTROY: Final = UNDELETE._replace(
     help="""Permanently removes versions of a key.
@@ -138,7 +138,7 @@ ROLLBACK: Final = Command(
     flags=(FORMAT, MOUNT, Flag("version", "The version to roll back to.", kind="int", section="Common Options")),
     arguments_min=1,
     arguments_max=1,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )
 ENABLE_VERSIONING: Final = Command(
     "[options] MOUNT",

@@ -101,4 +101,5 @@ REVOKE: Final = Command(
     ),
     arguments_min=1,
     arguments_max=1,
+    argument_completions=("paths",),
 )

@@ -154,7 +154,7 @@ token and does not echo it. Other methods take key=value arguments.
         Flag("method", "The type of auth method, such as userpass.", default="token", choices=tuple(METHODS)),
         Flag("no-print", "Store the token without printing it.", kind="bool"),
         Flag("no-store", "Print the token without storing it.", kind="bool"),
-        Flag("path", "Mount path of the auth method; defaults to its type."),
+        Flag("path", "Mount path of the auth method; defaults to its type.", completion="auth-methods"),
         Flag("token-only", "Print only the token, and do not store it.", kind="bool"),
     ),
     arguments_max=UNLIMITED,

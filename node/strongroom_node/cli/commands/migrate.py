@@ -71,7 +71,7 @@ When migrating from raft, use the data directory of the last active node. Migrat
 a single-node cluster, which other nodes join with empty data directories.""",
     _run_migrate,
     flags=(
-        Flag("config", "The file with storage_source and storage_destination.", kind="strings"),
+        Flag("config", "The file with storage_source and storage_destination.", kind="strings", completion="files"),
         Flag("log-level", "The command prints only warnings and its result.", compatibility="ignored"),
         Flag("max-parallel", "Accepted for compatibility; the copy is sequential.", default="10"),
         Flag("reset", "Accepted for compatibility; there is no lock to reset.", kind="bool"),

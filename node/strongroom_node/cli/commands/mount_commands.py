@@ -17,7 +17,7 @@ from strongroom_node.cli.commands.mounts import (
 )
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
-from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.flags import FORMAT, Completion, Flag
 from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_response_warnings
 
@@ -104,8 +104,12 @@ def build_mount_commands(
     """Build the `enable`, `disable`, `list`, `tune` and `move` commands of one kind of mount."""
     shared_flags = declare_tune_flags(kind.noun.split()[-1])
 
+    types: Completion = "auth-types" if kind.prefix else "engine-types"
+    mounts: Completion = "auth-methods" if kind.prefix else "engines"
+
     def build_command(usage: str, help_text: str, run: Callable[[Context], int], *flags: Flag) -> Command:
-        return Command(f"[options] {usage}", help_text, run, flags, arguments_min=1, arguments_max=1)
+        command = Command(f"[options] {usage}", help_text, run, flags, arguments_min=1, arguments_max=1)
+        return command._replace(argument_completions=(types if usage == "TYPE" else mounts,))
 
     return (
         build_command(
@@ -119,5 +123,12 @@ def build_mount_commands(
         build_command("PATH", disable_help, kind.disable),
         Command("[options]", f"Lists the mounted {kind.noun}s.", kind.list, flags=(FORMAT, DETAILED)),
         build_command("PATH", tune_help, kind.tune, *shared_flags, *kind.tune_flags),
-        Command("[options] SOURCE DESTINATION", move_help, kind.move, arguments_min=2, arguments_max=2),
+        Command(
+            "[options] SOURCE DESTINATION",
+            move_help,
+            kind.move,
+            arguments_min=2,
+            arguments_max=2,
+            argument_completions=("auth-paths" if kind.prefix else "engines",),
+        ),
     )

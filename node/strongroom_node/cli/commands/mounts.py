@@ -67,7 +67,7 @@ def declare_enable_flags(noun: str) -> tuple[Flag, ...]:
         Flag("force-no-cache", "Disable caching of the mount's data.", kind="bool"),
         Flag("local", "Mark the mount as local. DR replication still copies it.", kind="bool"),
         Flag("path", f"Mount path of the {noun}; defaults to its type."),
-        Flag("plugin-name", 'The name of the plugin in the catalog, if the type is "plugin".'),
+        Flag("plugin-name", 'The name of the plugin in the catalog, if the type is "plugin".', completion="plugins"),
         Flag("seal-wrap", "Enable seal wrapping of the mount's critical values.", kind="bool"),
     )
 

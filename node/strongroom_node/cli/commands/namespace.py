@@ -211,6 +211,7 @@ DELETE: Final = Command(
     flags=(Flag("force", "Abandon the leases that cannot be revoked. Needs sudo.", kind="bool"),),
     arguments_min=1,
     arguments_max=1,
+    argument_completions=("namespaces",),
 )
 LIST: Final = Command(
     "[options]",
@@ -239,9 +240,16 @@ LIMIT: Final = Command(
     flags=(*OUTPUT, *_LIMIT_FLAGS),
     arguments_min=1,
     arguments_max=1,
+    argument_completions=("namespaces",),
 )
 LOOKUP: Final = Command(
-    "[options] PATH", "Describes a namespace.", _lookup_namespace, flags=(FORMAT,), arguments_min=1, arguments_max=1
+    "[options] PATH",
+    "Describes a namespace.",
+    _lookup_namespace,
+    flags=(FORMAT,),
+    arguments_min=1,
+    arguments_max=1,
+    argument_completions=("namespaces",),
 )
 LOCK: Final = Command(
     "[options] [PATH]",
@@ -249,6 +257,7 @@ LOCK: Final = Command(
     _lock_namespace,
     flags=(FORMAT,),
     arguments_max=1,
+    argument_completions=("namespaces",),
 )
 UNLOCK: Final = LOCK._replace(
     help="Unlocks the API of a namespace, with -unlock-key or with sudo.", run=_unlock_namespace

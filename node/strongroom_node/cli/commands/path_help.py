@@ -31,5 +31,5 @@ PATH_HELP: Final = Command(
     flags=(FORMAT,),
     arguments_min=1,
     arguments_max=1,
-    argument_completion="paths",
+    argument_completions=("paths",),
 )

@@ -247,6 +247,7 @@ The exit code is that of the worst finding: 0 ok, 2 informational, 3 warning, 4 
             "health-config",
             'A JSON file that enables checks and sets their thresholds, such as {"too_many_certs": {"enabled": true, '
             '"count_warning": 1000}}.',
+            completion="files",
         ),
         Flag("list", "List the checks.", kind="bool"),
         Flag(

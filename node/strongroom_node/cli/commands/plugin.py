@@ -159,6 +159,7 @@ LIST: Final = Command(
         Flag("detailed", "Also show the container and deprecation status.", kind="bool", variable="DETAILED"),
     ),
     arguments_max=1,
+    argument_completions=("plugin-types",),
 )
 INFO: Final = Command(
     "[options] TYPE NAME",
@@ -169,6 +170,7 @@ INFO: Final = Command(
     flags=(*OUTPUT, VERSION),
     arguments_min=2,
     arguments_max=2,
+    argument_completions=("plugin-types", "plugins"),
 )
 REGISTER: Final = Command(
     "[options] [TYPE] NAME",
@@ -194,6 +196,7 @@ REGISTER: Final = Command(
     ),
     arguments_min=1,
     arguments_max=2,
+    argument_completions=("plugin-types", "plugins"),
 )
 DEREGISTER: Final = Command(
     "[options] TYPE NAME",
@@ -202,6 +205,7 @@ DEREGISTER: Final = Command(
     flags=(VERSION,),
     arguments_min=2,
     arguments_max=2,
+    argument_completions=("plugin-types", "plugins"),
 )
 RELOAD: Final = Command(
     "[options]",

@@ -114,6 +114,7 @@ READ: Final = Command(
     flags=(FORMAT,),
     arguments_min=1,
     arguments_max=1,
+    argument_completions=("policies",),
 )
 WRITE: Final = Command(
     "[options] NAME PATH",
@@ -123,7 +124,7 @@ WRITE: Final = Command(
     _write_policy,
     arguments_min=2,
     arguments_max=2,
-    argument_completion="files",
+    argument_completions=("policies", "files"),
 )
 LIST: Final = Command("[options]", "Lists the names of the policies.", _list_policies, flags=(FORMAT,))
 DELETE: Final = Command(
@@ -134,6 +135,7 @@ DELETE: Final = Command(
     _delete_policy,
     arguments_min=1,
     arguments_max=1,
+    argument_completions=("policies",),
 )
 FMT: Final = Command(
     "[options] PATH",
@@ -144,5 +146,5 @@ FMT: Final = Command(
     arguments_min=1,
     arguments_max=1,
     uses_api_client=False,
-    argument_completion="files",
+    argument_completions=("files",),
 )

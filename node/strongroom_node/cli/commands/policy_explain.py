@@ -135,7 +135,7 @@ def _format_rule(rule: dict[str, Any], effect: str) -> list[str]:
 _REQUEST_FLAGS: Final = (
     Flag("accessor", "Explain for the token with this accessor."),
     Flag("entity-id", "Explain for a token of this entity, with the policies of the entity and its groups."),
-    Flag("policy", "Explain for a token with this policy. May be repeated.", kind="strings"),
+    Flag("policy", "Explain for a token with this policy. May be repeated.", kind="strings", completion="policies"),
     Flag("proposed", "NAME=FILE: evaluate the file in place of the stored policy. May be repeated.", "key=value"),
     Flag("remote-address", "Check this client address against the token's bound CIDRs."),
     Flag("request-wrap-ttl", "The response wrapping TTL of the explained request.", kind="duration"),

@@ -81,5 +81,5 @@ The exit code is 1 if an assertion fails or a file is invalid.
     arguments_min=1,
     arguments_max=UNLIMITED,
     uses_api_client=False,
-    argument_completion="files",
+    argument_completions=("files",),
 )

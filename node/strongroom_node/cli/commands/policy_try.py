@@ -150,5 +150,5 @@ and is not attached to anything. Needs sudo on sys/policies/try, and update on t
     ),
     arguments_min=1,
     arguments_max=2,
-    argument_completion="files",
+    argument_completions=("policies", "files"),
 )

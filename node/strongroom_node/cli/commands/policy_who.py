@@ -3,6 +3,7 @@
 from typing import Any, Final
 
 from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.completion_names import list_names
 from strongroom_node.cli.commands.usage_reports import (
     LIMIT,
     build_report_fields,
@@ -13,10 +14,11 @@ from strongroom_node.cli.commands.usage_reports import (
     format_time,
 )
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.errors import OK
+from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.lookup import find_similar_names
 from strongroom_node.cli.output import print_value
 
 
@@ -53,16 +55,29 @@ def _list_policy_holders(context: Context) -> int:
     path = f"sys/policies/holders/{context.arguments[0]}"
     fields = {"limit": context.flags.get_int("limit")}
     data = fetch_report(context, "Error listing the holders", "GET", path, fields)
+    _check_policy_exists(context, context.arguments[0], is_attached=any(data["totals"].values()))
     if context.format != "table":
         return print_value(context, data)
     if data["holders"]:
         _print_table(context, ("Holder", "Kind"), [[holder["path"], holder["kind"]] for holder in data["holders"]])
     elif not data["totals"]["hidden_holders"]:
-        context.streams.print_line("This policy is not attached to any role, user, group or entity.")
+        context.streams.print_line("No role, user, group or entity has a policy of this name.")
     _print_hidden_count(context, data["totals"]["hidden_holders"])
     if data["totals"]["holders"] > len(data["holders"]):
         context.streams.print_stderr("Not all holders are listed. Raise -limit to see more.")
     return OK
+
+
+def _check_policy_exists(context: Context, name: str, *, is_attached: bool) -> None:
+    """Raise CommandFailed for an unknown policy, or only warn if it has holders. Needs `list` on the policies."""
+    names = list_names(context, "policies")
+    if not names or name.lower() in names:
+        return
+    suggestion = "".join(f' Did you mean "{similar}"?' for similar in find_similar_names(name.lower(), names)[:1])
+    message = escape_controls(f'The policy "{name}" does not exist.{suggestion}')
+    if not is_attached:
+        raise CommandFailed(message)
+    context.streams.print_stderr(message)
 
 
 def _print_hidden_count(context: Context, count: int) -> None:
@@ -102,4 +117,5 @@ with the policy directly are not listed. Needs sudo on sys/policies/holders/NAME
     flags=(FORMAT, LIMIT),
     arguments_min=1,
     arguments_max=1,
+    argument_completions=("policies",),
 )

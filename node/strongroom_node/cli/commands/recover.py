@@ -103,7 +103,12 @@ Exit codes: 0 written, 2 plan printed, 1 error. After 1 or 2, the storage is sti
     flags=(
         FORMAT,
         BACKUP,
-        Flag("config", "The configuration of the first new node. Its storage must be empty.", kind="strings"),
+        Flag(
+            "config",
+            "The configuration of the first new node. Its storage must be empty.",
+            kind="strings",
+            completion="files",
+        ),
         Flag(
             "from",
             "A schedule's path_prefix: a directory, or an s3://, az:// or gs:// address with that cloud's usual "

@@ -94,6 +94,7 @@ With -dev it keeps everything in memory, is unsealed, and must not be used in pr
             "A configuration file, or a directory of .hcl and .json files. May be repeated.",
             kind="strings",
             variable="CONFIG_PATH",
+            completion="files",
         ),
         Flag("exit-on-core-shutdown", "Exit when the core shuts down, which is always the case.", kind="bool"),
         Flag(
@@ -132,7 +133,12 @@ With -dev it keeps everything in memory, is unsealed, and must not be used in pr
         Flag(
             "dev-no-store-token", "Do not store the root token in the token helper.", kind="bool", section=_DEV_SECTION
         ),
-        Flag("dev-plugin-dir", "A directory whose plugins a development server registers.", section=_DEV_SECTION),
+        Flag(
+            "dev-plugin-dir",
+            "A directory whose plugins a development server registers.",
+            section=_DEV_SECTION,
+            completion="files",
+        ),
         Flag(
             "dev-root-token-id",
             "The initial root token of the development server.",
@@ -140,7 +146,12 @@ With -dev it keeps everything in memory, is unsealed, and must not be used in pr
             section=_DEV_SECTION,
         ),
         Flag("dev-tls", "Start a development server with TLS and a generated CA.", kind="bool", section=_DEV_SECTION),
-        Flag("dev-tls-cert-dir", "The directory for the generated CA and certificates.", section=_DEV_SECTION),
+        Flag(
+            "dev-tls-cert-dir",
+            "The directory for the generated CA and certificates.",
+            section=_DEV_SECTION,
+            completion="files",
+        ),
         Flag(
             "dev-tls-san",
             "An additional SAN for the generated certificate. May be repeated.",

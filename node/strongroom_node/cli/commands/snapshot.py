@@ -211,7 +211,7 @@ SAVE: Final = Command(
     _save_snapshot,
     flags=(FORMAT,),
     arguments_max=UNLIMITED,
-    argument_completion="files",
+    argument_completions=("files",),
 )
 RESTORE: Final = Command(
     "[options] FILE",
@@ -226,7 +226,7 @@ RESTORE: Final = Command(
         ),
     ),
     arguments_max=UNLIMITED,
-    argument_completion="files",
+    argument_completions=("files",),
 )
 INSPECT: Final = Command(
     "[options] FILE",
@@ -244,5 +244,5 @@ INSPECT: Final = Command(
     ),
     arguments_max=UNLIMITED,
     uses_api_client=False,
-    argument_completion="files",
+    argument_completions=("files",),
 )

@@ -8,6 +8,7 @@ from typing import Any, BinaryIO, Final
 from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import iter_chunks
 from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.key_shares import parse_key_shares
 from strongroom_node.cli.commands.snapshot import CHUNK_BYTES, TRANSFER_TIMEOUT_SECONDS
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
@@ -109,7 +110,7 @@ def create_share_reader(
 
 
 def _iter_piped_shares(context: Context) -> Iterator[str]:
-    yield from context.streams.read_text().split()
+    yield from parse_key_shares(context.streams.read_text())
 
 
 def _describe_verdict(verdict: dict[str, Any]) -> Iterator[str]:
@@ -150,11 +151,14 @@ Exit codes: 0 good, 1 bad or a usage error, 2 not verified.""",
         FORMAT,
         Flag("boot", "Also start every mount read-only and read from it. Not on the server.", kind="bool"),
         Flag(
-            "config", "A server configuration file or directory that defines the seal. May be repeated.", kind="strings"
+            "config",
+            "A server configuration file or directory that defines the seal. May be repeated.",
+            kind="strings",
+            completion="files",
         ),
         Flag("recovery-keys", "Like -unseal-keys, for recovery keys created with -recovery-unseal.", kind="bool"),
         Flag("unseal-keys", "Prompt for unseal keys, or read one per line from standard input.", kind="bool"),
     ),
     arguments_max=1,
-    argument_completion="files",
+    argument_completions=("files",),
 )

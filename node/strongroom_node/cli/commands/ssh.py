@@ -204,15 +204,22 @@ SSH: Final = Command(
         *OUTPUT,
         Flag("mode", 'The authentication mode: "ca" or "otp".'),
         Flag("role", "The role to request credentials from."),
-        Flag("mount-point", "Mount path of the SSH engine.", default="ssh/"),
+        Flag("mount-point", "Mount path of the SSH engine.", default="ssh/", completion="engines"),
         Flag("no-exec", "Print the credentials instead of starting ssh.", kind="bool"),
         Flag("ssh-executable", "The ssh executable to run.", default="ssh"),
         Flag(
             "strict-host-key-checking", "The ssh option StrictHostKeyChecking.", variable="SSH_STRICT_HOST_KEY_CHECKING"
         ),
-        Flag("user-known-hosts-file", "The ssh option UserKnownHostsFile.", variable="SSH_USER_KNOWN_HOSTS_FILE"),
-        Flag("public-key-path", "The public key to sign; defaults to the first one in ~/.ssh."),
-        Flag("private-key-path", "The private key; defaults to the public key's path without .pub."),
+        Flag(
+            "user-known-hosts-file",
+            "The ssh option UserKnownHostsFile.",
+            variable="SSH_USER_KNOWN_HOSTS_FILE",
+            completion="files",
+        ),
+        Flag("public-key-path", "The public key to sign; defaults to the first one in ~/.ssh.", completion="files"),
+        Flag(
+            "private-key-path", "The private key; defaults to the public key's path without .pub.", completion="files"
+        ),
         Flag("valid-principals", "The certificate's principals; defaults to the user name."),
         Flag(
             "host-key-mount-point",

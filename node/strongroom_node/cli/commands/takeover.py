@@ -95,13 +95,19 @@ Exit codes: 0 written, 2 plan printed, 1 error. After 1 or 2, the storage is unc
     flags=(
         FORMAT,
         Flag("catch-up", "Update the running cluster on hold instead of an empty storage.", kind="bool"),
-        Flag("config", "The configuration of the first new node. Its storage must be empty.", kind="strings"),
+        Flag(
+            "config",
+            "The configuration of the first new node. Its storage must be empty.",
+            kind="strings",
+            completion="files",
+        ),
         Flag(
             "from-config",
             "The old server's configuration. Provides the seal, and the storage if no snapshot is given.",
             kind="strings",
+            completion="files",
         ),
-        Flag("from-snapshot", "A Raft snapshot of the old cluster."),
+        Flag("from-snapshot", "A Raft snapshot of the old cluster.", completion="files"),
         *consent.CONSENT_FLAGS,
     ),
 )

@@ -57,7 +57,7 @@ CREATE: Final = Command(
             kind="bool",
         ),
         Flag("period", "Create a periodic token: each renewal sets this TTL, indefinitely.", kind="duration"),
-        Flag("policy", "A policy to attach to the token. May be repeated.", kind="strings"),
+        Flag("policy", "A policy to attach to the token. May be repeated.", kind="strings", completion="policies"),
         Flag("renewable", "Whether the token is renewable.", kind="bool", default="true"),
         Flag("role", "The token role to create the token against."),
         Flag("ttl", "Initial TTL of the token.", kind="duration", aliases=("lease",)),
