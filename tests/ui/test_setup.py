@@ -89,6 +89,7 @@ def test_init_keys_stay_visible_after_auto_unseal_and_a_downloaded_snapshot_is_r
 
 def test_recovery_keys_unseal_a_node_whose_seal_has_failed(start_node):
     tab, cluster = start_node(STATIC_SEAL)
+    tab.page.goto("about:blank")  # requests to the stopped node would count as problems
     node = cluster["n0"]
     body = {"recovery_shares": 2, "recovery_threshold": 2, "recovery_unseal": True}
     shares = node.request("PUT", "sys/init", body=body).body["recovery_keys"]
@@ -96,7 +97,7 @@ def test_recovery_keys_unseal_a_node_whose_seal_has_failed(start_node):
     cluster.stop(node)
     cluster.seal = STATIC_SEAL.format(key="00" * 32)
     cluster.start(node)
-    tab.page.reload()
+    tab.load()
     tab.expect_text("the recovery keys can unseal this node")
     tab.check_accessibility()
     submit_share(tab, shares[0])

@@ -18,7 +18,7 @@ def running_ui_cluster(folder: Path) -> Iterator[Cluster]:
 
 
 def submit_share(tab: Tab, share: str) -> None:
-    tab.page.get_by_label("Unseal key share").fill(share)
+    tab.page.get_by_label("key share").fill(share)
     tab.page.keyboard.press("Enter")
 
 
