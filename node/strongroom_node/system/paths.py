@@ -36,7 +36,7 @@ from strongroom_node.system.engine import SharedSystemState, SystemEngine
 from strongroom_node.system.events import subscribe as events
 from strongroom_node.system.events import watch, webhooks
 from strongroom_node.system.kv_tools import imports, move, search, shares, trash, undo, undo_snapshot
-from strongroom_node.system.mounts import auth, login_test, plugin_pins, plugin_reload, plugins
+from strongroom_node.system.mounts import auth, login_diagnosis, plugin_pins, plugin_reload, plugins
 from strongroom_node.system.mounts import engines as mounts
 from strongroom_node.system.policy_tools import explain, policy_tests, replay, who
 from strongroom_node.system.seal import ceremonies, keys
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 PATHS: tuple[Path, ...] = (
     *mounts.PATHS,
     *auth.PATHS,
-    *login_test.PATHS,
+    *login_diagnosis.PATHS,
     *namespaces.PATHS,
     *namespace_limits.PATHS,
     *policies.PATHS,

@@ -111,6 +111,7 @@ async def test_a_method_without_a_configuration_needs_sudo_on_its_tuning(node):
         ("auth/ci/config", BadRequest),
         ("auth/ci/unknown", BadRequest),
         ("auth/ci//login", BadRequest),
+        ("auth/ldap/login/a\nb", BadRequest),
         ("auth/token/create", BadRequest),
         ("auth/none/login", PermissionDenied),
         ("sys/mfa/validate", PermissionDenied),
@@ -118,6 +119,7 @@ async def test_a_method_without_a_configuration_needs_sudo_on_its_tuning(node):
 )
 async def test_a_path_that_is_no_login_is_rejected(node, provider, path, error):
     await set_up_ci(node, provider)
+    await node.request("update", "sys/auth/ldap", type="ldap")
     assert isinstance(await node.expect_error("update", "sys/test-login", "root", {"path": path}), error)
 
 
@@ -253,6 +255,12 @@ async def test_an_oidc_test_consumes_the_state_so_that_it_yields_no_token_later(
     data = await run_test(node, "auth/oidc/oidc/callback", operation="read", data=callback)
     assert (data["alias"], data["claims"]["department"]) == ("ann@example.org", "vaults")
     assert "Expired or missing" in str(await node.expect_error("read", "auth/oidc/oidc/callback", "", callback))
+
+
+async def test_a_step_that_completes_no_login_is_rejected(node, provider):
+    await set_up_oidc(node, provider)
+    with pytest.raises(BadRequest, match="does not complete a login"):
+        await run_test(node, "auth/oidc/oidc/auth_url", data={"role": "people", "redirect_uri": CALLBACK})
 
 
 async def test_a_wrong_client_secret_says_what_to_change(node, provider):

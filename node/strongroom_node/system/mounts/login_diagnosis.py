@@ -86,7 +86,7 @@ async def _may_configure(caller: Authorizer, route: Route, request: Request) -> 
     has_config = route.match("config", Operation.UPDATE) is not None
     path = f"{route.mount.path}config" if has_config else f"sys/{route.mount.path}tune"
     decision = await caller.load_decision(Operation.UPDATE, path, Parameters.UNKNOWN)
-    return decision.is_allowed_with(request.met_conditions) and (has_config or decision.sudo)
+    return decision.is_allowed_with(request.met_conditions)
 
 
 def _describe_failure(error: RequestError, diagnosis: Diagnosis) -> dict[str, Any]:
