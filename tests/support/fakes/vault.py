@@ -59,7 +59,8 @@ class FakeVault:
 
     def respond(self, request: FakeRequest) -> FakeResponse:
         """Return the response to a request. Fakes of other services override this."""
-        return self.next_response(request.method, request.path)
+        is_prepared_by_url = (request.method, request.target) in self.responses
+        return self.next_response(request.method, request.target if is_prepared_by_url else request.path)
 
     def paths(self) -> list[str]:
         return [f"{request.method} {request.path}" for request in self.requests]

@@ -28,6 +28,8 @@ if _PLATFORM == "win32":
     _MISSING_MODULES |= {"fcntl", "grp", "pty", "pwd", "resource", "syslog", "termios", "tty"}
 _PACKAGES = tuple(os.environ.get("LAPTOP_PACKAGES", "strongroom_").split())
 """The prefixes of the affected modules. Test suites narrow them, because they run a server in the same process."""
+if "LAPTOP_PACKAGES" in os.environ:
+    del os.environ["PYTHONPATH"]  # the servers that a test suite starts need Linux
 _real_import = builtins.__import__
 
 

@@ -19,6 +19,9 @@ _PR_SET_PDEATHSIG: Final = 1
 _SI_KERNEL: Final = 0x80
 _TERMINATING_NAMES: Final = ("SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGBREAK")
 _OTHER_NAMES: Final = ("SIGUSR1", "SIGUSR2", "SIGALRM", "SIGWINCH", "SIGTSTP", "SIGCONT")
+_CHILD_STOPPED_NAME: Final = "SIGVTALRM"
+"""Tells the forwarding thread that the child stopped. If another thread suspended the process, a SIGTSTP that was about
+to be forwarded would stop the child again after SIGCONT."""
 
 
 def _find_signals(names: tuple[str, ...]) -> set[int]:
@@ -32,7 +35,7 @@ class ChildProcess:
         self._program = program
         self._process: subprocess.Popen[bytes] | None = None
         self._original_mask: set[int] = set()
-        self._is_suspending = False
+        self._stop_signal = 0
 
     def capture_signals(self, on_termination: Callable[[int], None]) -> None:
         """Handle signals for the rest of this process's life. Call it before any other thread starts.
@@ -46,15 +49,20 @@ class ChildProcess:
             for number in terminating_signals:
                 signal.signal(number, lambda received, _frame: on_termination(received))
             return
-        signals = _find_signals(_TERMINATING_NAMES + _OTHER_NAMES)
+        signals = _find_signals((*_TERMINATING_NAMES, *_OTHER_NAMES, _CHILD_STOPPED_NAME))
         self._original_mask = set(signal.pthread_sigmask(signal.SIG_BLOCK, signals))
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, the child's exit code is lost
 
         def forward_signals() -> None:
+            is_suspending = False
             while True:
                 number, is_from_terminal = _wait_for_signal(signals)
+                if number == signal.Signals[_CHILD_STOPPED_NAME]:
+                    if is_suspending or self._stop_signal == signal.SIGTSTP:
+                        _suspend()
+                    continue
                 if number in {signal.SIGTSTP, signal.SIGCONT}:
-                    self._is_suspending = number == signal.SIGTSTP
+                    is_suspending = number == signal.SIGTSTP
                 if number in terminating_signals:
                     on_termination(number)
                 if not is_from_terminal:
@@ -101,10 +109,8 @@ class ChildProcess:
         if sys.platform == "win32":
             return process.wait()
         while os.WIFSTOPPED(status := os.waitpid(process.pid, os.WUNTRACED)[1]):
-            if self._is_suspending or os.WSTOPSIG(status) == signal.SIGTSTP:
-                signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTSTP})
-                signal.raise_signal(signal.SIGTSTP)
-                signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTSTP})
+            self._stop_signal = os.WSTOPSIG(status)
+            os.kill(os.getpid(), signal.Signals[_CHILD_STOPPED_NAME])
         process.returncode = os.waitstatus_to_exitcode(status)
         return process.returncode
 
@@ -124,6 +130,13 @@ def _wait_for_signal(signals: set[int]) -> tuple[int, bool]:
         return info.si_signo, info.si_signo in keyboard_signals and info.si_code == _SI_KERNEL
     number = signal.sigwait(signals)  # macOS does not reveal the sender
     return number, number in keyboard_signals and _is_in_foreground()
+
+
+def _suspend() -> None:
+    """Stop until SIGCONT. The signal is raised while it is blocked, so that a pending one causes no second stop."""
+    signal.raise_signal(signal.SIGTSTP)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTSTP})
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTSTP})
 
 
 def _is_in_foreground() -> bool:

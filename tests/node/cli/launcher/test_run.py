@@ -119,7 +119,7 @@ def test_project_file_selects_a_folder_in_a_namespace_and_the_token_is_passed_if
 )
 def test_failure_starts_nothing(node, strongroom, monkeypatch, words, code, message):
     monkeypatch.setattr(os, "execve", lambda *_: pytest.fail("the program was started"))
-    monkeypatch.setattr("strongroom_node.cli.launcher.program.signal.signal", lambda *_: None)
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
     variables = {"VAULT_ADDR": node.address, "VAULT_TOKEN": "root"}
     outcome = strongroom("run", "-path=v1/common", *words, "true", **variables)
     assert (outcome.code, outcome.out) == (code, "")
