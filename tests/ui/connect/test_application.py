@@ -54,8 +54,8 @@ def return_to_host_step(tab):
     tab.click("Back")
 
 
-def test_files_deliver_a_folder_after_a_restart_and_mistakes_are_explained(tls_tab, tls_api, ca_pem, tmp_path):
-    tab, tenant = tls_tab, tls_api.create_namespace()
+def test_files_deliver_a_folder_after_a_restart_and_mistakes_are_explained(guide, tls_api, ca_pem, tmp_path):
+    tab, tenant = guide.tab, tls_api.create_namespace()
     base = f"{tenant.mount('kv-v2')}/data/"
     tab.allow("status of 400")
     create_role(tab, tenant, FOLDER)
@@ -89,6 +89,9 @@ def test_files_deliver_a_folder_after_a_restart_and_mistakes_are_explained(tls_t
     application = replace(tenant, token=(tmp_path / "token").read_text())
     assert application.send("GET", base + quote(f"{FOLDER[:-1]}2/db"))[0] == 403
     expect_result(tab, "the role can log in")
+    guide.check_page("test")
+    tab.click("Back")
+    guide.check_page("files")
 
 
 @pytest.mark.parametrize(("kind", "path"), [("kv-v2", f"{FOLDER}db"), ("kv", "/")])

@@ -83,8 +83,8 @@ def complete_steps(tab, host, accounts):
     return setting, sign, read_snippet(tab, "Run on your machine")
 
 
-def test_sshd_accepts_the_guided_setup_and_mistakes_are_explained(tls_tab, tls_api, ca_pem, directory):
-    tab, tenant = tls_tab, tls_api.create_namespace()
+def test_sshd_accepts_the_guided_setup_and_mistakes_are_explained(guide, ca_pem, directory):
+    tab, tenant = guide.tab, guide.api
     host = Host(directory, tenant, ca_pem)
     tab.log_in(tenant.token, f"sys/connect/ssh?namespace={tenant.namespace}")
     tab.fill("Name", "ops")
@@ -97,16 +97,18 @@ def test_sshd_accepts_the_guided_setup_and_mistakes_are_explained(tls_tab, tls_a
     member, stranger = tokens
     expect_result(tab, host.run(login, stranger), "Attach the policy ssh-ops")
     expect_result(tab, host.run(login, member), "run the server's commands")
-    expect_result(tab, host.run(read_snippet(tab, "Run on the server")), "has no account no-such-account")
+    check_server = read_snippet(tab, "Run on the server")
+    expect_result(tab, host.run(check_server), "has no account no-such-account")
 
     for _ in range(3):
         tab.click("Back")
     setting, sign, login = complete_steps(tab, host, USER)
     for lines, remedy in (("", "Add “TrustedUserCAKeys"), ("TrustedUserCAKeys /etc/ssh/host.pub", "Append the CA's")):
         host.configure(lines)
-        expect_result(tab, host.run(login, member) + host.run(read_snippet(tab, "Run on the server")), remedy)
+        expect_result(tab, host.run(login, member) + host.run(check_server.replace("no-such-account", USER)), remedy)
     host.configure(setting)
     expect_result(tab, host.run(login, member), "sshd accepted the certificate")
+    guide.check_page("test")
 
     create_key = "mkdir ~/.ssh && ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519"
     certificate = host.run(f"{create_key} && {sign} && ssh-keygen -L -f ~/.ssh/id_ed25519-cert.pub", member)

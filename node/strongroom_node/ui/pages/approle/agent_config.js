@@ -93,8 +93,8 @@ const formatFlags = (/** @type {Server} */ { address, namespace, hasCA }) =>
 /** Return the command that saves the secret ID in a file that only its owner can read. A failure changes no file. */
 export const formatUnwrap = (/** @type {Server} */ server) => `(
   umask 077
-  id=$(VAULT_TOKEN="$(cat secret-id)" strongroom unwrap \\
-    ${formatFlags(server)} -field=secret_id) &&
+  id=$(VAULT_TOKEN="$(cat secret-id)" strongroom unwrap -field=secret_id \\
+    ${formatFlags(server)}) &&
   rm -f unwrapped-id && printf %s "$id" > unwrapped-id && rm secret-id
 )`;
 

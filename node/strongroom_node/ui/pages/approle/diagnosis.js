@@ -89,5 +89,7 @@ export async function testApplication(credentials, output) {
 	if (outcome.reason) return outcome;
 	const warnings = [...(outcome.warnings ?? [])];
 	if (output.trim()) warnings.push("The pasted output has no error that this test knows.");
-	return { ...outcome, warnings, title: "The secret ID has been unwrapped, and the role can log in" };
+	// The login's own name is the role ID, which is half of a credential.
+	const identity = [["Role", role], ...outcome.identity.filter(([label]) => label !== "Name")];
+	return { ...outcome, identity, warnings, title: "The secret ID has been unwrapped, and the role can log in" };
 }
