@@ -57,23 +57,6 @@ def test_ui_links_to_the_manual_which_does_not_share_its_origin(context, server)
     assert opened.value.evaluate("[window.origin, window.opener]") == ["null", None]
 
 
-@pytest.mark.parametrize(
-    ("query", "page"),
-    [
-        ("lost quorum", "troubleshooting/lost-quorum"),
-        ("restoring snapshots", "operations/backup-and-restore"),
-        ("how do I upgrade?", "operations/upgrade"),
-        ("pki/issue", "reference/api/secrets-pki"),
-        ("hapro", "operations/load-balancers"),
-    ],
-)
-def test_search_lists_the_expected_page_among_the_first_three(context, query, page):
-    tab = Tab(context, SITE.as_uri())
-    tab.page.goto(f"{SITE.as_uri()}/index.html")
-    tab.page.get_by_role("searchbox").fill(query)
-    expect(tab.page.locator(f'#results a:nth-child(-n+3)[href^="{page}.html"]').first).to_be_visible()
-
-
 def test_phone_has_a_menu_and_no_page_is_wider_than_its_screen(context):
     page = context.new_page()
     page.set_viewport_size({"width": 360, "height": 740})

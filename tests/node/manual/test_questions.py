@@ -1,0 +1,68 @@
+"""The site's search finds the right page for the questions that operators ask, in their own words."""
+
+import pytest
+from playwright.sync_api import expect
+from support.harness.clients.browser import running_chromium
+
+from docs.generator.site import SITE
+
+pytestmark = pytest.mark.slow
+
+PAGE_BY_QUESTION = {
+    "lost quorum": "troubleshooting/lost-quorum",
+    "restoring snapshots": "operations/backup-and-restore",
+    "how do I upgrade?": "operations/upgrade",
+    "pki/issue": "reference/api/secrets-pki",
+    "hapro": "operations/load-balancers",
+    "lost root token": "troubleshooting/lost-root-token",
+    "forgot the admin password": "troubleshooting/lost-root-token",
+    "rotate leaked secret": "troubleshooting/leaked-secret",
+    "password was exposed": "troubleshooting/leaked-secret",
+    "revoke a stolen token": "troubleshooting/leaked-secret",
+    "offboard an employee": "troubleshooting/person-left",
+    "user left the company": "troubleshooting/person-left",
+    "permission denied": "troubleshooting/permission-denied",
+    "why do I get a 403?": "troubleshooting/permission-denied",
+    "KMS key deleted": "troubleshooting/lost-seal-key",
+    "lost unseal keys": "troubleshooting/lost-seal-key",
+    "all nodes are gone": "troubleshooting/all-nodes-lost",
+    "rebuild the cluster from a backup": "troubleshooting/all-nodes-lost",
+    "CA expiring": "troubleshooting/expiring-ca",
+    "renew root certificate": "troubleshooting/expiring-ca",
+    "disk full": "troubleshooting/full-disk",
+    "no space left": "troubleshooting/full-disk",
+    "server won't start": "troubleshooting/startup",
+    "node was hacked": "troubleshooting/compromised-node",
+    "GitHub Actions": "operations/github-actions",
+    "CI pipeline login": "operations/github-actions",
+    "Kubernetes pod login": "operations/kubernetes-login",
+    "add a node": "operations/nodes",
+    "undo a deleted secret": "operations/secret-tools",
+    "who read this secret": "operations/access-tools",
+    "migrate from Vault": "moving",
+    "single sign-on": "tutorials/single-sign-on",
+    "what is Strongroom": "index",
+}
+
+
+@pytest.fixture(scope="module")
+def search():
+    """Return a function from a question to the pages of the first three results."""
+    with running_chromium() as browser, browser.new_context() as context:
+        page = context.new_page()
+        page.goto(f"{SITE.as_uri()}/index.html")
+        results = page.locator("#results a:nth-child(-n+3)")
+
+        def list_pages(question: str) -> list[str]:
+            page.locator("input[type=search]").fill("")
+            expect(results).to_have_count(0)
+            page.locator("input[type=search]").fill(question)
+            results.first.wait_for()
+            return results.evaluate_all("links => links.map((link) => link.getAttribute('href').split('.html')[0])")
+
+        yield list_pages
+
+
+@pytest.mark.parametrize(("question", "page"), PAGE_BY_QUESTION.items())
+def test_question_finds_its_page_among_the_first_three_results(search, question, page):
+    assert page in search(question)
