@@ -130,16 +130,25 @@ def test_agent_renders_a_template_on_macos(node, tmp_path):
     assert (tmp_path / "out").read_text() == "s3cret"
 
 
+NOT_ON_WINDOWS = """
+    importer test_vault_import test_agent.py test_run.py test_server_options unix_socket unreachable_socket another_user
+    password_prompt_does_not_echo write_to_a_full_disk malformed_signing_response form_post_callback_is_forwarded
+    oidc_login_stores_the_token every_command_loads
+"""
+"""Keywords of the tests that need Linux commands, Unix sockets, owners, modes, a terminal, a browser or an extra."""
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("system", "arguments"),
     [
-        ("macos", ["tests/node/agent"]),
-        ("windows", []),
+        ("macos", ["tests/node/agent", "--ignore=tests/node/agent/template"]),
+        ("windows", ["tests/node/cli", "tests/client", "-k", f"not ({' or '.join(NOT_ON_WINDOWS.split())})"]),
     ],
+    ids=["agent-on-macos", "cli-on-windows"],
 )
 def test_suites_pass(system, arguments):
     packages = "strongroom_client strongroom_node.cli strongroom_node.agent"
-    command = [sys.executable, "-m", "pytest", "--tb=line", "-m", "not slow", "tests/node/cli", "tests/client"]
-    run_on(system, *command, *arguments, LAPTOP_PACKAGES=packages, HOME=os.environ["HOME"])
+    command = [sys.executable, "-m", "pytest", "--tb=line", "-m", "not slow", *arguments]
+    run_on(system, *command, LAPTOP_PACKAGES=packages, HOME=os.environ["HOME"])
