@@ -130,8 +130,9 @@ def test_agent_renders_a_template_on_macos(node, tmp_path):
     assert (tmp_path / "out").read_text() == "s3cret"
 
 
+NOT_IMPORTABLE_ON_WINDOWS = ("--ignore=tests/node/cli/importer", "--ignore=tests/node/cli/test_agent.py")
 NOT_ON_WINDOWS = """
-    importer test_vault_import test_agent.py test_run.py test_server_options unix_socket unreachable_socket another_user
+    test_vault_import test_run.py test_server_options unix_socket unreachable_socket another_user
     password_prompt_does_not_echo write_to_a_full_disk malformed_signing_response form_post_callback_is_forwarded
     oidc_login_stores_the_token every_command_loads
 """
@@ -144,7 +145,16 @@ NOT_ON_WINDOWS = """
     ("system", "arguments"),
     [
         ("macos", ["tests/node/agent", "--ignore=tests/node/agent/template"]),
-        ("windows", ["tests/node/cli", "tests/client", "-k", f"not ({' or '.join(NOT_ON_WINDOWS.split())})"]),
+        (
+            "windows",
+            [
+                "tests/node/cli",
+                "tests/client",
+                *NOT_IMPORTABLE_ON_WINDOWS,
+                "-k",
+                f"not ({' or '.join(NOT_ON_WINDOWS.split())})",
+            ],
+        ),
     ],
     ids=["agent-on-macos", "cli-on-windows"],
 )
