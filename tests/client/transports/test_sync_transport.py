@@ -146,11 +146,12 @@ def test_proxy_credentials_are_sent_to_the_proxy(monkeypatch: pytest.MonkeyPatch
     with running_fake() as proxy:
         monkeypatch.setenv("http_proxy", proxy.address.replace("://", "://ann:p%40ss@"))
         monkeypatch.setenv("https_proxy", proxy.address.replace("://", "://ann:p%40ss@"))
-        proxy.add_response("GET", "http://vault.invalid:8200/v1/x", {"data": {"a": "b"}})
+        proxy.add_response("GET", "x", {"data": {"a": "b"}})
         proxy.add_response("CONNECT", "vault.invalid:8200", status=407)
         assert SyncClient(Settings(address="http://vault.invalid:8200"), "t").call("GET", "x").data() == {"a": "b"}
         with pytest.raises(ConnectionFailed, match="tunnel connection failed: 407 proxy authentication required"):
             SyncClient(Settings(address="https://vault.invalid:8200"), "t").call("GET", "x")
+    assert proxy.requests[0].target == "http://vault.invalid:8200/v1/x"
     assert {request.headers["Proxy-Authorization"] for request in proxy.requests} == {"Basic YW5uOnBAc3M="}
     assert "X-Vault-Token" not in proxy.requests[-1].headers
 

@@ -115,10 +115,11 @@ async def test_url_supplied_by_a_remote_server_cannot_reach_internal_addresses(s
 
 
 async def test_requests_use_the_proxy_from_the_environment(server, monkeypatch):
-    server.add_response("GET", "http://github.example/user", {"login": "ann"})
+    server.add_response("GET", "/user", {"login": "ann"})
     monkeypatch.setenv("HTTP_PROXY", server.address)
     monkeypatch.setenv("HTTPS_PROXY", server.address)
     assert (await web.send_request("GET", "http://github.example/user")).json() == {"login": "ann"}
+    assert server.requests[0].target == "http://github.example/user"
     with pytest.raises(web.WebRequestFailed, match="the proxy in HTTPS_PROXY rejected"):
         await web.send_request("GET", "https://github.example/user")
     monkeypatch.setenv("HTTP_PROXY", f"127.0.0.1:{free_port()}")
