@@ -7,6 +7,7 @@ from typing import Any, Final
 from strongroom_client.decoding import decode_document, decode_value
 from strongroom_client.json_text import read_json
 from strongroom_node.cli.errors import UsageFailed
+from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.streams import STDIN_LABEL, Streams, read_file
 
 _PARSE_ERROR: Final = "Failed to parse K=V data"
@@ -14,14 +15,20 @@ _VALUE_WARNING: Final = 'WARNING! The value of "{key}" {problem}, which is kept 
 _BLANK_VALUE_WARNING: Final = (
     'WARNING! The value of "{key}" is blank, because {source} has {state}. This may clear a setting.'
 )
+_FORMATS_HINT: Final = "The input may be JSON, .env, YAML or PEM. To store a file as one value, use KEY=@FILE."
+_MANIFEST_WARNING: Final = (
+    'WARNING! The fields of this Kubernetes manifest become the keys. To store its values, use "kv import".'
+)
 _SSH_KEY: Final = re.compile(r"(ssh|ecdsa|sk)-\S+ AAAA")
 _BASE64_HINT: Final = (
     "{reason}. Save text as UTF-8; send other data as base64: base64 -w0 {file} | strongroom ... {key}=-"
 )
 
 
-def parse_data(arguments: Sequence[str], streams: Streams) -> dict[str, Any]:
+def parse_data(arguments: Sequence[str], streams: Streams, *, is_secret: bool = False) -> dict[str, Any]:
     r"""Parse `k=v`, `k=@file`, `k=-`, `k=\@text`, `@file.json` and `-` into a dict. A repeated key yields a list.
+
+    With `is_secret`, `@file` and `-` may also be `.env`, YAML or PEM.
 
     Invisible characters in a value from a file cause a warning on standard error. Raises UsageFailed with Vault's
     wording, which quotes the argument but never a file's contents.
@@ -32,7 +39,7 @@ def parse_data(arguments: Sequence[str], streams: Streams) -> dict[str, Any]:
         try:
             if argument in stdin_arguments[1:]:
                 raise ValueError("standard input can be read only once")  # noqa: TRY301  -- reported like the rest
-            _add_argument(data, argument, streams)
+            _add_argument(data, argument, streams, is_secret=is_secret)
         except ValueError as error:
             raise UsageFailed(f'{_PARSE_ERROR}: invalid key/value pair "{argument}": {error}') from error
     return data
@@ -47,12 +54,18 @@ def parse_strings(arguments: Sequence[str], streams: Streams) -> dict[str, str]:
     return data
 
 
-def _add_argument(data: dict[str, Any], argument: str, streams: Streams) -> None:
-    if argument == "-":
-        _merge_json(data, decode_document(streams.read_bytes(), STDIN_LABEL))
-        return
-    if argument.startswith("@"):
-        _merge_json(data, decode_document(_read_input_file(argument[1:]), argument[1:]))
+def _add_argument(data: dict[str, Any], argument: str, streams: Streams, *, is_secret: bool) -> None:
+    if argument == "-" or argument.startswith("@"):
+        path = argument[1:]
+        content = streams.read_bytes() if argument == "-" else _read_input_file(path)
+        text = decode_document(content, path or STDIN_LABEL)
+        is_json = text.lstrip()[:1] in {"", "{", "["} or path.lower().endswith(".json")
+        if is_secret and not is_json:
+            data.update(_parse_secret_file(text, path, streams))
+            return
+        _merge_json(data, text)
+        if is_secret and data.get("kind") == "Secret" and "apiVersion" in data:
+            streams.print_stderr(_MANIFEST_WARNING)
         return
     key, equals, value = argument.partition("=")
     if not equals:
@@ -69,6 +82,24 @@ def _add_argument(data: dict[str, Any], argument: str, streams: Streams) -> None
         data[key].append(value)
     else:
         data[key] = [data[key], value]
+
+
+def _parse_secret_file(text: str, path: str, streams: Streams) -> dict[str, Any]:
+    from pathlib import PurePath
+
+    from strongroom_node.cli.secret_files.formats import parse_secret  # most commands never need it
+
+    name = PurePath(path).name
+    try:
+        data, warnings = parse_secret(text, name)
+    except ValueError as error:
+        raise ValueError(f"{escape_controls(str(error))} {_FORMATS_HINT}") from error
+    # A password in base64 looks like an assignment, and would be stored as the name of a key.
+    if list(data.values()) in ([""], ["="]) and not name.lower().endswith((".env", ".yaml", ".yml")):
+        raise ValueError(f"This looks like a single value. {_FORMATS_HINT}")
+    for warning in warnings:
+        streams.print_stderr(escape_controls(f"WARNING! {path or STDIN_LABEL}: {warning}"))
+    return data
 
 
 def _read_input_file(path: str) -> bytes:

@@ -9,9 +9,14 @@ from strongroom_node.cli.commands.kv_path import MOUNT, KVPath, resolve_kv_path
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
-from strongroom_node.cli.flags import FORMAT, OUTPUT, Flag
+from strongroom_node.cli.flags import FIELD, FORMAT, FORMATS, OUTPUT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value, format_seconds, is_duration_name
-from strongroom_node.cli.formats.table import format_banner, format_key_value_banner, format_key_value_table
+from strongroom_node.cli.formats.table import (
+    escape_controls,
+    format_banner,
+    format_key_value_banner,
+    format_key_value_table,
+)
 from strongroom_node.cli.output import (
     print_field,
     print_secret,
@@ -49,6 +54,10 @@ def report_missing_version(context: Context, kv: KVPath, version: int) -> int:
 
 
 def _get_secret(context: Context) -> int:
+    if context.format == "env":
+        if not context.flags.get_string("field"):
+            return _print_dotenv(context)
+        context = context._replace(flags=context.flags.override("format", "table"))
     kv = resolve_kv_path(context)
     version = context.flags.get_int("version")
     if version > 0:
@@ -65,6 +74,27 @@ def _get_secret(context: Context) -> int:
     if not is_versioned:
         return _print_unversioned(context, secret)
     return _print_versioned(context, path, secret)
+
+
+def _print_dotenv(context: Context) -> int:
+    from strongroom_node.cli.commands.kv_folder import build_data_path, read_secret, resolve_argument
+    from strongroom_node.cli.secret_files.dotenv import format_dotenv  # the other formats need none of this
+
+    kv = resolve_argument(context)
+    version = max(context.flags.get_int("version"), 0)
+    if version:
+        kv.require_versioned("version")
+    data = read_secret(context, kv, version).data
+    if data is None:
+        return (
+            report_missing_version(context, kv, version) if version else report_no_value(context, build_data_path(kv))
+        )
+    try:
+        text = format_dotenv(data)
+    except ValueError as error:
+        raise UsageFailed(escape_controls(f'{error} Use -format=json, -field or "{context.program} run".')) from error
+    context.streams.write(text)
+    return OK
 
 
 def _print_unversioned(context: Context, secret: ResponseEnvelope) -> int:
@@ -100,7 +130,7 @@ def _print_versioned(context: Context, path: str, secret: ResponseEnvelope) -> i
 def _put_secret(context: Context) -> int:
     if len(context.arguments) == 1:
         raise UsageFailed("Must supply data")
-    data = parse_data(context.arguments[1:], context.streams)
+    data = parse_data(context.arguments[1:], context.streams, is_secret=True)
     kv = resolve_kv_path(context)
     if context.flags.get_int("cas") > -1:
         kv.require_versioned("cas")
@@ -153,7 +183,7 @@ def _patch_secret(context: Context) -> int:
     removals = context.flags.get_list("remove-data")
     if len(context.arguments) == 1 and not removals:
         raise UsageFailed("Must supply data")
-    data = parse_data(context.arguments[1:], context.streams)
+    data = parse_data(context.arguments[1:], context.streams, is_secret=True)
     data.update(dict.fromkeys(removals))
     kv = resolve_kv_path(context)
     if kv.version != 2:
@@ -225,17 +255,25 @@ GET: Final = Command(
     """Reads a key's value, by default its latest version.
 
     $ vault kv get -mount=secret app
-    $ vault kv get -mount=secret -version=2 app""",
+    $ vault kv get -mount=secret -version=2 app
+    $ vault kv get -mount=secret -format=env app""",
     _get_secret,
-    flags=(*OUTPUT, MOUNT, Flag("version", "The version to read.", kind="int", section=_SECTION)),
+    flags=(
+        FIELD,
+        FORMAT._replace(help='Output format: "table", "json", "yaml" or "env".', choices=(*FORMATS, "env")),
+        MOUNT,
+        Flag("version", "The version to read.", kind="int", section=_SECTION),
+    ),
     arguments_min=1,
     arguments_max=1,
     argument_completions=("paths",),
 )
 PUT: Final = Command(
     "[options] KEY [DATA]",
-    """Writes a key's value, as a new version if the engine is versioned.
+    """Writes a key's value, as a new version if the engine is versioned. @FILE and "-" read
+JSON, .env, YAML or PEM.
 
+    $ vault kv put -mount=secret app @app.env
     $ vault kv put -mount=secret app user=ann password=@password.txt
     $ cat app.json | vault kv put -mount=secret app -""",
     _put_secret,

@@ -4,10 +4,10 @@ import { Button, Notice } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { download } from "../../components/files.js";
 import { h } from "../../render.js";
+import { formatVariable, isPortable } from "./formats/dotenv.js";
 import { FORMATS } from "./formats/index.js";
 
-const LINE_BREAK_NOTE =
-	"In .env, a line break is written as \\n. Docker Compose and dotenv libraries decode it; a shell does not.";
+const UNPORTABLE_NOTE = "From .env, a shell or python-dotenv would read another value for these keys:";
 
 function tryFormat({ title, extension, format }, data) {
 	const file = { title, extension };
@@ -25,7 +25,9 @@ function tryFormat({ title, extension, format }, data) {
  */
 export function openDownload(name, data) {
 	const files = FORMATS.map((format) => tryFormat(format, data));
-	const hasLineBreak = Object.values(data).some((value) => typeof value === "string" && /[\n\r]/.test(value));
+	const unportableKeys = files[0].error
+		? []
+		: Object.keys(data).filter((key) => !isPortable(formatVariable(data[key])));
 	const Choice = ({ title, extension, text }, close) =>
 		Button({ icon: "download", onclick: () => close(download(`${name}.${extension}`, text)) }, title);
 	openDialog("Download", (close) =>
@@ -39,7 +41,7 @@ export function openDownload(name, data) {
 				files.map((file) => !file.error && Choice(file, close)),
 			),
 			files.map(({ error }) => error && Notice("info", error)),
-			hasLineBreak && !files[0].error && h("p", { class: "help" }, LINE_BREAK_NOTE),
+			unportableKeys.length > 0 && Notice("warning", `${UNPORTABLE_NOTE} ${unportableKeys.join(", ")}.`),
 		),
 	);
 }

@@ -1,9 +1,16 @@
 // Read and write `.env` files. Variables are never expanded, and errors name a line but never a value.
+// `cli/secret_files/dotenv.py` does the same, and both pass `tests/vectors/secret_files.json`.
 
 const ASSIGNMENT = /^\s*(?:export\s+)?([\p{L}\p{N}_][\p{L}\p{N}_.-]*)\s*=(.*)$/su;
 const QUOTED = { '"': /^"((?:[^"\\]|\\.)*)"(.*)/s, "'": /^'([^']*)'(.*)/s, "`": /^`([^`]*)`(.*)/s };
 const ESCAPES = { n: "\n", r: "\r", t: "\t" };
 const VARIABLE_NAME = /^[A-Za-z_]\w*$/;
+// A shell evaluates these as prompts or as arithmetic, which runs the commands in them in spite of any quoting.
+const EVALUATED_NAME =
+	/^(PS[0-4]|PROMPT_COMMAND|BASH_ENV|BASHPID|MAILPATH|MAILCHECK|S?RANDOM|SECONDS|LINENO|OPTIND|HISTCMD)$/;
+const NEEDS_DOUBLE_QUOTES = /'|\\\\|\\$/;
+// `docker run --env-file` ignores quotes, and would take such a line for another variable. PEM's padding is exempt.
+const INNER_ASSIGNMENT = /\n[^\S\n]*[A-Za-z_]\w*=(?!=?\n-----END )/;
 
 /** Return whether a line assigns a variable. */
 export const isAssignment = (/** @type {string} */ line) => ASSIGNMENT.test(line);
@@ -51,13 +58,17 @@ export function parseDotenv(lines) {
 export const formatVariable = (/** @type {unknown} */ value) =>
 	typeof value === "string" ? value : JSON.stringify(value);
 
-// A shell that sources the file must expand nothing. Each key stays on one line, because a reader that ignores quotes,
-// such as `docker run --env-file`, would take the next line of a value for another variable.
+/** Return whether some quoting makes a shell, python-dotenv and this module all read `text` unchanged. */
+export const isPortable = (/** @type {string} */ text) =>
+	!/\r|\$\{/.test(text) && !(NEEDS_DOUBLE_QUOTES.test(text) && /[$`]/.test(text)) && !INNER_ASSIGNMENT.test(text);
+
+// A shell that sources the file must expand nothing. A value that is not portable stays on one line.
 function quoteValue(text) {
 	if (/^[\w@%+=:,./-]*$/.test(text)) return text;
-	if (!/['\n\r]|\\\\|\\$/.test(text)) return `'${text}'`;
+	const escapesLines = /[\n\r]/.test(text) && !isPortable(text);
+	if (!NEEDS_DOUBLE_QUOTES.test(text) && !escapesLines) return `'${text}'`;
 	const escaped = text.replace(/["\\$`]/g, "\\$&");
-	return `"${escaped.replaceAll("\n", "\\n").replaceAll("\r", "\\r")}"`;
+	return `"${escapesLines ? escaped.replaceAll("\n", "\\n").replaceAll("\r", "\\r") : escaped}"`;
 }
 
 /**
@@ -69,6 +80,7 @@ export function formatDotenv(data) {
 		const text = formatVariable(value);
 		// A shell would run such a line as a command.
 		if (!VARIABLE_NAME.test(key)) throw new Error(`The key “${key}” is not a valid name for an environment variable.`);
+		if (EVALUATED_NAME.test(key)) throw new Error(`A shell would evaluate the value of ${key}.`);
 		if (text.includes("\0")) throw new Error(`The value of ${key} has a NUL character, which no variable can hold.`);
 		return `${key}=${quoteValue(text)}\n`;
 	});

@@ -1,0 +1,159 @@
+"""`kv import`."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from strongroom_client.decoding import decode_document
+from strongroom_client.json_text import find_unencodable_key, is_encodable
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.commands.kv_folder import StoredSecret, join_path, read_secret, resolve_argument, write_secret
+from strongroom_node.cli.commands.kv_path import MOUNT, KVPath
+from strongroom_node.cli.commands.plans import YES, confirm_plan, report_success
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import CommandFailed, UsageFailed
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.formats.counts import format_count
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.progress import ProgressLine
+from strongroom_node.cli.secret_files.changes import compare_keys, describe_changes
+from strongroom_node.cli.secret_files.dotenv import format_variable
+from strongroom_node.cli.secret_files.file_names import decode_file_path
+from strongroom_node.cli.secret_files.formats import parse_secret
+from strongroom_node.cli.streams import STDIN_LABEL, read_file
+
+
+class _PlannedWrite(NamedTuple):
+    kv: KVPath
+    data: dict[str, Any]
+    previous: StoredSecret
+    description: str
+
+
+def _import_secrets(context: Context) -> int:
+    target = resolve_argument(context)
+    source = context.arguments[1]
+    if source and source != "-" and Path(source).is_dir():
+        files = {join_path(target, name): path for name, path in _find_files(context, Path(source)).items()}
+    elif not target.key or context.arguments[0].endswith("/"):
+        raise UsageFailed(f"{source} is not a directory. To import one file, specify the path of its secret.")
+    else:
+        files = {target: source}
+    secrets = {kv: _parse_file(context, path) for kv, path in files.items()}
+    writes = []
+    with ProgressLine(context.streams.stderr) as progress:
+        for count, (kv, data) in enumerate(secrets.items()):
+            progress.show_count("Planning", count, "secrets", len(secrets))
+            if write := _plan_write(context, kv, data, is_dotenv=files[kv].lower().endswith(".env")):
+                writes.append(write)
+    if writes:
+        confirm_plan(context, [write.description for write in writes])
+        _apply_writes(context, writes)
+    unchanged_count = len(secrets) - len(writes)
+    return report_success(
+        context,
+        f"Wrote {format_count(len(writes), 'secret')}; {unchanged_count:,} unchanged.",
+        {"written": [write.kv.v1_path for write in writes], "unchanged": unchanged_count},
+    )
+
+
+def _find_files(context: Context, directory: Path) -> dict[str, str]:
+    """Return the file of each secret, by the secret's relative name. Raises UsageFailed."""
+    files: dict[str, str] = {}
+    try:
+        paths = list(_walk_directory(directory))
+    except OSError as error:
+        raise _build_file_error(str(error.filename), error.strerror) from error
+    for path in paths:
+        is_eligible = not path.name.startswith(".") and not path.is_symlink() and path.is_file()
+        try:
+            name = decode_file_path(path.relative_to(directory).parts) if is_eligible else None
+        except ValueError as error:
+            raise _build_file_error(str(path), error) from error
+        if name is None:
+            reason = "it is hidden, a link, or not named *.env, *.json or *.yaml"
+            context.streams.print_stderr(escape_controls(f"WARNING! Skipped {path}: {reason}."))
+        elif not is_encodable(name):
+            raise _build_file_error(str(path), "Its name is not UTF-8.")
+        elif files.setdefault(name, str(path)) != str(path):
+            raise _build_file_error(str(path), f"{files[name]} is the same secret.")
+    if not files:
+        raise _build_file_error(str(directory), "It has no .env, JSON or YAML files.")
+    return files
+
+
+def _walk_directory(directory: Path) -> Iterator[Path]:
+    """Yield the entries at any depth. Links are not followed: in a cloned directory, one may lead to any file."""
+    for path in sorted(directory.iterdir()):
+        if path.is_dir() and not path.is_symlink() and not path.name.startswith("."):
+            yield from _walk_directory(path)
+        else:
+            yield path
+
+
+def _build_file_error(path: str, problem: object) -> UsageFailed:
+    return UsageFailed(escape_controls(f"Nothing was imported. {path}: {problem}"))
+
+
+def _parse_file(context: Context, path: str) -> dict[str, Any]:
+    label = STDIN_LABEL if path == "-" else path
+    try:
+        text = decode_document(context.streams.read_bytes() if path == "-" else read_file(path), "the file")
+        name = "" if path == "-" else Path(path).name
+        data, warnings = parse_secret(text, name, is_verbatim=context.flags.get_bool("verbatim"))
+    except ValueError as error:
+        raise _build_file_error(label, error) from error
+    if (key := find_unencodable_key(data)) is not None:
+        raise _build_file_error(label, f'"{key}" is not valid Unicode.')
+    for warning in warnings:
+        context.streams.print_stderr(escape_controls(f"WARNING! {label}: {warning}"))
+    return data
+
+
+def _plan_write(context: Context, kv: KVPath, imported: dict[str, Any], *, is_dotenv: bool) -> _PlannedWrite | None:
+    previous = read_secret(context, kv)
+    current = previous.data or {}
+    if is_dotenv:  # the format has only text, so an exported number must not come back as a change
+        imported = imported | {
+            key: value for key, value in current.items() if imported.get(key) == format_variable(value)
+        }
+    data = imported if context.flags.get_bool("replace") else current | imported
+    changes = compare_keys(current, data)
+    if not changes and previous.data is not None:
+        return None
+    verb = "Create" if previous.data is None else "Update" if kv.version == 2 else "Overwrite unversioned"
+    return _PlannedWrite(kv, data, previous, f"{verb} {kv.v1_path}: {describe_changes(changes) or 'no keys'}")
+
+
+def _apply_writes(context: Context, writes: list[_PlannedWrite]) -> None:
+    with ProgressLine(context.streams.stderr) as progress:
+        for count, write in enumerate(writes):
+            progress.show_count("Importing", count, "secrets", len(writes))
+            try:
+                write_secret(context, write.kv, write.data, write.previous)
+            except CommandFailed as error:
+                hint = f"{count:,} of {len(writes):,} secrets were written. Run the command again to resume."
+                raise CommandFailed(f"{error}\n\n{hint}", error.code) from error.__cause__
+
+
+IMPORT: Final = Command(
+    "[options] PATH SOURCE",
+    """Imports a directory of .env, JSON and YAML files into a folder, as one secret per file, or
+one file ("-" for standard input) into a secret. Keys that a file lacks are kept. A
+Kubernetes Secret yields its decoded values, and a PEM file one value. Without -yes, the
+command prints its plan, which names keys but no values, and exits with 2.
+
+    $ vault kv import -yes secret/shop/ ./shop
+    $ vault kv import -yes secret/shop/dev .env""",
+    _import_secrets,
+    flags=(
+        FORMAT,
+        MOUNT,
+        Flag("replace", "Remove the keys that a secret's file lacks. No secret is deleted.", kind="bool"),
+        Flag("verbatim", "Store the fields of a Kubernetes manifest or an API response as they are.", kind="bool"),
+        YES,
+    ),
+    arguments_min=2,
+    arguments_max=2,
+    argument_completions=("paths", "files"),
+)
