@@ -125,11 +125,6 @@ class TakeoverHold:
         state = self.get_state()
         return state is not None and lease.hold_start != 0 and lease.hold_start == state.converted_at
 
-    def is_own_creation(self, time: float) -> bool:
-        """Return whether this cluster, not the old one, created an entity at a time in Unix seconds."""
-        state = self.get_state()
-        return state is not None and time >= int(state.converted_at)
-
     def require_no_takeover_hold(self) -> None:
         """Raise ClusterOnHold if the cluster has not been activated yet."""
         if self.is_on_hold():

@@ -46,6 +46,8 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_imported: bool = False
     policies_as_given: tuple[str, ...] = ()
     """The policies as the operator wrote them, if different from `policies`. Avoids a perpetual Terraform diff."""
+    is_carried: bool = False
+    """Whether the source of a takeover created the entity."""
 
     def get_alias(self, accessor: str) -> Alias | None:
         """Return the entity's alias on a mount, or None."""

@@ -14,7 +14,6 @@ from strongroom_node.ha.catch_up.process import CatchUpResult, CatchUpTask, Node
 from strongroom_node.ha.snapshots.restorer import RebuildJob
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.names._equivalents import Equivalent
-from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -97,12 +96,11 @@ class _CatchUp:
     def _encode_own_token(self) -> bytes:
         """Return the caller's stored token if this cluster issued it. Only the snapshot decides about the source's."""
         caller = self._request.auth
-        hold = self._components.takeover_hold
         entry = self._components.tokens.get_stored(caller.key) if caller is not None and caller.key else None
         if entry is None or entry.is_carried:
             return b""
         entity = self._components.identity.get_entity(entry.entity_id) if entry.entity_id else None
-        if entity is not None and hold.is_own_creation(entity.created / MICROSECONDS):
+        if entity is not None and not entity.is_carried:
             entry = replace(entry, entity_id="")  # no snapshot has this entity
         return encode_entry(entry)
 

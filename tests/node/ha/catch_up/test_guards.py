@@ -173,6 +173,7 @@ async def test_callers_login_does_not_survive_the_removal_of_its_entity_or_auth_
     for name in ("ann", "new"):
         people.put(f"user/{name}", {"PasswordHash": password_hash, "token_policies": ["operator"]})
     entity = {2: str(uuid.UUID(int=1)), 3: "ann", 1: {1: str(uuid.UUID(int=2)), 4: people.accessor, 7: "ann"}}
+    entity[5] = {1: int(node.time) + 600}  # its creation time: the source's clock is ahead
     identity.put("packer/buckets/0", encode_protobuf({2: [{1: entity[2], 2: {2: entity}}]}))
     assert (await node.catch_up(source.save_snapshot()))["applied"]
     name = "new" if removed == "nothing" else "ann"  # this login creates an entity, which no snapshot has

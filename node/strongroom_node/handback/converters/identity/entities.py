@@ -22,7 +22,7 @@ from strongroom_node.sdk.parsing.protobuf_messages import Timestamp
 _ENTITY: Final = Layout(
     Entity,
     custom="id name metadata policies policies_as_given disabled created updated merged_ids aliases",
-    ignored="is_imported",  # it concerns only tokens, which do not return
+    ignored="is_imported is_carried",  # they concern only tokens, which do not return, and the hold
 )
 
 _BUCKETS_PREFIX: Final = "packer/buckets/"

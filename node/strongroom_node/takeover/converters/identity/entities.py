@@ -87,6 +87,7 @@ def _read_entity(namespace: SourceNamespace, fields: ProtobufFields, local_alias
         updated=fields.microseconds(_LAST_UPDATE_TIME_FIELD),
         merged_ids=tuple(map(buckets.require_id, fields.texts(_MERGED_ENTITY_IDS_FIELD))),
         aliases=tuple({alias.id: alias for alias in aliases}.values()),
+        is_carried=True,
         **buckets.build_policy_fields(fields.texts(_POLICIES_FIELD)),
     )
 
