@@ -2,6 +2,8 @@
 
 import base64
 import json
+import os
+import threading
 
 import pytest
 from support.fakes.scripted_http import respond
@@ -91,6 +93,19 @@ async def test_wrapped_secret_id_file_stays_until_its_token_is_unwrapped(scripte
         with pytest.raises(error):
             await auth.approle("r", secret_id_file=file, remove_secret_id_file=True, wrapping_path="p").log_in(session)
         assert file.exists() == remains
+
+
+def test_named_pipe_is_removed_without_a_second_read(tmp_path, monkeypatch):
+    pipe = tmp_path / "secret-id"
+    os.mkfifo(pipe)
+    writer = threading.Thread(target=pipe.write_text, args=("s",))
+    writer.start()
+    credential = Credential("secret ID", path=pipe, remove_option="remove")
+    assert credential.read() == "s"
+    writer.join()
+    monkeypatch.setattr(Credential, "_read_file", lambda _self: pytest.fail("this read would block forever"))
+    credential.remove_file()
+    assert not pipe.exists()
 
 
 def test_credential_file_that_was_replaced_during_a_login_is_not_removed(tmp_path):

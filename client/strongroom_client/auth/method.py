@@ -1,6 +1,7 @@
 """The interface of a login method, and the credentials that methods read from files."""
 
 import os
+import stat
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -129,8 +130,11 @@ class Credential:
 
     def remove_file(self) -> None:
         """Remove the file if `remove_option` is set, unless a new value has replaced the one that was read."""
+        if not self._remove_option:
+            return
         try:
-            if not self._remove_option or self._read_file() != self._value:
+            # A second read of a named pipe would block.
+            if stat.S_ISREG(os.stat(self.path).st_mode) and self._read_file() != self._value:  # noqa: PTH116
                 return
         except (OSError, ValueError):
             return  # already removed, or being rewritten
