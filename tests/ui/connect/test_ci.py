@@ -36,7 +36,7 @@ def build_gitlab_claims(project, branch):
     return {
         "sub": f"project_path:{project}:ref_type:branch:ref:{branch}",
         "project_path": project,
-        "project_id": "20",
+        "project_id": "74",
         "namespace_path": project.rpartition("/")[0],
         "ref": branch,
         "ref_type": "branch",
@@ -56,9 +56,10 @@ class Runner(FakeVault):
         self._key = RSAKey.generate_key(2048, {"kid": "ci"})
         issuer.shown = [self._key]
 
-    def sign(self, audience, repository=REPOSITORY, branch="main"):
+    def sign(self, audience, repository=REPOSITORY, branch="main", **changes):
         claims = jwt.decode(self._issuer.sign(aud=audience), self._issuer.keys[-1], ["ES256"]).claims
-        return jwt.encode({"alg": "RS256", "kid": "ci"}, claims | self._build_claims(repository, branch), self._key)
+        claims |= self._build_claims(repository, branch) | changes
+        return jwt.encode({"alg": "RS256", "kid": "ci"}, claims, self._key)
 
     def respond(self, request):
         assert request.headers["Authorization"] == "Bearer runner-token"
@@ -103,6 +104,7 @@ def test_a_job_reads_its_secret_and_mistakes_say_what_to_change(
         guide.fill({"Issuer URL": issuer.address, "Issuer's CA certificate": issuer.certificate})
         guide.advance("Continue", "Access")
         guide.fill({noun: "acme/*", "Secret or folder in secret/": secret, "Strongroom's CA certificate": ca_pem})
+        guide.fill({"Numeric ID": "74"})
         guide.expect_error("Save role", "Enter one repository")
         guide.fill({noun: f"https://git.example.com/{REPOSITORY}.git", "Audience": " "})
         guide.expect_error("Save role", "Enter an audience")
@@ -121,6 +123,8 @@ def test_a_job_reads_its_secret_and_mistakes_say_what_to_change(
         )
         run_test(guide, runner.sign(audience, branch="main2"), 'The claim "ref" has no value', "main2")
         run_test(guide, runner.sign(audience, REPOSITORY.lower()), "must match in case", REPOSITORY.lower())
+        id_claim = f"{noun.lower()}_id"  # of another owner, who has registered the name of a deleted repository
+        run_test(guide, runner.sign(audience, **{id_claim: "75"}), f'The claim "{id_claim}" has no value')
         log = runner.run(guide.read_snippet("Test job"))
         assert "." not in log  # no JWT
         run_test(

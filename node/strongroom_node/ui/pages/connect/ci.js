@@ -5,7 +5,7 @@ import { h } from "../../render.js";
 import { currentNamespace } from "../../router.js";
 import { createAccess } from "./access.js";
 import { loadAuthMount } from "./auth_mount.js";
-import { formatPipeline, PROVIDERS, parseAudience, parseRepository } from "./ci_providers.js";
+import { formatPipeline, PROVIDERS, parseAudience, parseRepository, parseRepositoryID } from "./ci_providers.js";
 import { createTokenReader } from "./ci_token.js";
 import { CertificateField, createGuide, extractCertificates, parseIssuer, Snippet } from "./guide.js";
 import { createSaver, parseName } from "./resources.js";
@@ -33,6 +33,7 @@ const RepositoryFields = (state, provider, access) => [
 		placeholder: "acme/shop",
 		help: "Its path or its URL. Upper and lower case must match.",
 	}),
+	TextField(state, "repositoryID", "Numeric ID", { required: true, inputmode: "numeric", help: provider.idHelp }),
 	TextField(state, "branch", "Branch", { help: provider.branchHelp }),
 	TextField(state, "audience", "Audience", { required: true, help: "Only tokens for this audience can log in." }),
 	access.view(),
@@ -75,7 +76,7 @@ function buildRole(state, provider) {
 		role_type: "jwt",
 		user_claim: provider.userClaim,
 		bound_audiences: [parseAudience(state.audience)],
-		bound_claims: provider.buildClaims(repository, branch),
+		bound_claims: provider.buildClaims(repository, parseRepositoryID(state.repositoryID), branch),
 		token_ttl: "15m",
 		token_max_ttl: "1h",
 	};

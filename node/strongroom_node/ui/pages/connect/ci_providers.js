@@ -27,6 +27,12 @@ export function parseRepository(/** @type {string} */ text) {
 	return path;
 }
 
+/** Return the repository's ID. Its name is not enough: after a deletion or renaming, anyone can register that. */
+export function parseRepositoryID(/** @type {string} */ text) {
+	if (!/^[1-9]\d*$/.test(text.trim())) throw new Error("Enter the numeric ID, such as 123456.");
+	return text.trim();
+}
+
 // Tokens go to curl through a pipe, which keeps them out of the process list.
 function formatReadScript(/** @type {Target} */ { origin, namespace, mountPath, role, ca, secret }) {
 	const formatAddress = (path) =>
@@ -75,25 +81,32 @@ export const PROVIDERS = {
 	github: {
 		mount: "github-actions",
 		noun: "Repository",
-		issuer: "token.actions.githubusercontent.com",
-		issuerHelp: "For GitHub Enterprise Server, it is HOST/_services/token.",
+		issuer: "https://token.actions.githubusercontent.com",
+		issuerHelp: "For GitHub Enterprise Server, it is https://HOST/_services/token.",
+		idHelp: "This prints it: gh api repos/OWNER/NAME --jq .id",
 		branchHelp: "Leave it empty to allow every branch, tag and pull request.",
 		file: "a workflow in .github/workflows/",
 		userClaim: "repository",
-		buildClaims: (repository, branch) => ({ repository, ...(branch && { ref: `refs/heads/${branch}` }) }),
+		buildClaims: (repository, id, branch) => ({
+			repository,
+			repository_id: id,
+			...(branch && { ref: `refs/heads/${branch}` }),
+		}),
 		formatFile: formatWorkflow,
 	},
 	gitlab: {
 		mount: "gitlab",
 		noun: "Project",
-		issuer: "gitlab.com",
+		issuer: "https://gitlab.com",
 		issuerHelp: "For your own GitLab, it is that server's address.",
+		idHelp: "It is the project ID, under Settings > General.",
 		branchHelp: "It must be protected. Leave it empty to allow every branch, tag and merge request.",
 		file: ".gitlab-ci.yml",
 		userClaim: "project_path",
 		// Otherwise a tag, or the branch of a fork's merge request, could have the same name.
-		buildClaims: (project, branch) => ({
+		buildClaims: (project, id, branch) => ({
 			project_path: project,
+			project_id: id,
 			...(branch && { ref: branch, ref_type: "branch", ref_protected: "true" }),
 		}),
 		formatFile: formatJob,

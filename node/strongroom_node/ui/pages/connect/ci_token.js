@@ -1,5 +1,6 @@
 // Bring a CI job's ID token to this page through the job's log. The token is a credential and logs can be public, so
-// the job encrypts it with a key that never leaves the page.
+// the job encrypts it with a key that never leaves the page. OAEP stays confidential for any number of messages, and
+// the token's own signature detects a changed, missing or reordered part.
 
 const ALGORITHM = { name: "RSA-OAEP", modulusLength: 3072, publicExponent: Uint8Array.of(1, 0, 1), hash: "SHA-256" };
 const PART_CHARACTERS = 300; // one RSA-OAEP message with this key and hash has at most 318 bytes
