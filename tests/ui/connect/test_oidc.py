@@ -1,6 +1,7 @@
 """The guide for OpenID Connect, with OpenBao as the provider."""
 
 import base64
+import json
 import sys
 from pathlib import Path
 
@@ -45,6 +46,11 @@ def provider(tls_api, ca, ca_pem, tmp_path):
         api.write("identity/oidc/client/strongroom", assignments=["allow_all"], redirect_uris=[api.address])
         api.write(PROVIDER, issuer=api.address, allowed_client_ids=["*"], scopes_supported=list(SCOPES))
         yield api
+
+
+def write_email_scope(provider, is_verified):
+    template = SCOPES["email"].replace("{", f'{{"email_verified": {json.dumps(is_verified)}, ', 1)
+    provider.write("identity/oidc/scope/email", template=base64.b64encode(template.encode()).decode())
 
 
 def start_login(guide):
@@ -97,6 +103,12 @@ def test_a_group_logs_in_and_mistakes_say_what_to_change(guide, provider, ca_pem
     guide.advance("Back", "Access")
     guide.fill({"Group": "developers"})
     guide.advance("Save role", "Test")
+    start_login(guide)
+    guide.expect_result('no claim "email_verified"', "enter sub as the user claim")
+    write_email_scope(provider, is_verified=False)
+    start_login(guide)
+    guide.expect_result('"email_verified" has no value that the role allows')
+    write_email_scope(provider, is_verified=True)
     start_login(guide)
     guide.expect_result("The login works", EMAIL, f"{guide.FOLDER}read")
     guide.check_page("success")

@@ -14,8 +14,7 @@ import { createSaver, parseName } from "./resources.js";
 import { TestResult } from "./result.js";
 import { LOGIN_FAILED, testLogin } from "./test_login.js";
 
-const CLI_LISTENER = "localhost:8250"; // the default of `login -method=oidc`; this page only shows it
-const CLI_REDIRECT_URI = `http://${CLI_LISTENER}/oidc/callback`;
+const CLI_REDIRECT_URI = "http://localhost:8250/oidc/callback"; // the default of `login -method=oidc`
 const USEFUL_SCOPES = ["profile", "email", "groups"];
 // The default is RS256 alone. The provider's key decides which of these it can use.
 const ALGORITHMS = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"];
@@ -23,7 +22,10 @@ const MEMBERSHIPS = [
 	["group", "Members of one group"],
 	["everyone", "Everyone whom the provider admits to this application"],
 ];
-const UNVERIFIED_EMAIL = "The provider has not verified this email address. Use sub as the user claim.";
+// Without this claim, a user who can edit their address could log in as another person's entity. Cognito sends text.
+const VERIFIED_EMAIL = { email_verified: [true, "true"] };
+const UNVERIFIED_EMAIL_REMEDY =
+	"Verify the email address at the provider. Or go back, and enter sub as the user claim under “Claims and scopes”.";
 
 const listRedirectURIs = (mount) => [formatRedirectURI(mount.getName()), CLI_REDIRECT_URI];
 
@@ -37,13 +39,17 @@ const buildConfig = (state) => ({
 
 function buildRole(state, mount, policies) {
 	const groupsClaim = state.membership === "group" ? state.groupsClaim.trim() || "groups" : "";
+	const userClaim = state.userClaim.trim() || "sub";
 	return {
 		role_type: "oidc",
 		allowed_redirect_uris: listRedirectURIs(mount),
 		oidc_scopes: state.scopes.split(/[\s,]+/).filter(Boolean),
-		user_claim: state.userClaim.trim() || "sub",
+		user_claim: userClaim,
 		groups_claim: groupsClaim,
-		bound_claims: state.membership === "group" ? { [groupsClaim]: state.group.trim() } : {},
+		bound_claims: {
+			...(groupsClaim && { [groupsClaim]: state.group.trim() }),
+			...(userClaim === "email" && VERIFIED_EMAIL),
+		},
 		token_policies: policies,
 		token_ttl: "8h",
 		token_max_ttl: "24h",
@@ -57,7 +63,7 @@ const ProviderFields = (state, mount) =>
 		Snippet({ title: "Redirect URI of the CLI", text: CLI_REDIRECT_URI }),
 		TextField(state, "issuer", "Issuer URL", {
 			required: true,
-			placeholder: "login.example.com/realms/staff",
+			placeholder: "https://login.example.com/realms/staff",
 			help: "The URL of its discovery document works too.",
 		}),
 		TextField(state, "clientID", "Client ID", { required: true }),
@@ -79,7 +85,7 @@ const ClaimFields = (state) =>
 		h(
 			"div",
 			{ class: "fields" },
-			TextField(state, "userClaim", "User claim", { help: "If users can change their own email address, enter sub." }),
+			TextField(state, "userClaim", "User claim", { help: "With email, it must be verified. For Entra ID, enter sub." }),
 			state.membership === "group" && TextField(state, "groupsClaim", "Groups claim"),
 			TextField(state, "scopes", "Scopes", { help: "Chosen from those that the provider offers, besides openid." }),
 		),
@@ -123,8 +129,7 @@ async function runTest(state, mount, signal) {
 		const either = AbortSignal.any([signal, controller.signal]);
 		const data = await authorizeInPopup(popup, mount.getName(), state.role, either);
 		outcome = await testLogin({ path: `${mount.getPath()}oidc/callback`, operation: "read", data, paths: state.paths });
-		if (outcome.claims.email_verified === false && state.userClaim === "email")
-			outcome.warnings?.push(UNVERIFIED_EMAIL);
+		if (String(outcome.reason).includes('"email_verified"')) outcome.remedy = UNVERIFIED_EMAIL_REMEDY;
 	} catch (error) {
 		const isFromProvider = error.oauthError || controller.signal.aborted;
 		outcome = isFromProvider ? describeProviderError(error, mount) : { title: LOGIN_FAILED, reason: error.message };
