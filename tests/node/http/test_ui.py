@@ -20,6 +20,24 @@ MODULES = [f"/ui/{path.relative_to(ui.DIRECTORY)}" for path in FILES if path.suf
 LOGIN_BYTES_MAX = 80_000
 PAGE_BYTES_MAX = 150_000
 MISSING = ["/ui/absent.js", "/ui/app.css", "/ui/../version.py", "/ui/%2e%2e/version.py", "/ui/vault/../../v1/sys/init"]
+SHOWN_URLS = {
+    "pages/connect/ci_providers.js": (
+        '"https://token.actions.githubusercontent.com"',
+        "https://HOST/_services/token.",
+        '"https://gitlab.com"',
+    ),
+    "pages/connect/kubernetes.js": ("https://kubernetes.default.svc.",),
+    "pages/connect/oidc.js": ('"http://localhost:8250/oidc/callback"', '"https://login.example.com/realms/staff"'),
+}
+"""Defaults and examples of a guide's fields. The browser shows them and never fetches them. Each may appear once."""
+
+
+def read_without_shown_urls(path):
+    text = path.read_text()
+    for url in SHOWN_URLS.get(str(path.relative_to(ui.DIRECTORY)), ()):
+        assert text.count(url) == 1, url
+        text = text.replace(url, "")
+    return text
 
 
 async def test_every_response_has_the_security_headers():
@@ -44,7 +62,7 @@ def test_no_ui_file_parses_html_evaluates_code_sets_a_cookie_or_references_anoth
         r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\b|new Function"
         r"|indexedDB|document\.cookie|console\.|https?://(?!www\.w3\.org/2000/svg)\w"
     )
-    assert not {path.name: match[0] for path in FILES if (match := forbidden.search(path.read_text()))}
+    assert not {path.name: match[0] for path in FILES if (match := forbidden.search(read_without_shown_urls(path)))}
 
 
 def test_only_one_module_uses_web_storage():

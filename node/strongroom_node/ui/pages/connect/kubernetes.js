@@ -64,7 +64,7 @@ function ClusterFields(state, mount) {
 		}),
 		TextField(state, "host", "Address of the API", {
 			placeholder: host ?? "From the output",
-			help: "Only if Strongroom uses another one. Inside the cluster, it is kubernetes.default.svc.",
+			help: "Only if Strongroom uses another one. Inside the cluster, it is https://kubernetes.default.svc.",
 		}),
 	);
 }
