@@ -85,7 +85,7 @@ def test_files_deliver_a_folder_after_a_restart_and_mistakes_are_explained(guide
         status, output = run(tmp_path, start)
         assert status == 0, output
         assert json.loads((tmp_path / "secrets.json").read_text()) == secrets
-    assert {(tmp_path / name).stat().st_mode & 0o777 for name in ("unwrapped-id", "secrets.json")} == {0o600}
+    assert {(tmp_path / name).stat().st_mode & 0o777 for name in ("unwrapped-id", "secrets.json", "token")} == {0o600}
     application = replace(tenant, token=(tmp_path / "token").read_text())
     assert application.send("GET", base + quote(f"{FOLDER[:-1]}2/db"))[0] == 403
     expect_result(tab, "the role can log in")

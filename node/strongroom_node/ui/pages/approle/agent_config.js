@@ -78,6 +78,7 @@ auto_auth {
   sink "file" {
     config = {
       path = "token"
+      mode = "0600"
     }
   }
 }
