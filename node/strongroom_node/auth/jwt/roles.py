@@ -30,7 +30,9 @@ _CALLBACK_MODE_FORMAT: Final = 4
 
 _LEEWAY_HELP: Final = "How long a token is valid {}; 0 for 150 seconds, negative for no leeway."
 _FIELDS: Final[dict[str, Field]] = {
-    "allowed_redirect_uris": StringList("Allowed redirect URIs. Loopback URIs match any port.", common=True),
+    "allowed_redirect_uris": StringList(
+        "Required for role_type oidc, except for device logins. Loopback URIs match any port.", common=True
+    ),
     "bound_audiences": StringList("Allowed values of the aud claim; at least one must match.", common=True),
     "bound_claims": Map("Claims, by name or JSON pointer, and the value or list of values that each must have."),
     "bound_claims_type": Text(
@@ -56,7 +58,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "poll_interval": Int(
         "Polling interval of direct and device logins, in seconds; 0 for the provider's interval, or 5."
     ),
-    "user_claim": Text("The claim that identifies the user.", common=True),
+    "user_claim": Text("The claim that identifies the user, such as sub.", required=True, common=True),
     "user_claim_json_pointer": Bool("Whether user_claim is a JSON pointer."),
     "verbose_oidc_logging": Bool("Log the names of received claims at debug level."),
 }

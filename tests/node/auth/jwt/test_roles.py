@@ -2,9 +2,16 @@
 
 import pytest
 
+from strongroom_node.auth.jwt import roles
 from strongroom_node.sdk.errors import BadRequest
 
 JWT = {"role_type": "jwt", "user_claim": "sub", "bound_subject": "ann"}
+
+
+def test_form_marks_the_fields_that_a_new_role_needs():
+    (fields,) = (path.fields for path in roles.PATHS if "user_claim" in path.fields)
+    assert [name for name, field in fields.items() if field.required and name != "name"] == ["user_claim"]
+    assert fields["allowed_redirect_uris"].description.startswith("Required for role_type oidc")
 
 
 async def test_role_update_keeps_omitted_fields(mount):
