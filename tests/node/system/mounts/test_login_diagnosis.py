@@ -294,3 +294,17 @@ async def test_the_provider_reports_only_well_formed_scopes(node, provider, monk
     monkeypatch.setattr(provider, "document", {"scopes_supported": offered})
     await set_up_oidc(node, provider)
     assert (await node.request("read", "auth/oidc/config/provider")).data["scopes"] == scopes
+
+
+async def test_a_namespace_cannot_be_entered_through_the_path_of_the_login(node, provider):
+    await create_namespaces(node, "team")
+    body = {"path": "team/auth/ci/login", "data": await set_up_ci(node, provider, "team/")}
+    assert isinstance(await node.expect_error("update", "sys/test-login", "root", body), PermissionDenied)
+
+
+async def test_a_quota_on_the_login_limits_its_tests(node, provider):
+    login = await set_up_ci(node, provider)
+    await node.request("update", "sys/quotas/rate-limit/ci", "root", {"path": "auth/ci/", "rate": 1, "interval": "1h"})
+    results = [await run_test(node, "auth/ci/login", data=login) for _ in range(2)]
+    assert [result["succeeded"] for result in results] == [True, False]
+    assert "rate limit" in results[1]["reason"]
