@@ -85,7 +85,7 @@ const ClaimFields = (state) =>
 		h(
 			"div",
 			{ class: "fields" },
-			TextField(state, "userClaim", "User claim", { help: "With email, it must be verified. For Entra ID, enter sub." }),
+			TextField(state, "userClaim", "User claim", { help: "An email must be verified. For Entra ID, enter sub." }),
 			state.membership === "group" && TextField(state, "groupsClaim", "Groups claim"),
 			TextField(state, "scopes", "Scopes", { help: "Chosen from those that the provider offers, besides openid." }),
 		),
