@@ -163,7 +163,7 @@ def test_pod_reads_a_secret(tmp_path):
 def test_github_actions_job_reads_a_secret(tmp_path):
     with running_provider() as issuer, running_fake() as runner:
         (tmp_path / "ca.pem").write_text(issuer.certificate)
-        token = issuer.sign(aud="strongroom", repository="acme/shop", ref="refs/heads/main")
+        token = issuer.sign(aud="strongroom", repository="acme/shop", repository_id="74", ref="refs/heads/main")
         runner.add_response("GET", "/token", {"value": token})
         with running_dev({"SSL_CERT_FILE": str(tmp_path / "ca.pem")}) as server:
             variables = {
