@@ -36,7 +36,7 @@ def list_added_routes(mounts: Iterable[Mount], *, is_root: bool) -> list[AddedRo
     return [
         AddedRoute(_format_label(mount, declaration), build_query(mount, declaration, operation))
         for mount in mounts
-        for declaration in _load_declarations(mount)
+        for declaration in list_declarations(mount)
         if declaration.reaches is not None and declaration.needs_policy
         if is_root or declaration.in_namespaces or mount.path != "sys/"
         for operation in declaration.handlers
@@ -44,12 +44,16 @@ def list_added_routes(mounts: Iterable[Mount], *, is_root: bool) -> list[AddedRo
     ]
 
 
-def _load_declarations(mount: Mount) -> Iterable[Path]:
+def list_declarations(mount: Mount) -> Iterable[Path]:
+    """List the routes of a built-in secrets engine's mount."""
     if mount.path == "sys/":
         return system.PATHS
     if mount.path == "identity/":
         return identity.PATHS
-    return () if mount.is_auth or mount.is_external else load_engine_type(mount.type).paths
+    if mount.is_auth or mount.is_external:
+        return ()
+    engine_type = load_engine_type(mount.type)
+    return engine_type.paths if engine_type.paths_for is None else engine_type.paths_for(mount)
 
 
 def _format_label(mount: Mount, declaration: Path) -> str:

@@ -23,3 +23,11 @@ async def test_route_is_reported_if_a_wildcard_allows_it_but_not_its_equivalent(
     policy = parse_policy("p", f'path "{pattern}" {{ capabilities = ["update"] }}')
     labels = list_gained_paths(policy, added_routes)
     assert [label for label in labels if not label.endswith(("/update", "/verify"))] == gained_paths
+
+
+async def test_routes_that_depend_on_a_mounts_options_are_listed():
+    async with running_node() as node:
+        for name in ("kv", "kv-v2"):
+            await node.request("update", f"sys/mounts/{name}", type=name)
+        added_routes = list_added_routes(node.core.components.mounts.all().values(), is_root=True)
+    assert {route.label for route in added_routes if route.label.startswith("kv")} == {"kv-v2/detailed-metadata"}
