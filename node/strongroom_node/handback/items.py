@@ -63,6 +63,7 @@ class HandbackItem:
         self._counts = {kind: 1} if kind else {}
         self._record_numbers: list[int] = []
         self._changes: list[str] = []
+        self._lost_restrictions: list[tuple[str, str]] = []
         self._writes: dict[str, bytes] = {}
 
     @property
@@ -104,6 +105,10 @@ class HandbackItem:
         """Report that the item behaves differently in the target, if it is converted."""
         self._changes.append(reason)
 
+    def omit_restriction(self, name: str, reason: str) -> None:
+        """Require consent, under `<path>/<name>`, because the item returns with a restriction that no longer holds."""
+        self._lost_restrictions.append((name, reason))
+
     def __enter__(self) -> Self:
         """Return the item."""
         return self
@@ -139,6 +144,8 @@ class HandbackItem:
         section.report.items.update(self._counts)
         for reason in self._changes:
             section.report_change(self.path, reason)
+        for name, reason in self._lost_restrictions:
+            section.omit(f"{self.path}/{name}", reason)
 
 
 def _encode(value: object) -> bytes:

@@ -4,6 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias
 
+from strongroom_node.policy.capability import DENY
+
 ParameterValues: TypeAlias = Mapping[str, Sequence[Any]]
 """Allowed or denied values by lowercase parameter name. An empty list means any value."""
 
@@ -94,6 +96,11 @@ class PathRule:
     def has_conditions(self) -> bool:
         """Return whether the rule was written to require approval or MFA."""
         return self.control_group is not None or bool(self.mfa_methods) or self.is_binding_denial
+
+    @property
+    def is_restriction(self) -> bool:
+        """Return whether the rule also restricts what other policies grant: it denies, or has conditions."""
+        return bool(self.capabilities & DENY) or self.has_conditions
 
     @property
     def is_templated(self) -> bool:

@@ -4,7 +4,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from strongroom_node.policy import capability
 from strongroom_node.policy.denials import PLACEHOLDER
 from strongroom_node.policy.rules import ResolvedRule
 from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
@@ -97,8 +96,7 @@ def render_rules(
         if (path := render_template(text, identity, PATH_METACHARACTERS)) is not None:
             rendered.append((policy, path, rule))
             continue
-        is_restriction = rule.capabilities & capability.DENY or rule.has_conditions
-        if is_restriction and (pattern := render_with_placeholders(text, identity)) is not None:
+        if rule.is_restriction and (pattern := render_with_placeholders(text, identity)) is not None:
             denials.append((policy, pattern, rule))
     return rendered, denials
 

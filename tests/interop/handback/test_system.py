@@ -5,6 +5,10 @@ from support.handback.estates import estate
 from support.takeover.reads import assert_same_reads, record_reads
 
 from strongroom_node.handback.converters.core.leftovers import UNKNOWN_RECORD_REASON
+from strongroom_node.handback.converters.policies.listing import is_listable
+from strongroom_node.handback.converters.policies.rules import deny, format_rule
+from strongroom_node.policy import capability
+from strongroom_node.policy.rules import PathRule
 
 pytestmark = pytest.mark.interop
 
@@ -14,6 +18,7 @@ path "rules/approved/*" {
   capabilities = ["read"]
   control_group = { factor "admins" { identity { group_names = ["admins"] approvals = 1 } } }
 }
+path "rules/paged/*" { capabilities = ["list"] pagination_limit = 1 }
 path "rules/mfa" { capabilities = ["read"] mfa_methods = ["totp"] }
 path "rules/temporary" { capabilities = ["read"] expiration = "2099-01-01T00:00:00Z" }
 path "rules/expired" { capabilities = ["deny"] expiration = "2001-01-01T00:00:00Z" }
@@ -61,7 +66,7 @@ def test_every_record_is_recognized(server):
 @estate(strongroom_only=True)
 def conditions(source):
     source.post("sys/mounts/rules", type="kv")
-    for name in ("open", "approved/a", "approved/b", "mfa", "temporary", "expired", "sized"):
+    for name in ("open", "approved/a", "approved/b", "paged/a", "mfa", "temporary", "expired", "sized"):
         source.post(f"rules/{name}", size=1)
     source.post("sys/policies/acl/conditions", policy=CONDITIONS)
     source.post("sys/policies/acl/specific", policy='path "rules/approved/b" { capabilities = ["read"] }')
@@ -73,9 +78,20 @@ def test_rule_whose_condition_is_not_enforced_grants_nothing(server, conditions)
         name: client.status("GET", f"rules/{name}") for name in ("open", "expired", "approved/a", "approved/b", "mfa")
     }
     assert statuses == {"open": 200, "expired": 200, "approved/a": 403, "approved/b": 403, "mfa": 403}
+    assert [client.status("LIST", f"rules/{folder}") for folder in ("", "approved/")] == [200, 403]
+    assert server.product == "openbao" or client.status("LIST", "rules/paged/") == 403
     assert client.status("GET", "rules/temporary") == (200 if server.product == "openbao" else 403)
     assert [client.status("POST", "rules/sized", size=size) for size in ("two", "three")] == [200, 403]
     assert create_client(server, "specific").status("GET", "rules/approved/b") == 200
+
+
+@pytest.mark.parametrize("granted", ["rules/*", "rules/approved", "rules/approved/", "rules/approved/*", "rules/+"])
+def test_rule_that_decides_a_listing_is_the_predicted_one(server, conditions, granted):
+    for denied in ("rules/approved/*", "rules/+", "rules/+/", "rules/+/*", "rules/approved", "rules/approved/"):
+        rules = [PathRule(granted, capability.LIST), deny(denied)]
+        server.post("sys/policies/acl/listing", policy="".join(map(format_rule, rules)))
+        is_listed = create_client(server, "listing").status("LIST", "rules/approved/") == 200
+        assert is_listed == is_listable(rules, "rules/approved", server.report["target"]), denied
 
 
 @estate(strongroom_only=True)
@@ -87,6 +103,30 @@ def namespaces(source):
     source.post("team/app/kv/a", value="1")
     source.post("team/app/sys/policies/acl/reader", policy='path "kv/*" { capabilities = ["read"] }')
     source.post("sys/namespaces/api-lock/lock/locked")
+    for path, kind in (("versioned", "kv-v2"), ("transit", "transit"), ("pki", "pki"), ("ssh", "ssh")):
+        source.post(f"team/sys/mounts/{path}", type=kind)
+    source.post("team/versioned/data/a/b", data={"value": "2"})
+    source.post("team/pki/root/generate/internal", common_name="root", key_type="ec", ttl="9h")
+    source.post("team/pki/roles/web", allow_any_name=True, key_type="ec", ttl="1h", generate_lease=True)
+    source.post("team/transit/keys/k")
+    return {
+        **source.post("team/transit/encrypt/k", plaintext="YQ==")["data"],
+        **source.post("team/ssh/config/ca", key_type="ed25519")["data"],
+        "issued": source.post("team/pki/issue/web", common_name="a.example.com"),
+    }
+
+
+def test_engines_of_a_namespace_return_with_their_keys_and_leases(server, namespaces):
+    if server.product == "vault":
+        pytest.skip("Vault has no namespaces")
+    team = server.with_token(server.token, "team/")
+    assert team.get("versioned/data/a/b")["data"] == {"value": "2"}
+    assert team.post("transit/decrypt/k", ciphertext=namespaces["ciphertext"])["data"]["plaintext"] == "YQ=="
+    assert team.get("ssh/config/ca")["public_key"] == namespaces["public_key"]
+    issued = namespaces["issued"]
+    assert team.post("pki/issue/web", common_name="b.example.com")["data"]["issuing_ca"] == issued["data"]["issuing_ca"]
+    team.post("sys/leases/revoke", lease_id=issued["lease_id"], sync=True)
+    assert team.get(f"pki/cert/{issued['data']['serial_number']}")["revocation_time"] > 0
 
 
 def test_namespaces_return_only_to_openbao(server, namespaces):

@@ -98,7 +98,8 @@ def _encode_signing_role(mount: HandbackMount, item: HandbackItem, role: Signing
         if role.issuer_ref not in {DEFAULT_REFERENCE, *((default.id, default.stored.name) if default else ())}:
             raise Omitted("Vault cannot enforce its issuer_ref, and would sign with the default issuer")
         if flags := [name for name in _TEMPLATE_FLAGS if getattr(role, name)]:
-            item.report_change(f"Vault does not reject identity values with a comma or * in its {', '.join(flags)}")
+            reason = f"Vault does not reject identity values with a comma or * in its {', '.join(flags)}"
+            item.omit_restriction("templates", reason)
     ttls = {name: f"{getattr(role, name)}s" for name in ("ttl", "max_ttl")}
     return _SIGNING_ROLE.encode(role) | ttls | {"key_type": "ca"}
 

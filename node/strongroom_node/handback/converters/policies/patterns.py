@@ -6,6 +6,7 @@ A segment with a template is treated as if it could have any value.
 from itertools import zip_longest
 
 from strongroom_node.policy.denials import WildcardDenial
+from strongroom_node.policy.segments import Priority
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
 
 
@@ -48,8 +49,14 @@ def build_example(pattern: str) -> str:
     return path[:-1] + WILDCARD_ONLY_NAME if path.endswith("*") else path
 
 
+def match_priority(pattern: str, path: str) -> Priority | None:
+    """Return a pattern's priority for a path, or None if it does not match."""
+    is_candidate = path.startswith(pattern.partition("+")[0].removesuffix("*"))  # much cheaper than compiling
+    return WildcardDenial(pattern).match_priority(path) if is_candidate else None
+
+
 def outranks(pattern: str, other: str, path: str) -> bool:
     """Return whether both patterns match a path, and the first one decides it."""
-    priority = WildcardDenial(pattern).match_priority(path)
-    other_priority = WildcardDenial(other).match_priority(path)
+    priority = match_priority(pattern, path)
+    other_priority = match_priority(other, path)
     return priority is not None and other_priority is not None and priority > other_priority

@@ -1,11 +1,11 @@
 """Find the other paths that a policy's restrictions cover here, but would not cover in the target. No I/O."""
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from strongroom_node.engines.registry import load_engine_type
-from strongroom_node.handback.converters.policies.patterns import build_example, intersect
+from strongroom_node.handback.converters.policies.patterns import build_example, intersect, outranks
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL, compile_policies
 from strongroom_node.policy.query import Query, find_blocking_equivalent, find_permission
@@ -15,21 +15,30 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation
 from strongroom_node.system import paths as system
-from strongroom_node.takeover.converters.core.added_routes import build_query
+from strongroom_node.takeover.converters.core.added_routes import build_query, list_declarations
 
 _OPENBAO_ENGINES: Final = ("kv", "pki", "ssh", "transit")
 _OPENBAO_SYSTEM_ROUTES: Final = ("generate-root", "rotate")
-_CASE_INSENSITIVE_PREFIXES: Final = ("auth/", "identity/entity/name/", "identity/group/name/", "sys/polic")
+_NAMED_PATH: Final = re.compile(
+    r"(auth/[^/]+/[^/]+|identity/(entity|group)/name|sys/policy|sys/policies/[^/]+)/[^/]*[^\W\d_]"
+)
+"""Matches a pattern with a letter where its route may have a name, which we compare in any case."""
 
 
-def list_case_sensitive_denials(rules: Sequence[PathRule]) -> list[str]:
-    """Return the denied patterns that may contain a name, which we compare in any case and the target does not."""
+def list_case_sensitive_rules(rules: Sequence[PathRule]) -> list[PathRule]:
+    """Return the rules that another case of a name may escape: denials, and those that narrow another rule."""
     return [
-        rule.path
+        rule
         for rule in rules
-        if rule.capabilities & capability.DENY and rule.path.startswith(_CASE_INSENSITIVE_PREFIXES)
-        if rule.path.removesuffix("*").rstrip("/").count("/") > 1 + rule.path.startswith("auth/")
+        if _NAMED_PATH.match(rule.path)
+        if rule.is_restriction or any(_narrows(rule, other) for other in rules)
     ]
+
+
+def _narrows(rule: PathRule, other: PathRule) -> bool:
+    if other.is_restriction or not outranks(rule.path, other.path, build_example(rule.path)):
+        return False
+    return bool(other.capabilities & ~rule.capabilities) or rule != PathRule(rule.path, rule.capabilities)
 
 
 def list_openbao_routes(mounts: Iterable[Mount]) -> list[Query]:
@@ -37,20 +46,19 @@ def list_openbao_routes(mounts: Iterable[Mount]) -> list[Query]:
     return [
         build_query(mount, declaration, operation)
         for mount in mounts
-        for declaration in _list_declarations(mount)
+        for declaration in _list_openbao_declarations(mount)
         if declaration.equivalents and declaration.needs_policy
         for operation in declaration.handlers
         if operation is not Operation.CREATE or declaration.exists
     ]
 
 
-def _list_declarations(mount: Mount) -> Iterable[Path]:
+def _list_openbao_declarations(mount: Mount) -> Iterable[Path]:
     if mount.path == "sys/":
         return (declaration for declaration in system.PATHS if declaration.pattern.startswith(_OPENBAO_SYSTEM_ROUTES))
     if mount.type not in _OPENBAO_ENGINES:
         return ()
-    engine_type = load_engine_type(mount.type)
-    return engine_type.paths if engine_type.paths_for is None else engine_type.paths_for(mount)
+    return list_declarations(mount)
 
 
 def iter_restricted_routes(rules: Sequence[PathRule], routes: Sequence[Query]) -> Iterator[str]:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from strongroom_node.handback.context import HandbackNamespace
 from strongroom_node.handback.converters.policies import second_paths
+from strongroom_node.handback.converters.policies.listing import iter_listing_denials
 from strongroom_node.handback.converters.policies.rules import (
     deny,
     format_rule,
@@ -19,7 +20,7 @@ from strongroom_node.handback.converters.policies.rules import (
 from strongroom_node.handback.go_values import format_time
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.policy import capability
-from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT
+from strongroom_node.policy.builtin import DENY_ALL_TEXT
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import PathRule, Policy
@@ -43,20 +44,28 @@ class _PolicyContext:
         self.product = namespace.handback.product
 
     @cached_property
-    def grants(self) -> dict[str, bool]:
-        """Return the patterns that any policy grants in this namespace or below, and whether only `default` does."""
-        grants: dict[str, bool] = {}
+    def grants(self) -> dict[str, int]:
+        """Return the capabilities that the policies other than `default` grant in this namespace, by pattern."""
+        grants: dict[str, int] = {}
         own_path = self._namespace.path
         for namespace in self._namespace.handback.namespaces.values():
             if not (namespace.path.startswith(own_path) or own_path.startswith(namespace.path)):
                 continue
             for record in namespace.scan(_ACL_PREFIX, include_processed=True):
-                for rule in parse_policy(record.name, unpack(record.peek())["text"]).rules:
+                rules = (
+                    () if record.name == "default" else parse_policy(record.name, unpack(record.peek())["text"]).rules
+                )
+                for rule in rules:
                     path = namespace.path + rule.path
                     if path.startswith(own_path) and not rule.capabilities & capability.DENY:
                         pattern = path.removeprefix(own_path)
-                        grants[pattern] = grants.get(pattern, True) and record.name == "default"
+                        grants[pattern] = grants.get(pattern, 0) | rule.capabilities
         return grants
+
+    @cached_property
+    def list_grants(self) -> list[str]:
+        """Return the patterns of `grants` that allow a listing."""
+        return [pattern for pattern, bits in self.grants.items() if bits & capability.LIST]
 
     @cached_property
     def routes(self) -> list[Query]:
@@ -100,9 +109,6 @@ def _encode_policy(context: _PolicyContext, item: HandbackItem, name: str, store
         return {"Version": _FORMAT_VERSION, "Raw": _HEADER}  # the target would replace a missing one with its own
     policy = parse_policy(name, stored["text"])
     text = _rewrite_policy(context, item, policy, expires_at)
-    restrictions = (rule for rule in policy.rules if rule.capabilities & capability.DENY or rule.has_conditions)
-    if any(_NAME_TEMPLATE.search(rule.path) for rule in restrictions):
-        item.report_change("a deny rule may not apply to a caller whose value for its template contains /, + or *")
     fields = {"Version": _FORMAT_VERSION, "Raw": text, "Templated": "{{" in text}
     if context.product == "OpenBao":
         return fields | {
@@ -113,9 +119,16 @@ def _encode_policy(context: _PolicyContext, item: HandbackItem, name: str, store
         }
     if stored.get("cas_required"):
         item.report_change("Vault has no check-and-set for policies")
-    if text != DEFAULT_TEXT and _NAME_TEMPLATE.search(text):
-        item.report_change("Vault may fill in a template with a value that contains /, + or *")
+    if any(map(_has_name_template, policy.rules)):
+        reason = "in Vault, a template's value with / widens a grant, and one with /, + or * escapes a deny rule"
+        item.omit_restriction("templates", reason)
     return fields
+
+
+def _has_name_template(rule: PathRule) -> bool:
+    """Return whether a caller may be able to choose a template's value. Vault's own `default` has one such rule."""
+    is_own_entity = rule == PathRule("identity/entity/name/{{identity.entity.name}}", capability.READ)
+    return _NAME_TEMPLATE.search(rule.path) is not None and not is_own_entity
 
 
 def _rewrite_policy(context: _PolicyContext, item: HandbackItem, policy: Policy, expires_at: float) -> str:
@@ -126,14 +139,22 @@ def _rewrite_policy(context: _PolicyContext, item: HandbackItem, policy: Policy,
         rules.append(restricted)
         if reason:
             item.report_change(reason)
+    ours = [rule if rule.has_conditions else restricted for rule, restricted in zip(current, rules, strict=True)]
     denied = {rule.path for rule in rules if rule == deny(rule.path)}
-    for pattern, reason in _iter_added_denials(context, policy, current, rules):
+    for pattern, reason in _iter_added_denials(context, policy, current, list(rules)):
         item.report_change(reason)
         if pattern not in denied:
             denied.add(pattern)
             rules.append(deny(pattern))
+    if named := second_paths.list_case_sensitive_rules(ours):
+        item.omit_restriction("case", f"a name in another case may escape the rule for {named[0].path}")
+    folders = list(iter_listing_denials(ours, rules, context.list_grants, context.product))
     if tuple(rules) == policy.rules and not has_foreign_syntax(policy.text, context.product):
+        if folders:  # Terraform would undo a rewrite of the text
+            reason = f"{context.product} lists folders that it denies, unless it also denies {', '.join(folders)}"
+            item.omit_restriction("listing", reason)
         return policy.text
+    rules += map(deny, folders)
     item.report_change("its text is rewritten for the target")
     text = _HEADER + "".join(map(format_rule, rules))
     if parse_policy(policy.name, text).rules != tuple(rules):
@@ -145,17 +166,16 @@ def _iter_added_denials(
     context: _PolicyContext, policy: Policy, current: list[PathRule], rules: list[PathRule]
 ) -> Iterator[tuple[str, str]]:
     """Yield each pattern that must be denied in addition to the rewritten `rules`, with the reason."""
-    rules = list(rules)
-    exempt = [rule.path for rule in current if not rule.has_conditions and policy.text != DENY_ALL_TEXT]
+    # As in the ACL, only a grant exempts a path from its policy's conditions, and only until it expires.
+    exempt = [rule.path for rule in current if rule.capabilities and not (rule.is_restriction or rule.expires_at)]
     for rule in current:
         if rule.has_conditions or policy.text == DENY_ALL_TEXT:
-            grants = (pattern for pattern, is_default in context.grants.items() if not is_default)
             own = [pattern for pattern in exempt if pattern != rule.path]
-            for pattern in iter_bypasses(rule.path, own, grants):
+            for pattern in iter_bypasses(rule.path, own, context.grants):
                 yield pattern, "it also denies what other policies grant more specifically; later grants override it"
-    for pattern in second_paths.list_case_sensitive_denials(rules):
-        reason = f"{context.product} may accept a name in another case than a deny rule has"
-        yield pattern if "{{" in pattern else _lower_name(pattern), reason
+    for rule in second_paths.list_case_sensitive_rules(rules):
+        if rule.is_restriction and not rule.is_templated and (pattern := _lower_name(rule.path)) != rule.path:
+            yield pattern, "it also denies its names in lower case"
     for pattern in second_paths.iter_restricted_routes(rules, context.routes) if context.routes else ():
         yield pattern, "it also denies OpenBao's other paths to what it restricts"
 

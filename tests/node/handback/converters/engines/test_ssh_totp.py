@@ -23,9 +23,9 @@ async def test_ssh_roles_do_not_gain_hosts_or_another_issuer_in_vault(node, tmp_
     assert "exclude_cidr_list" in returned.changed["ssh/config/zeroaddress"]
     assert "issuer_ref" in returned.omitted["ssh/roles/second"]
     assert "roles/second" not in records
-    assert "allowed_users_template" in returned.changed["ssh/roles/own"]
+    assert "allowed_users_template" in returned.omitted["ssh/roles/own/templates"]
     assert "stop working" in returned.changed["ssh/creds/"]
-    assert len(returned.omitted) == 2
+    assert len(returned.omitted) == 3
 
 
 async def test_totp_code_that_can_be_replayed_is_reported(node, tmp_path):

@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.handback.result import hand_back_node
 
+from strongroom_node.handback.converters.policies.listing import is_listable, iter_listing_denials
 from strongroom_node.handback.converters.policies.rules import deny, iter_bypasses
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import compile_policies
@@ -111,3 +112,47 @@ async def test_restriction_extends_to_openbaos_other_paths(node, tmp_path):
     if "ssh/" in returned.mounts:
         assert rules["signer"]["ssh/issuers/import"] == capability.DENY
     assert not {"sys/policies/acl/admin", "sys/policies/acl/paged"} & returned.changed.keys()
+
+
+@pytest.mark.parametrize(
+    "rule",
+    ['capabilities = ["deny"]', "capabilities = []", 'capabilities = ["read"] expiration = "2099-01-01T00:00:00Z"'],
+)
+async def test_only_a_permanent_grant_exempts_a_path_from_its_policys_conditions(node, tmp_path, rule):
+    guarded = f'path "kv/*" {{ capabilities = ["read"] mfa_methods = ["m"] }}\npath "kv/a/*" {{ {rule} }}'
+    _, rules = await convert(
+        node, tmp_path, "openbao", guarded=guarded, other='path "kv/a/b" { capabilities = ["read"] }'
+    )
+    assert rules["guarded"]["kv/a/b"] == capability.DENY
+
+
+FOLDER_PATTERNS = st.one_of(PATTERNS, PATTERNS.filter(lambda pattern: "*" not in pattern).map("{}/".format))
+
+
+@settings(max_examples=150)
+@given(FOLDER_PATTERNS, FOLDER_PATTERNS, st.booleans(), st.sampled_from(["Vault", "OpenBao"]))
+def test_no_folder_becomes_listable_in_the_target(restricted, granted, has_conditions, product):
+    own = PathRule(restricted, capability.LIST, mfa_methods=("m",)) if has_conditions else deny(restricted)
+    grant = PathRule(granted, capability.LIST)
+    before = compile_policies([Policy("own", (own,)), Policy("other", (grant,))])
+    rules = [deny(restricted), *map(deny, iter_bypasses(restricted, [], [granted] * has_conditions))]
+    rules += map(deny, list(iter_listing_denials([own], rules, [granted], product)))
+    listable = [path for path in PATHS if is_listable([*rules, grant], path, product)]
+    assert [path for path in listable if not before.check(Operation.LIST, f"{path}/").allowed] == []
+
+
+async def test_restriction_that_a_policys_text_loses_in_vault_needs_consent(node, tmp_path):
+    texts = {
+        "folder": 'path "kv/*" { capabilities = ["list"] }\npath "kv/team/*" { capabilities = ["deny"] }',
+        "denied": 'path "auth/userpass/users/admin" { capabilities = ["deny"] }',
+        "narrow": 'path "sys/policy/*" { capabilities = ["update"] }\npath "sys/policy/a" { capabilities = ["read"] }',
+        "named": 'path "home/{{identity.entity.name}}/*" { capabilities = ["read"] }',
+        "by-id": 'path "home/{{identity.entity.id}}/*" { capabilities = ["read"] }',
+        "nameless": 'path "sys/policies/acl/*" { capabilities = ["deny"] }',
+    }
+    returned, _ = await convert(node, tmp_path, "vault", **texts)
+    lost = {path.removeprefix("sys/policies/acl/") for path in returned.omitted}
+    assert lost == {"folder/listing", "denied/case", "narrow/case", "named/templates"}
+    assert "kv/team/" in returned.omitted["sys/policies/acl/folder/listing"]
+    assert {name: returned.read_json(f"sys/policy/{name}")["Raw"] for name in texts} == texts
+    assert {path.rpartition("/")[2] for path in (await hand_back_node(node, tmp_path, "openbao")).omitted} == {"case"}
