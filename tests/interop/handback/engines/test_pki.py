@@ -201,3 +201,18 @@ def test_acme_account_is_found_by_its_key_and_only_an_unused_eab_registers(serve
     assert asyncio.run(client.register(externalAccountBinding=client.bind(acme.bindings["new"])))[0] == 201
     client = Client(client.mounted, client.base)
     assert asyncio.run(client.register(externalAccountBinding=client.bind(acme.bindings["idle"])))[0] >= 400
+
+
+@estate(strongroom_only=True)
+def deferred_revocation(source):
+    mount_root(source, "pki-deferred")
+    issued = issue(source, "pki-deferred/issue/web")
+    source.delete("pki-deferred/issuer/root")
+    source.post("pki-deferred/revoke", serial_number=issued["serial_number"])
+    return issued
+
+
+def test_deferred_revocation_reaches_the_crl_of_the_imported_issuer(server, deferred_revocation):
+    imported = server.post("pki-deferred/issuers/import/cert", pem_bundle=deferred_revocation["issuing_ca"])
+    crl = read_crl(server, f"pki-deferred/issuer/{imported['data']['imported_issuers'][0]}/crl/der")
+    assert list(crl.entries) == [int(deferred_revocation["serial_number"].replace(":", ""), 16)]

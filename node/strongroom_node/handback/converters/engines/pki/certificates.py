@@ -48,7 +48,8 @@ def convert_certificates(mount: HandbackMount, issuers: ReturnedIssuers) -> None
     if has_metadata:
         mount.report_change("certs", "the role and requester of each certificate are not recorded any more")
     _convert_revocations(mount, issuers)
-    mount.discard(EXPIRY_INDEX, NAME_INDEX, DEFERRED_REVOCATION_PREFIX)
+    _convert_deferred_revocations(mount)
+    mount.discard(EXPIRY_INDEX, NAME_INDEX)
 
 
 def _convert_revocations(mount: HandbackMount, issuers: ReturnedIssuers) -> None:
@@ -70,6 +71,19 @@ def _convert_revocations(mount: HandbackMount, issuers: ReturnedIssuers) -> None
             has_reasons |= bool(revocation.reason)
     if has_reasons:
         mount.report_change("certs/revoked", "rebuilt CRLs and OCSP responses give no reason for a revocation")
+
+
+def _convert_deferred_revocations(mount: HandbackMount) -> None:
+    """Revoke the certificates that wait for their deleted issuer. The target finds that issuer at each CRL rebuild."""
+    for record in mount.scan(DEFERRED_REVOCATION_PREFIX):
+        serial = int(record.name, 16)
+        with mount.item(f"cert/{format_serial(serial)}", "revocations", is_essential=True) as item:
+            item.claim(record)
+            stored = mount.get(CERTIFICATE_PREFIX + record.name)
+            if stored is None or mount.get(REVOKED_PREFIX + record.name) is not None:
+                raise Obsolete
+            revocation = encode_revocation(_CERTIFICATE.decode(stored.peek()).certificate, int(mount.handback.now), "")
+            item.put(f"revoked/{format_target_serial(serial)}", revocation)
 
 
 def encode_revocation(certificate: bytes, revoked_at: int, issuer_id: str) -> dict[str, Any]:

@@ -127,7 +127,7 @@ def _encode_issuer(
     behavior = stored.leaf_not_after_behavior
     if behavior == "always_enforce_err" and mount.handback.is_openbao:
         behavior = "err"
-        item.report_change("its leaf_not_after_behavior becomes err, so a CA that it signs may outlive it")
+        item.omit_restriction("leaf_not_after_behavior", "it becomes err, so a CA may outlive the issuer that signs it")
     chain = [issuers[chain_id].pem + "\n" for chain_id in stored.effective_chain if chain_id in issuers]
     if len(chain) < len(stored.effective_chain):
         item.report_change("its ca_chain is shorter, because an issuer in it is omitted")

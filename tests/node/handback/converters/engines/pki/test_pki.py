@@ -85,3 +85,20 @@ async def test_every_crl_entry_has_a_revocation_and_the_next_crl_number_is_highe
     assert "no reason" in returned.changed["pki/certs/revoked"]
     assert "auto_rebuild" in returned.changed["pki/config/crl"]
     assert returned.omitted == {}
+
+
+async def test_revocation_that_waits_for_its_deleted_issuer_returns(node, root, tmp_path):
+    serial = (await node.request("update", "pki/issue/web", common_name="a.example.com")).data["serial_number"]
+    await node.request("delete", f"pki/issuer/{root['issuer_id']}")
+    await node.request("update", "pki/revoke", serial_number=serial)
+    stored = (await hand_back_node(node, tmp_path)).list_records("pki/")
+    name = serial.replace(":", "-")
+    assert base64.b64decode(json.loads(stored[f"revoked/{name}"])["certificate_bytes"]) == stored[f"certs/{name}"]
+
+
+async def test_weaker_role_or_issuer_needs_consent(node, root, tmp_path):
+    await node.request("update", "pki/roles/own", allowed_uri_sans_template=True)
+    await node.request("patch", f"pki/issuer/{root['issuer_id']}", leaf_not_after_behavior="always_enforce_err")
+    assert (await hand_back_node(node, tmp_path)).omitted.keys() == {"pki/roles/own/templates"}
+    omitted = (await hand_back_node(node, tmp_path, "openbao")).omitted
+    assert omitted.keys() == {f"pki/issuer/{root['issuer_id']}/leaf_not_after_behavior"}
