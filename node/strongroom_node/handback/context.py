@@ -83,6 +83,11 @@ class HandbackNamespace(HandbackSection):
         """The mounts by path, including the omitted ones."""
         self.mounts_by_accessor: dict[str, HandbackMount] = {}
 
+    def list_ancestors(self) -> "list[HandbackNamespace]":
+        """List the namespaces above this one, starting with the root."""
+        others = self.handback.namespaces.values()
+        return [other for other in others if other is not self and self.path.startswith(other.path)]
+
 
 class HandbackMount(HandbackSection):
     """A mount. It keeps its UUID and accessor. `view` reads its engine's storage, without claiming a record."""

@@ -126,11 +126,13 @@ def _compute_expiry(namespace: HandbackNamespace, lease: Lease) -> float:
     if lease.intent is not None:
         return namespace.handback.now
     times = [lease.expire_time, lease.due]
+    # In a namespace, a token of an ancestor has only a shadow, without an expiry or a parent.
+    views = [other.view for other in (namespace, *namespace.list_ancestors())]
     token_key = lease.token
     seen = set()
-    while token_key and token_key not in seen and (stored := namespace.view.get(f"token/id/{token_key}")):
+    while token_key and token_key not in seen:
         seen.add(token_key)
-        token = decode_entry(stored)
-        times += (token.expire_time, token.due)
-        token_key = token.parent
+        tokens = [decode_entry(stored) for view in views if (stored := view.get(f"token/id/{token_key}"))]
+        times += (time for token in tokens for time in (token.expire_time, token.due))
+        token_key = next((token.parent for token in tokens if token.parent), "")
     return min(filter(None, times), default=0.0)

@@ -14,7 +14,6 @@ from strongroom_node.handback.layout import Layout
 from strongroom_node.identity import groups, keys
 from strongroom_node.identity.records import Group
 from strongroom_node.identity.store import IdentityStore
-from strongroom_node.policy import capability
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.sdk.parsing.protobuf_messages import Timestamp
 from strongroom_storage.codec import unpack
@@ -26,6 +25,9 @@ _GROUP: Final = Layout(
 )
 
 _BUCKETS_PREFIX: Final = "packer/group/buckets/"
+_GUESTS_REASON: Final = (
+    "OpenBao has no members from other namespaces, so this group's rules no longer grant or narrow their access"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,21 +111,19 @@ def _omit_guests(mount: HandbackMount, store: IdentityStore, group_id: str, gues
     """Omit the members from ancestor namespaces, which OpenBao drops. Block them if the group denies them something."""
     namespace = mount.namespace
     lineage = filter(None, map(store.get_group, (group_id, *groups.list_ancestors(store.view, [group_id]))))
-    denies = any(_has_deny_rule(namespace, name) for group in lineage for name in group.policies or ())
+    denies = any(_has_restriction(namespace, name) for group in lineage for name in group.policies or ())
     reason = f"OpenBao drops it from the group {group_id} in {namespace.path}, which denies it some access"
-    for ancestor in namespace.handback.namespaces.values():
-        if ancestor is namespace or not namespace.path.startswith(ancestor.path):
-            continue
+    for ancestor in namespace.list_ancestors():
         ancestor_store = open_identity_store(ancestor)
         for guest_id in guest_ids:
             entity = ancestor_store.get_entity(guest_id)
             if (guest := entity or ancestor_store.get_group(guest_id)) is not None:
-                mount.omit(f"group/id/{group_id}/members", "OpenBao has no members from other namespaces")
+                mount.omit(f"group/id/{group_id}/members", _GUESTS_REASON)
                 if denies:
                     mfa.block_logins(ancestor, "entity" if entity else "group", guest.id, reason)
 
 
-def _has_deny_rule(namespace: HandbackNamespace, policy_name: str) -> bool:
+def _has_restriction(namespace: HandbackNamespace, policy_name: str) -> bool:
     record = namespace.get(f"sys/policy/acl/{policy_name}")
     rules = () if record is None else parse_policy(policy_name, unpack(record.peek())["text"]).rules
-    return any(rule.capabilities & capability.DENY for rule in rules)
+    return any(rule.is_restriction for rule in rules)

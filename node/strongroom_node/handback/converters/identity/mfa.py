@@ -73,9 +73,7 @@ def convert_methods(namespace: HandbackNamespace) -> dict[str, MFAMethod]:
 
 
 def _iter_ancestors(namespace: HandbackNamespace) -> Iterator[MFAStore]:
-    for other in namespace.handback.namespaces.values():
-        if other is not namespace and namespace.path.startswith(other.path):
-            yield open_identity_store(other).mfa
+    return (open_identity_store(ancestor).mfa for ancestor in namespace.list_ancestors())
 
 
 def _encode_method(namespace: HandbackNamespace, method: MFAMethod) -> bytes:

@@ -52,10 +52,10 @@ def convert_oidc(mount: HandbackMount) -> None:
     namespace = mount.namespace
     if (record := namespace.get(f"oidc/{store.CONFIG.prefix}")) is not None:
         with mount.item("oidc/config") as item:
-            if not item.decode(record, _CONFIG).issuer:
+            if not (issuer := item.decode(record, _CONFIG).issuer):
                 raise Obsolete
-            # The target's key `oidc_tokens/config/` ends with a slash, which `operator migrate` loses.
-            raise Omitted("the file storage cannot hold its issuer: write it again in the target")
+            # The target's key `oidc_tokens/config/` ends with a slash, which no file name can keep.
+            raise Omitted(f"operator migrate would lose it: write it again in the target, with issuer={issuer}")
     _convert_table(mount, store.KEYS.prefix, "oidc_tokens/named_keys/", _KEY, _encode_key)
     _convert_table(mount, store.ROLES.prefix, "oidc_tokens/roles/", _ROLE)
     _convert_table(mount, store.SCOPES.prefix, "oidc_provider/scope/", _SCOPE)

@@ -84,3 +84,14 @@ async def test_lockout_tuning_returns_as_numbers(node, tmp_path):
     await node.request("update", "sys/auth/people/tune", user_lockout_config=settings)
     stored = (await hand_back_node(node, tmp_path)).mounts["auth/people/"]["config"]["user_lockout_config"]
     assert list(stored.values()) == [2, 3600 * 10**9, 0, False]
+
+
+async def test_lease_in_a_namespace_expires_with_its_token_of_an_ancestor(node, tmp_path):
+    await node.request("update", "sys/namespaces/team")
+    await node.request("update", "team/sys/mounts/ssh", type="ssh")
+    await node.request("update", "team/ssh/roles/otp", key_type="otp", default_user="ann", cidr_list="10.0.0.0/8")
+    token = (await node.request("update", "auth/token/create", ttl="1h")).auth.client_token
+    await node.request("update", "team/ssh/creds/otp", token=token, ip="10.0.0.1")
+    returned = await hand_back_node(node, tmp_path, "openbao")
+    (lease,) = (json.loads(value) for key, value in returned.records.items() if "sys/expire/id/ssh/" in key)
+    assert datetime.fromisoformat(lease["expire_time"]).timestamp() <= time.time() + 3600

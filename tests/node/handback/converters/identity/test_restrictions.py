@@ -59,20 +59,21 @@ async def test_enforcement_without_a_method_gets_one_that_no_entity_can_pass(nod
     assert "logins that it applies to fail" in returned.changed["identity/mfa/login-enforcement/lost"]
 
 
-async def test_member_from_another_namespace_is_blocked_only_if_its_group_denies(node, tmp_path):
+async def test_member_from_another_namespace_is_blocked_only_if_its_group_denies_or_has_conditions(node, tmp_path):
     await node.request("update", "sys/namespaces/team")
     guests = {}
-    for name in ("deny", "read"):
+    for name, rule in {"deny": '["deny"]', "read": '["read"]', "mfa": '["read"] mfa_methods=["m"]'}.items():
         guests[name] = await create(node, "entity")
-        await node.request("update", f"team/sys/policies/acl/{name}", policy=f'path "a" {{capabilities=["{name}"]}}')
+        await node.request("update", f"team/sys/policies/acl/{name}", policy=f'path "a" {{capabilities={rule}}}')
         await node.request("update", "team/identity/group", policies=[name], member_entity_ids=[guests[name]])
     await node.request("update", "identity/oidc/config", issuer="https://issuer.example.test")
     returned = await hand_back_node(node, tmp_path, "openbao")
-    (enforcement,) = list_messages(returned, "enforcement")
-    assert enforcement.texts(7) == (guests["deny"],)
+    blocked = {guests["deny"], guests["mfa"]}
+    assert {enforcement.text(7) for enforcement in list_messages(returned, "enforcement")} == blocked
     own_paths = {path for path in returned.omitted if not path.endswith("/members")}
-    assert own_paths == {f"identity/entity/id/{guests['deny']}", "identity/oidc/config"}
-    assert len(returned.omitted) == 4
+    assert own_paths == {*(f"identity/entity/id/{guest}" for guest in blocked), "identity/oidc/config"}
+    assert "issuer=https://issuer.example.test" in returned.omitted["identity/oidc/config"]
+    assert len(returned.omitted) == 6
 
 
 async def test_takeovers_copy_of_an_enforcement_does_not_replace_the_original(node, tmp_path):
