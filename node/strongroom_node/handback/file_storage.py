@@ -1,8 +1,10 @@
 """Write Vault's `file` storage, which stores the key `a/b` as JSON in the file `a/_b`."""
 
+import ctypes
 import os
 import shutil
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -56,11 +58,11 @@ def write_storage(directory: Path, records: Iterable[tuple[str, bytes]], on_prog
     draft.mkdir(mode=0o700)
     created = [draft]
     try:
-        for count, (key, value) in enumerate(records):
-            if not count % _PROGRESS_INTERVAL_RECORDS:
-                on_progress(count)
-            _write_record(draft, key, value)
-        os.sync()  # an fsync of each file takes 25 times as long
+        with _sync_file_system(draft):
+            for count, (key, value) in enumerate(records):
+                if not count % _PROGRESS_INTERVAL_RECORDS:
+                    on_progress(count)
+                _write_record(draft, key, value)
         for name in sorted((path.name for path in draft.iterdir()), key=lambda name: name == "core"):
             created.append((draft / name).rename(directory / name))
             _sync(directory)
@@ -85,6 +87,27 @@ def _write_record(root: Path, key: str, value: bytes) -> None:
         descriptor = os.open(path, flags, 0o600)
     with os.fdopen(descriptor, "wb") as file:
         file.write(encode_json({"Value": value}) + b"\n")
+
+
+@contextmanager
+def _sync_file_system(path: Path) -> Iterator[None]:
+    """Flush a directory's file system after the block, because an fsync of each file takes 25 times as long.
+
+    Unlike `sync`, `syncfs` waits for no other file system, and reports the write errors since the directory was opened.
+    """
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        yield
+        if (syncfs := _find_syncfs()) is None:
+            os.sync()
+        elif syncfs(descriptor):
+            raise OSError(number := ctypes.get_errno(), os.strerror(number))
+    finally:
+        os.close(descriptor)
+
+
+def _find_syncfs() -> Callable[[int], int] | None:
+    return getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None)  # only Linux has it
 
 
 def _sync(path: Path) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import ctypes
 import errno
 import gzip
 import io
@@ -55,7 +56,7 @@ def shamir(tmp_path_factory):
 def handback(tmp_path, monkeypatch):
     """Run the command, and check that it leaves no scratch file, and no secret in a file or in its output."""
     monkeypatch.setattr(process_memory, "disable_core_dumps", lambda: None)
-    monkeypatch.setattr(os, "sync", lambda: None)  # it would wait for every other test's files
+    monkeypatch.setattr(file_storage, "_find_syncfs", lambda: lambda _descriptor: 0)  # it waits for other tests' files
     (tmp_path / "tmp").mkdir()
     (tmp_path / "seal.hcl").write_text(f'seal "static" {{\n current_key_id = "k1"\n current_key = "{SEAL_KEY}"\n}}')
 
@@ -98,10 +99,10 @@ def test_storage_is_written_only_with_yes_and_consent_to_each_omission(handback,
 def test_no_file_holds_plaintext_while_the_command_runs(handback, shamir, tmp_path, monkeypatch):
     contents = []
 
-    def inspect():
+    def inspect(_descriptor):
         contents.extend(path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
 
-    monkeypatch.setattr(os, "sync", inspect)
+    monkeypatch.setattr(file_storage, "_find_syncfs", lambda: inspect)
     assert handback(shamir.archive, shamir.shares[:2], "-yes", "-omit=nomad/")[0] == 0
     values = [base64.b64decode(json.loads(data)["Value"]) for data in contents if data.startswith(b'{"Value"')]
     assert len(values) > 5
@@ -144,6 +145,16 @@ def test_full_disk_leaves_the_directory_empty(handback, shamir, monkeypatch):
     monkeypatch.setattr(file_storage, "_sync", fail)
     code, _, err = handback(shamir.archive, shamir.shares[:2], "-yes", "-omit=nomad/")
     assert (code, "out: No space left on device" in err) == (1, True)
+
+
+def test_delayed_write_error_leaves_the_directory_empty(handback, shamir, monkeypatch):
+    def fail(_descriptor):
+        ctypes.set_errno(errno.EIO)
+        return -1
+
+    monkeypatch.setattr(file_storage, "_find_syncfs", lambda: fail)
+    code, _, err = handback(shamir.archive, shamir.shares[:2], "-yes", "-omit=nomad/")
+    assert (code, f"out: {os.strerror(errno.EIO)}" in err) == (1, True)
 
 
 def test_directory_that_is_not_empty_is_rejected_before_keys_are_read(shamir, tmp_path, monkeypatch):
