@@ -1,6 +1,7 @@
 """External plugins return with their catalog, data and leases."""
 
 import hashlib
+import json
 import shutil
 from contextlib import ExitStack
 
@@ -55,3 +56,27 @@ def test_plugin_keeps_its_data_and_the_target_revokes_its_leases(tmp_path, targe
         assert server.get("shop/items/accounts/bob") is not None
         server.post("auth/token/revoke-accessor", accessor=owner["accessor"])
         assert retry(lambda: server.get("shop/items/accounts/bob") is None)
+
+
+@pytest.mark.parametrize("target", ["vault", "openbao"])
+def test_external_database_plugin_keeps_its_root_password_and_revokes_our_user(tmp_path, target):
+    (tmp_path / "plugins").mkdir()
+    shutil.copy(build_plugin("database"), tmp_path / "plugins/file")
+    sha256 = hashlib.sha256((tmp_path / "plugins/file").read_bytes()).hexdigest()
+    users = tmp_path / "users.json"
+    users.write_text(json.dumps({"root": {"password": "first"}}))
+    with ExitStack() as stack:
+        source = OriginWithPlugins("strongroom_raft", tmp_path, stack)
+        source.post("sys/plugins/catalog/database/file", command="file", sha256=sha256)
+        source.post("sys/mounts/db", type="database")
+        root = {"username": "root", "password": "first"}
+        source.post("db/config/one", plugin_name="file", file=str(users), allowed_roles="*", **root)
+        source.post("db/rotate-root/one")
+        source.post("db/roles/web", db_name="one", default_ttl="1h")
+        lease_id = source.call("GET", "db/creds/web")["lease_id"]
+
+        server = source.hand_back(target)
+        assert server.report["omitted"] == []
+        server.post("sys/leases/revoke", lease_id=lease_id, sync=True)
+        username = server.get("db/creds/web")["username"]
+        assert json.loads(users.read_text()).keys() == {"root", username}
