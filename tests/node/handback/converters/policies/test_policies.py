@@ -1,5 +1,6 @@
 """Policies after a handback grant nothing that was denied or conditional before."""
 
+import time
 from itertools import product
 
 import pytest
@@ -7,8 +8,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.handback.result import hand_back_node
 
+from strongroom_node.handback.converters.policies import store
 from strongroom_node.handback.converters.policies.listing import is_listable, iter_listing_denials
-from strongroom_node.handback.converters.policies.rules import deny, iter_bypasses
+from strongroom_node.handback.converters.policies.rules import deny, format_rule, iter_bypasses
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT
@@ -156,3 +158,19 @@ async def test_restriction_that_a_policys_text_loses_in_vault_needs_consent(node
     assert "kv/team/" in returned.omitted["sys/policies/acl/folder/listing"]
     assert {name: returned.read_json(f"sys/policy/{name}")["Raw"] for name in texts} == texts
     assert {path.rpartition("/")[2] for path in (await hand_back_node(node, tmp_path, "openbao")).omitted} == {"case"}
+
+
+async def test_expired_policy_does_not_return_and_an_expired_default_grants_nothing(node, tmp_path):
+    for name in ("default", "brief"):
+        await node.request("update", f"sys/policies/acl/{name}", policy='path "a" {capabilities=["read"]}', ttl="1h")
+    returned = await hand_back_node(node, tmp_path, now=lambda: time.time() + 7200)
+    assert "sys/policy/brief" not in returned.records
+    assert "path" not in returned.read_json("sys/policy/default")["Raw"]
+
+
+async def test_policy_whose_new_text_would_lose_a_rule_denies_everything(node, tmp_path, monkeypatch):
+    monkeypatch.setattr(store, "format_rule", lambda rule: "" if rule.path == "lost" else format_rule(rule))
+    text = 'path "lost" { capabilities = ["deny"] }\npath "a" { capabilities = ["scan"] }'
+    returned, rules = await convert(node, tmp_path, "vault", broken=text)
+    assert rules["broken"]["*"] == capability.DENY
+    assert "cannot be written" in returned.omitted["sys/policies/acl/broken"]
