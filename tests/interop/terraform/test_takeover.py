@@ -85,7 +85,10 @@ def test_plan_has_only_the_reported_omissions_and_tokens_after_a_handback(
 
         server = source.hand_back("vault", to_raft=True)
 
-        assert server.list_omitted("").keys() == {"auth/cert/certs/full", "auth/mounts-after/", "identity/oidc/config"}
+        assert server.list_omitted("").keys() == {
+            *("auth/cert/certs/full", "auth/mounts-after/", "identity/oidc/config"),
+            *(f"{role}/templates" for role in ("ssh/roles/hosts", "ssh/roles/users", "pki-certificates/roles/full")),
+        }
         terraform.environment["VAULT_TOKEN"] = server.token
         events = terraform.record_events("plan")
         assert [event["diagnostic"] for event in events if event["@level"] == "error"] == []
