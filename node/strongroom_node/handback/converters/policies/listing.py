@@ -42,7 +42,7 @@ def iter_listing_denials(
     for restriction, granted in combine(restrictions, grants):
         for folder in _iter_common_folders(restriction, granted):
             grant = PathRule(granted, capability.LIST)
-            example = build_example(folder)
+            example = _build_common_example(folder, restriction, granted)
             if not is_listable([*rules, grant], example, product) or _is_listable_here(ours, grant, example):
                 continue
             narrowest_first = (folder, granted) if folder.endswith("*") else (f"{folder}/", folder, granted)
@@ -57,9 +57,19 @@ def _iter_common_folders(first: str, second: str) -> Iterable[str]:
     return filter(None, (intersect(*pair) for pair in combine(_list_folders(first), _list_folders(second))))
 
 
+def _build_common_example(folder: str, *patterns: str) -> str:
+    """Return an example of an intersection, which keeps a `+` where one of the patterns requires a prefix."""
+    segments = folder.split("/")
+    for pattern in patterns:
+        index = pattern.count("/")
+        if pattern.endswith("*") and segments[index : index + 1] == ["+"]:
+            segments[index] = build_example(pattern.rpartition("/")[2])
+    return build_example("/".join(segments))
+
+
 def _list_folders(pattern: str) -> list[str]:
     """Return the patterns, without a trailing slash, of the folders whose listing a rule can decide."""
-    return [pattern[:-2], pattern] if pattern.endswith("/*") else [pattern.removesuffix("/")]
+    return [pattern[:-2], pattern] if pattern.endswith(("/*", "/+")) else [pattern.removesuffix("/")]
 
 
 def _is_listable_here(rules: Sequence[PathRule], grant: PathRule, folder: str) -> bool:

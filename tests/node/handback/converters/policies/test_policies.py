@@ -4,7 +4,7 @@ import time
 from itertools import product
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from support.handback.result import hand_back_node
 
@@ -131,7 +131,9 @@ async def test_only_a_permanent_grant_exempts_a_path_from_its_policys_conditions
 FOLDER_PATTERNS = st.one_of(PATTERNS, PATTERNS.filter(lambda pattern: "*" not in pattern).map("{}/".format))
 
 
-@settings(max_examples=150)
+@settings(max_examples=150, derandomize=True)
+@example("a/a/+", "a*", False, "Vault")  # a `+` also matches the empty segment after the slash
+@example("ab/ab/+/", "ab/+/ab*", False, "Vault")
 @given(FOLDER_PATTERNS, FOLDER_PATTERNS, st.booleans(), st.sampled_from(["Vault", "OpenBao"]))
 def test_no_folder_becomes_listable_in_the_target(restricted, granted, has_conditions, product):
     own = PathRule(restricted, capability.LIST, mfa_methods=("m",)) if has_conditions else deny(restricted)
