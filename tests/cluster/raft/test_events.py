@@ -14,6 +14,7 @@ from strongroom_cluster.raft.events import EVENTS, RaftEvent, RaftEventLogger
 
 PAGE = Path(__file__).parents[3] / "docs" / "reference" / "raft-events.md"
 
+
 def start_cluster() -> World:
     world = build_fault_free_world()
     structlog.reset_defaults()  # the simulator disables logging
@@ -22,14 +23,17 @@ def start_cluster() -> World:
         world.run_for(0.5)
     return world
 
+
 def find_leader_name(world: World) -> str:
     leaders = [
         node.core for node in world.nodes.values() if node.core is not None and node.core.raft.is_established_leader
     ]
     return max(leaders, key=lambda core: core.raft.term).name
 
+
 def list_events(logs: list[Any], node: str) -> list[str]:
     return [entry["event"] for entry in logs if entry["node"] == node]
+
 
 def test_documentation_lists_exactly_the_raft_log_events() -> None:
     rows = re.findall(r"^\| `([a-z, -]+)` \| (.*?) \| (.*?) \|$", PAGE.read_text(), re.MULTILINE)
@@ -38,8 +42,10 @@ def test_documentation_lists_exactly_the_raft_log_events() -> None:
     for (_, meaning, level), description in zip(rows, EVENTS.values(), strict=True):
         assert (meaning, level) == (description.description, description.level)
 
+
 def test_event_names_are_lower_case_without_a_period() -> None:
     assert all(event.value == event.value.lower() and event.value[-1] != "." for event in RaftEvent)
+
 
 def test_leader_crash_logs_every_step_of_the_election() -> None:
     world = start_cluster()
@@ -76,6 +82,7 @@ def test_leader_crash_logs_every_step_of_the_election() -> None:
     assert by_event["elected leader"]["votes"] == ",".join(sorted({new_leader, follower}))
     assert {entry["log_level"] for entry in logs} == {"info"}
 
+
 def test_leadership_transfer_logs_every_step() -> None:
     world = start_cluster()
     old_leader = find_leader_name(world)
@@ -88,6 +95,7 @@ def test_leadership_transfer_logs_every_step() -> None:
     assert events == ["leadership transfer started", "stepped down", "following leader"]
     assert list_events(logs, new_leader) == ["election started", "elected leader"]
     assert [entry["reason"] for entry in logs if entry["event"] == "stepped down"] == ["leadership transferred"]
+
 
 def test_step_down_is_logged_with_its_reason() -> None:
     world = start_cluster()
@@ -105,6 +113,7 @@ def test_step_down_is_logged_with_its_reason() -> None:
         world.nodes[find_leader_name(world)].core.stop_participating()
     reasons = [entry["reason"] for entry in logs if entry["event"] == "stepped down"]
     assert reasons == ["entry 99 was not committed in time", "withdrawing from the cluster"]
+
 
 @pytest.mark.integration
 def test_events_are_rate_limited_without_a_quorum() -> None:
@@ -128,6 +137,7 @@ def test_events_are_rate_limited_without_a_quorum() -> None:
     # the next failover is logged in full
     assert [entry["event"] for entry in logs].count("no contact with a leader") >= 1
 
+
 def test_events_of_a_flapping_connection_are_rate_limited() -> None:
     now = [0.0]
     events = RaftEventLogger("n0", lambda: now[0])
@@ -140,6 +150,7 @@ def test_events_of_a_flapping_connection_are_rate_limited() -> None:
     assert len(logs) == 25
     assert logs[-1] == {"event": "peer connected", "node": "n0", "peer": "n2", "log_level": "info"}
     assert logs[2]["suppressed"] in {49, 50}
+
 
 def test_membership_changes_and_log_conflicts_are_logged() -> None:
     world = start_cluster()
