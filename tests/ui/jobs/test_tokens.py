@@ -1,5 +1,7 @@
 """The token page."""
 
+import uuid
+
 from playwright.sync_api import expect
 from support.harness.clients.browser import API, unique
 
@@ -38,3 +40,21 @@ def test_token_is_created_found_looked_up_and_revoked(open_tab, api):
     tab.click("Revoke")
     tab.expect_status(f"Revoked token-{name}")
     assert holder.send("GET", "auth/token/lookup-self")[0] == 403
+
+
+def test_token_that_looks_like_an_accessor_is_not_sent_as_one(open_tab, api):
+    value = str(uuid.uuid4())  # the form of Vault's old tokens, and of their accessors
+    api.write("auth/token/create", id=value, display_name="old", policies=["default"])
+    accessor = API(api.address, value).read("auth/token/lookup-self")["accessor"]
+    tab = open_tab()
+    tab.allow("status of 403")
+    sent = []
+    tab.page.on("request", lambda request: sent.append((request.url, request.post_data or "")))
+    tab.log_in(api.token, "auth/token/")
+    for text in (value, accessor):
+        tab.click("Look up")
+        tab.page.get_by_label("Token or accessor").fill(text)
+        tab.click("Look up")
+        tab.expect_title("token-old")
+        tab.page.go_back()
+    assert {url.rpartition("/")[2] for url, body in sent if value in body} == {"lookup"}

@@ -47,7 +47,7 @@ function openLookup(can) {
 	const state = { value: "", token: null };
 	async function submit() {
 		state.token = null;
-		const token = await lookUp(state.value.trim());
+		const token = await lookUp(state.value.trim(), can);
 		if (!token) throw new Error("There is no such token. It may have expired, or belong to another namespace.");
 		// A batch token has no accessor, and a token's value must not become part of a URL.
 		if (token.accessor && can(`${BASE}lookup-accessor`, "update")) navigate(BASE, { accessor: token.accessor });

@@ -17,7 +17,6 @@ import { Caller } from "../people/caller.js";
 export const BASE = "auth/token/";
 const REVOKE = `${BASE}revoke-accessor`;
 const RENEW = `${BASE}renew-accessor`;
-// An audit device can log accessors in plain text, so anything else is sent as a token, which it always hashes.
 const ACCESSOR = /^([A-Za-z0-9]{24}(\.\w+)?|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})$/;
 
 async function sendLookup(name, body, signal) {
@@ -32,7 +31,17 @@ async function sendLookup(name, body, signal) {
 
 /** Return the properties of a token, or null if it has expired or was revoked. */
 export const lookUpAccessor = (accessor, signal) => sendLookup("lookup-accessor", { accessor }, signal);
-export const lookUp = (text) => (ACCESSOR.test(text) ? lookUpAccessor(text) : sendLookup("lookup", { token: text }));
+
+/**
+ * Look up a token by its value or accessor. An audit device can log accessors in plain text, and an old or custom token
+ * can look like one, so the text is tried as a token first if the caller may do that.
+ */
+export async function lookUp(text, can) {
+	const mayBeAccessor = ACCESSOR.test(text);
+	if (mayBeAccessor && !can(`${BASE}lookup`, "update")) return lookUpAccessor(text);
+	const token = await sendLookup("lookup", { token: text });
+	return token ?? (mayBeAccessor ? lookUpAccessor(text) : null);
+}
 
 // These policies are built in, and in no list.
 const INTERNAL_POLICIES = { "control-group": "Approval request", "response-wrapping": "Wrapped response" };
