@@ -160,6 +160,12 @@ def test_import_keeps_other_keys_and_types_unless_told_to_replace(user, mount):
     assert "KEPT" not in user.get(f"{mount}/app")
 
 
+def test_import_keeps_types_for_a_dotenv_file_with_a_suffix(user):
+    user.put("v2/app", {"PORT": 80})
+    user.write_file(".env.production", "PORT=80\n")
+    assert "1 unchanged" in user.run("kv import -yes v2/app .env.production")
+
+
 def test_import_checks_all_files_first_and_follows_no_link(user):
     user.put("v2/a", {"OLD": "1"})
     user.run("kv delete v2/a")
@@ -232,6 +238,19 @@ def test_denied_edit_is_kept_in_the_cubbyhole_or_else_in_its_file(user, can_stor
         (file,) = user.scratch.glob("*/secret.json")
         assert str(file) in output
         assert "s3cret" in file.read_text()
+
+
+def test_edit_that_is_quit_at_the_prompt_is_kept_in_the_cubbyhole(user):
+    def check_handler_and_quit():
+        assert signal.getsignal(signal.SIGQUIT) is signal.default_int_handler  # or the signal would end pytest
+        signal.raise_signal(signal.SIGQUIT)
+
+    with pytest.raises(KeyboardInterrupt):
+        user.run(
+            "kv edit v2/app", stdin=Terminal(b"", check_handler_and_quit), EDITOR=user.create_editor('echo { > "$1"')
+        )
+    user.run("list cubbyhole/kv-edit")
+    assert not list(user.scratch.iterdir())
 
 
 def test_terminated_edit_is_kept_in_the_cubbyhole(user):

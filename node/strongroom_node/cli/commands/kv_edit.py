@@ -168,7 +168,9 @@ def _edit_secret(context: Context) -> int:
     if not kv.key or context.arguments[0].endswith("/"):
         raise UsageFailed("Specify a secret, not a folder")
     try:
-        with _handle_signals(("SIGTERM", "SIGHUP"), signal.default_int_handler):  # so that the file is removed
+        with _handle_signals(
+            ("SIGTERM", "SIGHUP", "SIGQUIT"), signal.default_int_handler
+        ):  # so that the file is removed
             return _EditSession(context, kv).run()
     except OSError as error:
         raise CommandFailed(f"Error using the temporary file {error.filename}: {error.strerror}") from error

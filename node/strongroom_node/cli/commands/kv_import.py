@@ -44,7 +44,7 @@ def _import_secrets(context: Context) -> int:
     with ProgressLine(context.streams.stderr) as progress:
         for count, (kv, data) in enumerate(secrets.items()):
             progress.show_count("Planning", count, "secrets", len(secrets))
-            if write := _plan_write(context, kv, data, is_dotenv=files[kv].lower().endswith(".env")):
+            if write := _plan_write(context, kv, data, is_dotenv=_is_dotenv_name(files[kv])):
                 writes.append(write)
     if writes:
         confirm_plan(context, [write.description for write in writes])
@@ -55,6 +55,11 @@ def _import_secrets(context: Context) -> int:
         f"Wrote {format_count(len(writes), 'secret')}; {unchanged_count:,} unchanged.",
         {"written": [write.kv.v1_path for write in writes], "unchanged": unchanged_count},
     )
+
+
+def _is_dotenv_name(path: str) -> bool:
+    name = Path(path).name.lower()
+    return name.endswith(".env") or (name.startswith(".env.") and not name.endswith((".json", ".yaml", ".yml")))
 
 
 def _find_files(context: Context, directory: Path) -> dict[str, str]:

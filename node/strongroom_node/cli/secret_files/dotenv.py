@@ -23,7 +23,10 @@ VARIABLE_NAME: Final = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 # A shell evaluates these as prompts or as arithmetic, which runs the commands in them in spite of any quoting.
 _EVALUATED_NAME: Final = re.compile(
     r"PS[0-4]|PROMPT_COMMAND|BASH_ENV|BASHPID|MAILPATH|MAILCHECK|S?RANDOM|SECONDS|LINENO|OPTIND|HISTCMD"
+    r"|RPROMPT2?|RPS[12]|PROMPT[2-4]|SPROMPT|HISTSIZE|SAVEHIST"
 )
+_EXPANDED_NAMES: Final = ("ENV", "PROMPT")
+"""Names that a shell expands too, but that applications use. They are harmless without `$` and backticks."""
 _NEEDS_DOUBLE_QUOTES: Final = re.compile(r"'|\\\\|\\\Z")
 # `docker run --env-file` ignores quotes, and would take such a line for another variable. PEM's padding is exempt.
 _INNER_ASSIGNMENT: Final = re.compile(rf"\n{_SPACE}*[A-Za-z_]\w*=(?!=?\n-----END )", re.ASCII)
@@ -93,9 +96,9 @@ def format_dotenv(data: Mapping[str, Any]) -> str:
     for key, value in data.items():
         if not VARIABLE_NAME.fullmatch(key):  # a shell would run such a line as a command
             raise ValueError(f'The key "{key}" is not a valid name for an environment variable.')
-        if _EVALUATED_NAME.fullmatch(key):
-            raise ValueError(f"A shell would evaluate the value of {key}.")
         text = format_variable(value)
+        if _EVALUATED_NAME.fullmatch(key) or (key in _EXPANDED_NAMES and re.search("[$`]", text)):
+            raise ValueError(f"A shell would evaluate the value of {key}.")
         if problem := _find_unportable_text(text):
             raise ValueError(f"The value of {key} has {problem}, which not every reader of .env files preserves.")
         lines.append(f"{key}={_quote_value(text)}\n")
@@ -117,7 +120,7 @@ def _find_unportable_text(text: str) -> str:
 
 
 def _quote_value(text: str) -> str:
-    if re.fullmatch(r"[\w@%+=:,./-]*", text, re.ASCII):
+    if re.fullmatch(r"[\w@%+=:,./-]*", text, re.ASCII) and not re.search("(^|:)=", text):  # zsh expands =ls to a path
         return text
     if not _NEEDS_DOUBLE_QUOTES.search(text):
         return f"'{text}'"

@@ -10,6 +10,7 @@ _FILE_NAME: Final = re.compile(rf"(.+)\.(?:{_EXTENSIONS})", re.IGNORECASE | re.D
 _UNSAFE: Final = re.compile(
     r'[\x00-\x1f\x7f-\x9f\\:*?"<>|%]'  # separators, drives and what Windows forbids
     r"|\A\.|[. ]\Z"  # "..", hidden names such as .git, and endings that Windows drops
+    r"|~(?=\d)"  # on Windows, GIT~1 is a short name of .git
     rf"|\.(?=(?:{_EXTENSIONS})\Z)"  # the folder a.json/ must not collide with the file of the secret a
     r"|\A(?=(?:con|prn|aux|nul|conin\$|conout\$|(?:com|lpt)[\d¹²³]) *(?:\.|\Z)).",  # devices of Windows
     re.IGNORECASE,

@@ -102,6 +102,10 @@ def test_file_name_is_safe_on_windows_and_reversible(name):
         assert decode_file_path(segments) == name
 
 
+def test_file_name_cannot_be_the_short_name_of_a_hidden_directory_on_windows():
+    assert encode_file_path("VSCODE~1/tasks", "json") == ["VSCODE%7E1", "tasks.json"]
+
+
 @pytest.mark.parametrize("segments", [["%2E%2E", "a.env"], ["..%2Fa.env"]])
 def test_file_name_cannot_lead_out_of_the_folder(segments):
     with pytest.raises(ValueError, match="leads out"):

@@ -7,7 +7,9 @@ const ESCAPES = { n: "\n", r: "\r", t: "\t" };
 const VARIABLE_NAME = /^[A-Za-z_]\w*$/;
 // A shell evaluates these as prompts or as arithmetic, which runs the commands in them in spite of any quoting.
 const EVALUATED_NAME =
-	/^(PS[0-4]|PROMPT_COMMAND|BASH_ENV|BASHPID|MAILPATH|MAILCHECK|S?RANDOM|SECONDS|LINENO|OPTIND|HISTCMD)$/;
+	/^(PS[0-4]|PROMPT_COMMAND|BASH_ENV|BASHPID|MAILPATH|MAILCHECK|S?RANDOM|SECONDS|LINENO|OPTIND|HISTCMD|RPROMPT2?|RPS[12]|PROMPT[2-4]|SPROMPT|HISTSIZE|SAVEHIST)$/;
+// A shell expands these too, but applications use them. They are harmless without $ and backticks.
+const EXPANDED_NAMES = ["ENV", "PROMPT"];
 const NEEDS_DOUBLE_QUOTES = /'|\\\\|\\$/;
 // `docker run --env-file` ignores quotes, and would take such a line for another variable. PEM's padding is exempt.
 const INNER_ASSIGNMENT = /\n[^\S\n]*[A-Za-z_]\w*=(?!=?\n-----END )/;
@@ -64,7 +66,7 @@ export const isPortable = (/** @type {string} */ text) =>
 
 // A shell that sources the file must expand nothing. A value that is not portable stays on one line.
 function quoteValue(text) {
-	if (/^[\w@%+=:,./-]*$/.test(text)) return text;
+	if (/^[\w@%+=:,./-]*$/.test(text) && !/(^|:)=/.test(text)) return text; // zsh expands =ls to a path
 	const escapesLines = /[\n\r]/.test(text) && !isPortable(text);
 	if (!NEEDS_DOUBLE_QUOTES.test(text) && !escapesLines) return `'${text}'`;
 	const escaped = text.replace(/["\\$`]/g, "\\$&");
@@ -80,7 +82,8 @@ export function formatDotenv(data) {
 		const text = formatVariable(value);
 		// A shell would run such a line as a command.
 		if (!VARIABLE_NAME.test(key)) throw new Error(`The key “${key}” is not a valid name for an environment variable.`);
-		if (EVALUATED_NAME.test(key)) throw new Error(`A shell would evaluate the value of ${key}.`);
+		if (EVALUATED_NAME.test(key) || (EXPANDED_NAMES.includes(key) && /[$`]/.test(text)))
+			throw new Error(`A shell would evaluate the value of ${key}.`);
 		if (text.includes("\0")) throw new Error(`The value of ${key} has a NUL character, which no variable can hold.`);
 		return `${key}=${quoteValue(text)}\n`;
 	});
