@@ -9,7 +9,11 @@ from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.launcher.reserved_names import find_effect
 
-_CREDENTIAL_VARIABLES: Final = frozenset(prefix + name for prefix in PREFIXES for name in ("TOKEN", "MFA"))
+_CREDENTIAL_VARIABLES: Final = frozenset(
+    prefix + name
+    for prefix in PREFIXES
+    for name in ("TOKEN", "MFA", "SECONDARY_TOKEN", "AUTH_GITHUB_TOKEN", "DEV_ROOT_TOKEN_ID")
+)
 
 
 class Source(NamedTuple):

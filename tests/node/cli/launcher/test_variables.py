@@ -45,6 +45,18 @@ def convert(values, prefix="", **options):
         "SSLKEYLOGFILE",
         "GIT_SSH_COMMAND",
         "GCONV_PATH",
+        "GSS_MECH_CONFIG",
+        "ODBCSYSINI",
+        "JAVACMD",
+        "GOAUTH",
+        "CARGO_ENCODED_RUSTFLAGS",
+        "PYENV_ROOT",
+        "MAILPATH",
+        "RPROMPT",
+        "RESTIC_PASSWORD_COMMAND",
+        "PUPPETEER_EXECUTABLE_PATH",
+        "TF_REATTACH_PROVIDERS",
+        "COMPOSE_FILE",
         "VAULT_ADDR",
         "BAO_TOKEN",
         "STRONGROOM_X",
@@ -107,6 +119,7 @@ def test_names_that_differ_in_case_are_one_variable_on_windows():
 
 def test_credentials_are_removed_from_the_inherited_environment_unless_the_token_is_passed():
     inherited = {"VAULT_TOKEN": "a", "BAO_TOKEN": "b", "Vault_Token": "c", "VAULT_MFA": "d", "VAULT_ADDR": "e"}
+    inherited |= dict.fromkeys(("VAULT_SECONDARY_TOKEN", "VAULT_AUTH_GITHUB_TOKEN", "BAO_DEV_ROOT_TOKEN_ID"), "f")
     assert create_builder(inherited).build([]) == {"VAULT_ADDR": "e"}
     assert create_builder(inherited, token="b").build([]) == {"VAULT_ADDR": "e", "VAULT_TOKEN": "b"}
 
