@@ -28,6 +28,8 @@ class Command(NamedTuple):
     """What the shell completes for each argument. The last one repeats, if it is "files"."""
     forwards_arguments: bool = False
     """Whether everything after the first argument is passed to another program."""
+    starts_program: bool = False
+    """Whether the arguments are a program's command line, in which even "-h" and "--" are the program's."""
 
     def list_flags(self) -> tuple[Flag, ...]:
         """List the HTTP client flags, then the command's own flags.

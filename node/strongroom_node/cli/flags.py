@@ -167,6 +167,19 @@ def parse_flags(
     return ParsedArguments(Flags(values, frozenset(provided_names)), arguments, unparsed)
 
 
+def separate_arguments(declared_flags: Sequence[Flag], words: Sequence[str]) -> list[str]:
+    """Insert `--` before the first argument, unless one precedes it."""
+    names_with_value = {
+        name for flag in declared_flags if flag.kind not in BOOLEAN_KINDS for name in (flag.name, *flag.aliases)
+    }
+    position = 0
+    while position < len(words) and words[position] != "--":
+        if not words[position].startswith("-"):
+            return [*words[:position], "--", *words[position:]]
+        position += 2 if words[position].lstrip("-") in names_with_value else 1
+    return list(words)
+
+
 def _describe_unknown_flag(word: str, name: str) -> str:
     if not name or name.startswith("-"):
         return f"bad flag syntax: {word}"

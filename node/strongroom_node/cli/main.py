@@ -10,7 +10,7 @@ from strongroom_client.sync_client import DryRun
 from strongroom_node.cli.command import UNLIMITED, Command, CommandEntry, CommandGroup
 from strongroom_node.cli.context import PROGRAM, Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed, UsageFailed
-from strongroom_node.cli.flags import parse_flags
+from strongroom_node.cli.flags import parse_flags, separate_arguments
 from strongroom_node.cli.lookup import CommandMatch, find_command, load_command, suggest_commands
 from strongroom_node.cli.streams import OutputFailed, Streams
 
@@ -160,12 +160,8 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
     flags = command.list_flags()
     streams = invocation.streams
     program = invocation.program
-    words = (
-        match.remaining_words[: match.remaining_words.index("--")]
-        if "--" in match.remaining_words
-        else match.remaining_words
-    )
-    if any(word in HELP_FLAGS for word in words):
+    words = separate_arguments(flags, match.remaining_words) if command.starts_program else match.remaining_words
+    if any(word in HELP_FLAGS for word in takewhile(lambda word: word != "--", words)):
         from strongroom_node.cli.help import format_command_help
 
         streams.print_line(format_command_help(program, match.name, command, flags))
@@ -175,9 +171,7 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
             f'WARNING! "{program} {match.legacy_name}" is deprecated. Please use "{program} {match.name}" instead.\n'
         )
     try:
-        parsed = parse_flags(
-            flags, match.remaining_words, invocation.environment, forwards_arguments=command.forwards_arguments
-        )
+        parsed = parse_flags(flags, words, invocation.environment, forwards_arguments=command.forwards_arguments)
         if parsed.unparsed:
             streams.print_stderr(
                 "Command flags must be provided before positional arguments. "
@@ -218,7 +212,8 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
                 " Set -namespace or VAULT_NAMESPACE."
             )
         print_note(format_explain_hint(program, error.__cause__))
-        print_note(f'To print the required policy: "{program} {name} -output-policy{path} ..."')
+        if not command.starts_program:
+            print_note(f'To print the required policy: "{program} {name} -output-policy{path} ..."')
         print_note(f'To check whether the token has expired: "{program} token lookup"')
 
 

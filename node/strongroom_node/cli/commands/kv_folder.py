@@ -2,12 +2,14 @@
 
 from typing import Any, Final, NamedTuple
 
+from strongroom_client.response import Response
 from strongroom_node.cli.commands.kv_path import KVPath, resolve_kv_path
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.progress import ProgressLine
 from strongroom_node.cli.secret_files.changes import compare_keys
+from strongroom_node.cli.secret_files.folders import walk_folder
 
 FOLDER_SECRETS_MAX: Final = 100_000
 """Maximum number of entries below a folder. Each costs a request, and all values are held in memory."""
@@ -75,31 +77,16 @@ def write_secret(context: Context, kv: KVPath, data: dict[str, Any], previous: S
         raise
 
 
-def list_folder(context: Context, folder: KVPath) -> list[str]:
-    """List the secrets in a folder and its subfolders, by their sorted relative names. Raises CommandFailed."""
-    root = folder.build_v2_path("metadata") if folder.version == 2 else folder.v1_path
-    names: list[str] = []
-    prefixes = [""]
-    for prefix in prefixes:
-        path = f"{root}/{prefix}"
-        response = context.call(
-            f"Error listing {escape_controls(path)}",
-            "GET",
-            path,
-            query={"list": "true"},
-            is_wrapped=False,
-            not_found_ok=True,
-        )
-        for key in response.data().get("keys") or []:
-            (prefixes if key.endswith("/") else names).append(prefix + key)
-        if len(names) + len(prefixes) > FOLDER_SECRETS_MAX:
-            raise CommandFailed(f"{folder.v1_path}/ has more than {FOLDER_SECRETS_MAX:,} entries. Choose a subfolder.")
-    return sorted(names)
-
-
 def read_folder(context: Context, folder: KVPath) -> dict[str, dict[str, Any]]:
     """Read the secrets below a folder by relative name, except deleted ones. A denied one raises CommandFailed."""
-    names = list_folder(context, folder)
+    root = folder.build_v2_path("metadata") if folder.version == 2 else folder.v1_path
+
+    def list_entries(prefix: str) -> Response:
+        path = f"{root}/{prefix}"
+        error_prefix = f"Error listing {escape_controls(path)}"
+        return context.call(error_prefix, "GET", path, query={"list": "true"}, is_wrapped=False, not_found_ok=True)
+
+    names = walk_folder(f"{folder.v1_path}/", list_entries, FOLDER_SECRETS_MAX)
     secrets = {}
     with ProgressLine(context.streams.stderr) as progress:
         for count, name in enumerate(names):

@@ -93,5 +93,5 @@ The exit code is the program's, or 126 or 127 if it cannot be executed or found.
     arguments_min=1,
     arguments_max=UNLIMITED,
     argument_completions=("files",),
-    forwards_arguments=True,
+    starts_program=True,
 )

@@ -18,7 +18,7 @@ from strongroom_node.cli.launcher.program import Program, encode_environment
 _PR_SET_PDEATHSIG: Final = 1
 _SI_KERNEL: Final = 0x80
 _TERMINATING_NAMES: Final = ("SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGBREAK")
-_OTHER_NAMES: Final = ("SIGUSR1", "SIGUSR2", "SIGALRM", "SIGWINCH", "SIGTSTP", "SIGCONT")
+_OTHER_NAMES: Final = ("SIGUSR1", "SIGUSR2", "SIGALRM", "SIGWINCH", "SIGTSTP", "SIGCONT", "SIGABRT", "SIGPWR")
 _CHILD_STOPPED_NAME: Final = "SIGVTALRM"
 """Tells the forwarding thread that the child stopped. If another thread suspended the process, a SIGTSTP that was about
 to be forwarded would stop the child again after SIGCONT."""
@@ -26,6 +26,10 @@ to be forwarded would stop the child again after SIGCONT."""
 
 def _find_signals(names: tuple[str, ...]) -> set[int]:
     return {getattr(signal, name) for name in names if hasattr(signal, name)}
+
+
+def _list_realtime_signals() -> range:
+    return range(signal.SIGRTMIN, signal.SIGRTMAX + 1) if hasattr(signal, "SIGRTMIN") else range(0)
 
 
 class ChildProcess:
@@ -50,6 +54,7 @@ class ChildProcess:
                 signal.signal(number, lambda received, _frame: on_termination(received))
             return
         signals = _find_signals((*_TERMINATING_NAMES, *_OTHER_NAMES, _CHILD_STOPPED_NAME))
+        signals.update(_list_realtime_signals())
         self._original_mask = set(signal.pthread_sigmask(signal.SIG_BLOCK, signals))
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, the child's exit code is lost
 

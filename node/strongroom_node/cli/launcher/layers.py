@@ -45,8 +45,6 @@ class Layer:
         self._lease_ids: list[str] = []
         self._read_task: asyncio.Task[Reading] | None = None
         self._session = services.session
-        if namespace := services.reader.find_mount(source).namespace:
-            self._session = self._session.with_namespace(f"{self._session.settings.namespace}/{namespace}".strip("/"))
 
     async def load(self) -> None:
         """Read the source. Raises CommandFailed, and then keeps the previous variables."""
@@ -75,7 +73,7 @@ class Layer:
                 lease.lease_id,
                 lease.lease_duration,
                 is_renewable=lease.renewable,
-                watcher=watcher if self._session is self._services.session else None,
+                watcher=watcher,
                 on_error=lambda action, error: self._services.warn(f"{self._source.path}: {action} failed: {error}"),
             )
             replaceable_at = renewer.lifetime.granted_at + REPLACE_INTERVAL_SECONDS_MIN
@@ -138,10 +136,26 @@ class Layer:
         path = f"sys/leases/revoke/{lease_id}"  # in the path, so that a policy can allow it for one role only
         try:
             async with asyncio.timeout(REVOKE_TIMEOUT_SECONDS):
-                await self._session.request("PUT", path, idempotent=True, retries=RETRIES_DEFAULT)
+                try:
+                    await self._session.request("PUT", path, idempotent=True, retries=RETRIES_DEFAULT)
+                except RequestFailed as error:
+                    if error.status != 403 or not await self._expire(lease_id):
+                        raise
         except (ClientError, TimeoutError) as error:
             is_denied = isinstance(error, RequestFailed) and error.status == 403
             hint = f'. The token needs "update" on {path.rpartition("/")[0]}/*' if is_denied else ""
             self._services.warn(f"A lease stays valid until it expires: {str(error) or f'{path} timed out'}{hint}")
         with contextlib.suppress(ValueError):
             self._lease_ids.remove(lease_id)
+
+    async def _expire(self, lease_id: str) -> bool:
+        """Shorten a lease to one second, and return whether that worked. The default policy allows only renewals."""
+        body = {"lease_id": lease_id, "increment": 1}
+        try:
+            response = await self._session.request(
+                "PUT", "sys/leases/renew", body, idempotent=True, retries=RETRIES_DEFAULT
+            )
+            envelope = response.envelope()
+        except ClientError:
+            return False
+        return envelope is not None and envelope.lease_duration <= 1

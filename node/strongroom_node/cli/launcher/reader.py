@@ -8,6 +8,7 @@ from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.errors import CommandFailed, UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.launcher.variables import Source
+from strongroom_node.cli.secret_files.folders import walk_folder
 
 FOLDER_ENTRIES_MAX: Final = 1000
 """The limit on the secrets and subfolders below one folder. More suggests a wrong path, such as a whole mount."""
@@ -17,10 +18,9 @@ _SYSTEM_TYPES: Final = frozenset({"system", "token", "ns_system", "ns_token"})
 
 
 class SourceMount(NamedTuple):
-    """A source's mount. `path` ends in a slash, and starts with `namespace` if the source names one."""
+    """A source's mount. `path` ends in a slash, and starts with the namespace if the source names one."""
 
     path: str
-    namespace: str
     is_kv: bool
     is_versioned: bool
 
@@ -56,15 +56,14 @@ class SourceReader:
                 return mount
         data = self._get(source.path, f"sys/internal/ui/mounts/{source.path}").data()
         mount_path = str(data.get("path") or "")
-        start = f"/{path}".find(f"/{mount_path}")
-        if not mount_path or start < 0:
-            raise CommandFailed(f"No secrets engine is mounted at {source.path}")
         # Otherwise a project file could obtain the token from auth/token/lookup-self.
-        if data.get("type") in _SYSTEM_TYPES or mount_path.startswith("auth/") or "auth" in path[:start].split("/"):
+        if data.get("type") in _SYSTEM_TYPES or str(data.get("accessor")).startswith("auth_"):
             raise UsageFailed(f"{source.path} is not in a secrets engine")
+        if not mount_path or not path.startswith(mount_path):
+            raise CommandFailed(f"No secrets engine is mounted at {source.path}")
         is_kv = data.get("type") in _KV_TYPES
         is_versioned = is_kv and str((data.get("options") or {}).get("version")) == "2"
-        self._mounts.append(SourceMount(path[:start] + mount_path, path[:start], is_kv, is_versioned))
+        self._mounts.append(SourceMount(mount_path, is_kv, is_versioned))
         return self._mounts[-1]
 
     def read(self, source: Source) -> Reading:
@@ -93,20 +92,15 @@ class SourceReader:
         if not mount.is_kv:
             raise UsageFailed(f"{folder} ends in a slash, but only a KV engine has folders")
         result = Reading({}, [])
-        pending_paths = [folder]
-        while pending_paths:
-            path = pending_paths.pop()
-            if path.endswith("/"):
-                result.api_paths.append(mount.build_api_path(path, "metadata"))
-                response = self._get(path, result.api_paths[-1], {"list": "true"})
-                names = [] if response.status == 404 else response.data().get("keys") or []
-                pending_paths += sorted((path + name for name in names), reverse=True)
-            else:
-                reading = self._read_secret(mount, path)  # empty for a deleted secret, which is still listed
-                result.secrets.update(reading.secrets)
-                result.api_paths.extend(reading.api_paths)
-            if len(result.api_paths) + len(pending_paths) > FOLDER_ENTRIES_MAX + 1:
-                raise UsageFailed(f"{folder} has more than {FOLDER_ENTRIES_MAX} secrets and folders")
+
+        def list_entries(prefix: str) -> Response:
+            result.api_paths.append(mount.build_api_path(folder + prefix, "metadata"))
+            return self._get(folder + prefix, result.api_paths[-1], {"list": "true"})
+
+        for name in walk_folder(folder, list_entries, FOLDER_ENTRIES_MAX):
+            reading = self._read_secret(mount, folder + name)  # empty for a deleted secret, which is still listed
+            result.secrets.update(reading.secrets)
+            result.api_paths.extend(reading.api_paths)
         if not result.secrets:
             raise CommandFailed(f"No secret found below {folder}")
         return result

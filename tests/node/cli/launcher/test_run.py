@@ -38,6 +38,9 @@ def node():
         node.write("sys/mounts/v2", type="kv-v2")
         node.write("v1/common", A="common", B="é\n$(x)")
         node.write("v2/data/prod", data={"A": "prod"})
+        node.write("sys/namespaces/other")
+        node.write("other/sys/auth/approle", type="approle")
+        node.write("other/auth/approle/role/a", token_ttl=60)
         yield node
 
 
@@ -109,6 +112,8 @@ def test_project_file_selects_a_folder_in_a_namespace_and_the_token_is_passed_if
         (["-path=v2/missing"], 2, "No value found at v2/missing. For a folder"),
         (["-path=v2/missing/"], 2, "No secret found below v2/missing/"),
         (["-path=auth/token/lookup-self"], 1, "not in a secrets engine"),
+        (["-path=other/auth/approle/role/a/role-id"], 1, "not in a secrets engine"),
+        (["-path=other/auth/token/lookup-self"], 1, "not in a secrets engine"),
         (["-path=sys/mounts"], 1, "not in a secrets engine"),
         (["-path=LD_=v2/prod"], 1, "-allow=LD_A"),
         (["-env="], 1, "-env is empty"),
@@ -118,12 +123,39 @@ def test_project_file_selects_a_folder_in_a_namespace_and_the_token_is_passed_if
     ],
 )
 def test_failure_starts_nothing(node, strongroom, monkeypatch, words, code, message):
-    monkeypatch.setattr(os, "execve", lambda *_: pytest.fail("the program was started"))
+    for name in ("execve", "_exit"):  # either would end pytest with exit code 0
+        monkeypatch.setattr(os, name, lambda *_: pytest.fail("the program was started"))
     monkeypatch.setattr(signal, "signal", lambda *_: None)
     variables = {"VAULT_ADDR": node.address, "VAULT_TOKEN": "root"}
     outcome = strongroom("run", "-path=v1/common", *words, "true", **variables)
     assert (outcome.code, outcome.out) == (code, "")
     assert message in outcome.err
+
+
+@pytest.mark.parametrize("arguments", [["-h", "localhost"], ["--", "-x"], ["--help"], ["-watch"]])
+def test_words_after_the_program_are_its_own(node, strongroom, monkeypatch, arguments):
+    monkeypatch.setattr(os, "execve", lambda _path, words, _environment: sys.exit(words))
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    with pytest.raises(SystemExit) as raised:
+        strongroom("run", "-path", "v1/common", "true", *arguments, VAULT_ADDR=node.address, VAULT_TOKEN="root")
+    assert raised.value.code == ["true", *arguments]
+
+
+def test_help_is_shown_before_the_program(strongroom):
+    assert strongroom("run", "-watch", "-h", "true").out.startswith("Usage: vault run")
+
+
+def test_denial_suggests_no_flag_that_the_command_rejects(node, strongroom):
+    outcome = strongroom("run", "-path=v1/common", "true", VAULT_ADDR=node.address, VAULT_TOKEN="wrong")
+    assert "token lookup" in outcome.err
+    assert "-output-policy" not in outcome.err
+
+
+def test_folder_with_too_many_entries_starts_nothing(node, strongroom, monkeypatch):
+    monkeypatch.setattr("strongroom_node.cli.launcher.reader.FOLDER_ENTRIES_MAX", 1)
+    node.write("v1/large/sub/a", A="1")
+    outcome = strongroom("run", "-path=v1/large/", "-path=v1/none", "true", VAULT_ADDR=node.address, VAULT_TOKEN="root")
+    assert "v1/large/ has more than 1 entries" in outcome.err
 
 
 def test_one_denied_secret_in_a_folder_starts_nothing(node, run):
@@ -173,6 +205,15 @@ def test_lease_is_revoked_if_the_program_cannot_be_executed(leases, run, tmp_pat
     (tmp_path / "app").touch(0o755)
     assert run(leases, LEASED, "./app") == (126, "", "Cannot run ./app: exec format error\n")
     assert REVOKE + "1" in leases.paths()
+
+
+def test_lease_is_shortened_to_one_second_if_its_revocation_is_denied(leases, run):
+    del leases.responses["PUT", "sys/leases/revoke/db/creds/a/1"]
+    leases.add_response("PUT", "sys/leases/revoke/db/creds/a/1", {"errors": ["permission denied"]}, 403)
+    leases.add_response("PUT", "sys/leases/renew", {"lease_id": "db/creds/a/1", "lease_duration": 1})
+    assert run(leases, LEASED, "true") == (0, "", "")
+    (renewal,) = (request for request in leases.requests if request.path == "sys/leases/renew")
+    assert json.loads(renewal.body) == {"lease_id": "db/creds/a/1", "increment": 1}
 
 
 def test_denied_revocation_names_the_policy_and_keeps_the_exit_code(leases, run):
@@ -234,6 +275,15 @@ def test_signals_are_forwarded_and_the_command_dies_of_the_same_signal(leases, s
         os.killpg(process.pid, signal.SIGCONT)
         process.terminate()
         assert process.wait() == -signal.SIGTERM
+    assert REVOKE + "1" in leases.paths()
+
+
+@pytest.mark.parametrize("name", ["SIGABRT", "SIGRTMIN"])
+def test_lease_is_revoked_after_a_signal_of_a_service_manager(leases, start, name):
+    with start(leases, LEASED, "sh", "-c", f"ulimit -c 0; {WAIT}") as process:
+        process.stdout.readline()
+        process.send_signal(signal.Signals[name])
+        assert process.wait() == -signal.Signals[name]
     assert REVOKE + "1" in leases.paths()
 
 
