@@ -15,7 +15,7 @@ def format_multierror(*reasons: str) -> str:
 class RequestError(Exception):
     """A failed request, with the error messages for the caller.
 
-    `data` is included in the few responses that carry both errors and data (a batch with failed items).
+    `data` is included in the few responses that carry both errors and data, such as a batch with failed items.
     """
 
     is_from_inline_login = False

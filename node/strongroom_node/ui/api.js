@@ -150,7 +150,8 @@ function decodeResponse(request, response, text) {
 	// The 404 for a deleted version of a secret still describes that version.
 	if (status === 404 && isReadRequest(request) && body.errors?.[0] !== "namespace not found")
 		return Object.keys(body.data ?? {}).length ? body : null;
-	const message = body.errors?.join("\n") || body.error_description || body.data?.error || `HTTP status ${status}`;
+	const errors = [...(body.errors ?? []), body.data?.reason].filter(Boolean);
+	const message = errors.join("\n") || body.error_description || body.data?.error || `HTTP status ${status}`;
 	const error = new APIError(status, message.replace(/^\d+ errors? occurred:|\t\* /g, "").trim(), request, body);
 	if (request.token === undefined) events.dispatchEvent(new CustomEvent("error", { detail: error }));
 	throw error;

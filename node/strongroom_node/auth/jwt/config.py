@@ -154,7 +154,7 @@ def _check_oidc_client(config: Config) -> None:
 
 
 async def _check_key_set(config: Config) -> None:
-    """Raise BadRequest unless the keys can be fetched. The error's first message is Vault's."""
+    """Raise BadRequest unless the keys can be fetched. Its message is Vault's, and its data has the reason."""
     kind = "oidc discovery" if config.oidc_discovery_url else "jwks"
     try:
         await ProviderClient(config).fetch_keys()
@@ -164,7 +164,8 @@ async def _check_key_set(config: Config) -> None:
         _log.warning("configuration rejected: cannot fetch the provider's keys", kind=kind, reason=str(error))
         if str(error) == INTERNAL_ADDRESS_MESSAGE:
             raise BadRequest(f"error checking {kind} URL{_INTERNAL_JWKS_HINT}") from error
-        raise BadRequest(f"error checking {kind} URL", f"Reason: {error}. {_suggest_remedy(config, error)}") from error
+        reason = f"{error}. {_suggest_remedy(config, error)}"
+        raise BadRequest(f"error checking {kind} URL", data={"reason": reason}) from error
 
 
 def _suggest_remedy(config: Config, error: WebRequestFailed) -> str:

@@ -283,8 +283,8 @@ async def test_a_rejected_issuer_says_what_to_change(node, provider, monkeypatch
     ca_pem = provider.certificate if has_ca else ""
     with pytest.raises(BadRequest) as raised:
         await set_up_oidc(node, provider, oidc_discovery_url=provider.address + suffix, oidc_discovery_ca_pem=ca_pem)
-    summary, explanation = raised.value.messages
-    assert summary == "error checking oidc discovery URL"
+    assert raised.value.messages == ("error checking oidc discovery URL",)
+    explanation = raised.value.data["reason"]
     assert expected in explanation
     assert "echoed" not in explanation
 

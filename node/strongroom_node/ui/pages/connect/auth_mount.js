@@ -48,10 +48,8 @@ export async function loadAuthMount(page, { title, types }, { name, help, isList
 			await write(`${path}config`, config);
 		} catch (error) {
 			if (isNew && error.status === 400) await remove(`sys/${path.slice(0, -1)}`).then(refreshMounts);
-			error.message = error.message.replace(
-				/^error checking .*\nReason:(.*)/,
-				(_, reason) => `The issuer cannot be used:${removeFieldNames(reason)}`,
-			);
+			const reason = error.body?.data?.reason;
+			if (reason) error.message = `The issuer cannot be used: ${removeFieldNames(reason)}`;
 			throw error;
 		}
 		state.isSaved = true;
