@@ -41,7 +41,7 @@ async def test_queued_logins_of_disconnected_clients_are_dropped(monkeypatch, tm
     settings, client_options = create_tls_settings(tmp_path) if has_tls else ({}, {})
     checked, release = [], threading.Event()
 
-    def check_password(password, _hashed):
+    def check_password(password, _hashed, *, may_truncate):
         checked.append(password)
         return release.wait(60)
 
@@ -70,7 +70,7 @@ async def test_queued_logins_of_disconnected_clients_are_dropped(monkeypatch, tm
 async def test_login_in_progress_still_responds_after_the_client_half_closes(monkeypatch):
     started, release = threading.Event(), threading.Event()
 
-    def check_password(_password, _hashed):
+    def check_password(_password, _hashed, *, may_truncate):
         started.set()
         return release.wait(60)
 
