@@ -22,7 +22,10 @@ from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
 
 SOURCE = pathlib.Path(strongroom_node.__file__).parent
-EVALUATORS = ("policy/", "namespaces/acl.py", "namespaces/guests.py", "core/acl_resolver.py", "core/authorizer.py")
+EVALUATORS = (
+    *("policy/", "namespaces/acl.py", "namespaces/guests.py", "core/acl_resolver.py", "core/authorizer.py"),
+    "handback/converters/policies/listing.py",  # compares rules with Vault's, offline and without a caller
+)
 ACL_USE = re.compile(
     r"acl\w*\.check\(|\.(get_acl|load_acl|capabilities|with_canonical_names|canonicalize_acl|find_permission"
     r"|find_conditions|find_conditional_permissions)\(|\bSecretFilter\("
