@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import gzip
 import http.client
 import io
 import json
@@ -10,6 +11,7 @@ import subprocess
 import tarfile
 import threading
 import time
+import zlib
 from pathlib import Path
 from typing import Any
 
@@ -152,6 +154,15 @@ def test_restore_of_an_invalid_archive_is_rejected(cluster: KVCluster, body: byt
         assert response.errors
 
 
+def corrupt_content(archive: bytes, offset: int) -> bytes:
+    """Flip the first bit at or after an offset that matters. One flip in 500 decompresses to the same content."""
+    flipped = archive[:offset] + bytes([archive[offset] ^ 1]) + archive[offset + 1 :]
+    with contextlib.suppress(gzip.BadGzipFile, EOFError, zlib.error):
+        if gzip.decompress(flipped) == gzip.decompress(archive):
+            return corrupt_content(archive, offset + 1)
+    return flipped
+
+
 def test_corrupt_snapshot_is_rejected_and_changes_nothing(cluster: KVCluster) -> None:
     leader = cluster.leader()
     leader.put("edited", value="before")
@@ -159,7 +170,7 @@ def test_corrupt_snapshot_is_rejected_and_changes_nothing(cluster: KVCluster) ->
     leader.put("edited", value="now")
     for part in range(0, 50, 7):
         at = len(archive) * part // 50 + 20
-        for bad in (archive[:at], archive[:at] + bytes([archive[at] ^ 1]) + archive[at + 1 :]):
+        for bad in (archive[:at], corrupt_content(archive, at)):
             response = leader.request("PUT", SNAPSHOT, bad)
             assert response.status == 400, (part, response)
     assert leader.get("edited") == {"value": "now"}
