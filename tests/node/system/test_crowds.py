@@ -12,6 +12,7 @@ from support.samples.crowds import CROWDS, send
 from strongroom_node.engines.identity import group
 from strongroom_node.http.response import encode_response
 from strongroom_node.sdk.concurrency import pacing
+from strongroom_node.system import scans
 
 pytestmark = pytest.mark.integration
 
@@ -33,7 +34,8 @@ async def measure(kind, count):
 
 @pytest.mark.parametrize("kind", CROWDS)
 async def test_work_between_event_loop_yields_does_not_grow_with_the_number_of_records(kind, monkeypatch):
-    monkeypatch.setattr(pacing, "SLICE_SECONDS", float("inf"))  # only the count ends a slice
+    for module in (pacing, scans):
+        monkeypatch.setattr(module, "SLICE_SECONDS", float("inf"))  # only the count ends a slice
     for name in ("_MEMBERSHIP_BATCH_SIZE", "_REMOVAL_BATCH_SIZE"):
         monkeypatch.setattr(group, name, 50)
     few, many = await measure(kind, RECORDS), await measure(kind, 2 * RECORDS)
