@@ -78,6 +78,7 @@ def test_tabs_share_a_login_and_a_logout_revokes_it(open_tab, api, userpass):
     second.page.get_by_label("Log out").click()
     expect(first.page.get_by_label("Password", exact=True)).to_be_visible()
     assert (first.page.evaluate(READ_TOKEN), is_valid(api, token)) == ("", False)
+    assert "cubbyhole" not in second.page.url
 
 
 def test_redirect_to_of_the_vault_login_page_opens_only_pages_of_this_ui(open_tab, api, userpass):
@@ -150,6 +151,25 @@ def test_revoked_token_redirects_to_the_login_page(tab, api):
     # Not a click: a late request of the home page may already have ended the session, and removed the link.
     tab.page.evaluate("location.hash = 'secret/'")
     expect(tab.page.locator("main")).to_contain_text("expired or was revoked")
+
+
+def test_page_of_an_ended_session_reopens_only_for_the_same_user(tab, api, userpass):
+    tab.allow("status of 403")
+    tab.switch_token(api.write(f"auth/{userpass}/login/ann", password="ann-pw")["auth"]["client_token"])
+
+    def revoke_session():
+        api.write("auth/token/revoke", token=tab.page.evaluate(READ_TOKEN))
+        tab.page.evaluate("location.hash = 'cubbyhole/'; dispatchEvent(new Event('hashchange'))")
+        tab.expect_text("expired or was revoked")
+
+    revoke_session()
+    submit_password(tab, userpass)
+    tab.expect_title("cubbyhole")
+    revoke_session()
+    tab.page.get_by_label("Method").select_option("token")
+    tab.page.get_by_label("Token").fill(api.token)
+    tab.click("Log in")
+    tab.expect_title("Home")
 
 
 def test_ldap_login_shows_the_username(tab, api, slapd):

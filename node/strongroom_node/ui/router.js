@@ -54,7 +54,7 @@ export const currentNamespace = () => currentRoute().query.namespace?.replace(/^
 /** Change the current route's namespace without opening the route. */
 export function setNamespace(namespace) {
 	const { path, query } = currentRoute();
-	history.replaceState(null, "", formatRoute(path, { ...query, namespace }));
+	history.replaceState(history.state, "", formatRoute(path, { ...query, namespace }));
 }
 
 /** Return the link to a route in the current namespace. */

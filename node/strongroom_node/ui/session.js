@@ -3,7 +3,7 @@
 
 import { events, getToken, read, send, setToken } from "./api.js";
 import { redraw } from "./render.js";
-import { currentNamespace, setNamespace } from "./router.js";
+import { currentNamespace, link, setNamespace } from "./router.js";
 import { preferences, tabState } from "./storage.js";
 
 /**
@@ -22,6 +22,8 @@ export const isSealed = () => Boolean(session.seal?.sealed);
 const notify = () => sessionEvents.dispatchEvent(new Event("change"));
 const writeSelf = (verb) => send({ method: "POST", path: `auth/token/${verb}-self`, namespace: "" });
 const isRoot = () => session.token.policies.includes("root");
+const identifyUser = () => session.token.entity_id || session.token.accessor;
+const forgetPage = () => history.replaceState(null, "", link(""));
 const share = () => isRoot() || channel.postMessage({ type: "login", token: getToken(), isOwned: session.isOwned });
 
 async function lookUp(token) {
@@ -33,7 +35,9 @@ async function lookUp(token) {
 async function adopt(token, isOwned) {
 	Object.assign(session, await lookUp(token), { isOwned, notice: "" });
 	setToken(token);
-	tabState.save("login", isRoot() ? null : { token, isOwned, logoutCount: preferences.load("logoutCount") });
+	const user = identifyUser();
+	tabState.save("login", isRoot() ? null : { token, isOwned, user, logoutCount: preferences.load("logoutCount") });
+	if (history.state?.user && history.state.user !== user) forgetPage();
 	const home = session.token.namespace_path ?? ""; // a token is valid only there and below
 	if (!`${currentNamespace()}/`.startsWith(home)) setNamespace(home.slice(0, -1));
 	notify();
@@ -43,20 +47,27 @@ async function adopt(token, isOwned) {
 async function resumeLogin() {
 	const login = tabState.load("login");
 	if (!login) return;
-	if (login.logoutCount !== preferences.load("logoutCount")) return clear("");
+	if (login.logoutCount !== preferences.load("logoutCount")) return clear("", login.user);
 	// After any other error, such as during a failover, the next reload tries again.
 	await adopt(login.token, login.isOwned).catch(
-		({ status }) => status === 403 && clear("Your token has expired or was revoked."),
+		({ status }) => status === 403 && clear("Your token has expired or was revoked.", login.user),
 	);
 }
 
-function clear(notice) {
+/** End the session. The address stays, so that `user` can continue on the page; anyone else starts at Home. */
+function clear(notice, user = session.token && identifyUser()) {
+	if (user) history.replaceState({ user }, "");
 	setToken("");
 	tabState.save("login", null);
 	tabState.save("recent", null);
 	sessionEvents.dispatchEvent(new Event("logout"));
 	Object.assign(session, { token: null, expiresAt: 0, notice });
 	notify();
+}
+
+function clearAfterLogout(notice) {
+	if (session.token) forgetPage();
+	clear(notice);
 }
 
 /** Log in all tabs, or only this one with a root token. `isOwned` means that the UI created the token, and therefore renews and revokes it. */
@@ -73,7 +84,7 @@ export async function logOut() {
 	}
 	preferences.save("logoutCount", preferences.load("logoutCount") + 1);
 	channel.postMessage({ type: "logout" });
-	clear(notice);
+	clearAfterLogout(notice);
 }
 
 export async function renew() {
@@ -109,7 +120,7 @@ export function startSession() {
 		if (data.type === "login" && data.token !== getToken()) adopt(data.token, data.isOwned).catch(() => {});
 		if (data.type === "renewed" && session.token && data.accessor === session.token.accessor)
 			session.expiresAt = data.expiresAt;
-		if (data.type === "logout") clear("");
+		if (data.type === "logout") clearAfterLogout("");
 	};
 	channel.postMessage({ type: "hello" });
 	events.addEventListener("error", (/** @type {CustomEvent} */ { detail: error }) => {
