@@ -163,7 +163,7 @@ interop: $(READY) ## Test against Vault, Terraform, Kubernetes and databases (ne
 
 .PHONY: ui
 ui: $(READY) ## Test the web UI in a browser (needs Chromium); see also `make lint-ui` and `make screenshot`
-	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/ui
+	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) $(if $(filter tests,$(TESTS)),tests/ui,$(TESTS))
 
 .PHONY: screenshot
 screenshot: $(READY)

@@ -149,12 +149,13 @@ def assert_import_restores_state(terraform, resources):
     assert not differences, "\n".join(differences)
 
 
-SLOW = {"snapshot_buckets": pytest.mark.slow}  # installs and starts three servers
+IN_EVERY_CI_RUN = {"auth_approle", "auth_jwt", "database", "identity", "kv", "mounts", "pki_certificates", "system"}
+"""Each configuration takes about six seconds of CPU time, so `.ci/run long` has the others."""
 
 
 @pytest.mark.parametrize(
     "configuration",
-    [pytest.param(path, marks=SLOW.get(path.stem, ())) for path in CONFIGURATIONS],
+    [pytest.param(path, marks=() if path.stem in IN_EVERY_CI_RUN else pytest.mark.slow) for path in CONFIGURATIONS],
     ids=lambda path: path.stem,
 )
 def test_configuration_can_be_applied_changed_imported_and_destroyed(
