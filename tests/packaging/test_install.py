@@ -9,6 +9,8 @@ import pytest
 from support.harness.manual import PROJECT, Step, read_quick_start, run_steps
 from support.servers.server import clean_environment
 
+import build_version
+
 PLACEHOLDER = "git+https://HOST/strongroom.git"
 SECONDS_MAX = 900
 """A busy machine needs minutes for the packages."""
@@ -44,5 +46,7 @@ def test_readme_commands_install_the_package_and_read_a_secret(tmp_path, source)
     command = ["bash", "-euc", install.replace(PLACEHOLDER, source(tmp_path))]
     subprocess.run(command, cwd=tmp_path, env=clean_environment(tmp_path, environment), check=True)
     steps = [quick_start, Step("strongroom deploy-files\n", "Success! ..."), READ_MANUAL]
+    is_release = build_version.VERSION == build_version.RELEASE
+    steps.append(Step("strongroom version\n", f"... (strongroom {build_version.RELEASE}{'' if is_release else '...'})"))
     run_steps(steps, tmp_path, environment)
     assert os.access(tmp_path / "deploy/container/entrypoint.sh", os.X_OK)

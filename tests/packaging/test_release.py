@@ -1,6 +1,7 @@
 """What `make release` checks before it declares a release, and the checksums that it writes."""
 
 import hashlib
+import re
 
 import pytest
 
@@ -39,3 +40,10 @@ def test_checksums_have_the_format_of_sha256sum(tmp_path):
 
 def test_current_release_has_a_snapshot_for_the_upgrade_tests():
     assert (PROJECT / "tests/vectors/releases" / build_version.RELEASE / "state.snap").exists()
+
+
+def test_each_release_has_a_short_summary_in_the_changelog():
+    _, *sections = re.split(r"(?m)^## ", (PROJECT / "CHANGELOG.md").read_text())
+    word_counts = {section.split()[0]: len(section.split()) for section in sections}
+    assert word_counts.keys() >= {path.name for path in (PROJECT / "tests/vectors/releases").iterdir()}
+    assert max(word_counts.values()) <= 500, word_counts
