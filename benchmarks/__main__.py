@@ -9,6 +9,7 @@ PROGRAMS = {
     "authority": "benchmarks.macro.authority",
     "check": "benchmarks.macro.check",
     "client": "benchmarks.macro.client",
+    "cost": "benchmarks.macro.cost",
     "databases": "benchmarks.macro.databases",
     "diff": "benchmarks.report.difference",
     "events": "benchmarks.macro.events",

@@ -19,11 +19,14 @@ def list_process_tree(pid: int) -> list[int]:
 
 def cpu_seconds(pid: int) -> float:
     """Return the user and system CPU time of all threads in the tree."""
-    total = 0.0
-    for process in list_process_tree(pid):
-        with suppress(OSError):
-            total += time.clock_gettime(~process << 3 | _SCHEDULED)  # clock_getcpuclockid(3)
-    return total
+    return sum(map(own_cpu_seconds, list_process_tree(pid)))
+
+
+def own_cpu_seconds(pid: int) -> float:
+    """Return the CPU time of one process without its children, or 0 if it has exited."""
+    with suppress(OSError):
+        return time.clock_gettime(~pid << 3 | _SCHEDULED)  # clock_getcpuclockid(3)
+    return 0.0
 
 
 def resident_bytes(pid: int) -> int:

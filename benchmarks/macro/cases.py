@@ -31,6 +31,10 @@ class Case:
     audit: bool = False
     """Whether every server has a file audit device."""
     loop: str = CLOSED
+    rate: int = 0
+    """Requests per second, the same for every server; 0 leaves the rate to `loop`."""
+    reconnects: bool = False
+    """Whether each request has a new connection."""
 
     @property
     def differences(self) -> dict[str, Any]:
@@ -63,6 +67,8 @@ class Case:
         words += [f"{self.value_bytes} bytes"] if self.value_bytes != 1024 else []
         words += [name for name in ("tls", "audit") if getattr(self, name)]
         words += ["open loop"] if self.loop == OPEN else []
+        words += [f"{self.rate} per second"] if self.rate else []
+        words += ["new connections"] if self.reconnects else []
         return ", ".join(words)
 
 

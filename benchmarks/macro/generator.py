@@ -97,14 +97,16 @@ class Caller:
     connection: socket.socket
     channel: PlainChannel | TLSChannel
     requests: Iterator[bytes]
+    address: tuple[str, int]
     buffer: bytes = b""
     since: float = 0.0
 
 
 class Callers:
-    """All connections, on one epoll."""
+    """All connections, on one epoll. With `reconnects`, each connection carries one request and is then replaced."""
 
-    def __init__(self, context: ssl.SSLContext | None = None) -> None:
+    def __init__(self, context: ssl.SSLContext | None = None, *, reconnects: bool = False) -> None:
+        self._reconnects = reconnects
         self.idle: list[Caller] = []
         self._context = context
         self._epoll = select.epoll()
@@ -118,7 +120,7 @@ class Callers:
         connection.settimeout(None)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         channel = TLSChannel(connection, self._context) if self._context else PlainChannel(connection)
-        caller = self._by_descriptor[connection.fileno()] = Caller(connection, channel, requests)
+        caller = self._by_descriptor[connection.fileno()] = Caller(connection, channel, requests, (host, port))
         self._epoll.register(connection, select.EPOLLIN)
         self.idle.append(caller)
 
@@ -128,6 +130,10 @@ class Callers:
         if request is None:
             self.close(caller)
             return
+        if self._reconnects and caller.since:
+            self.close(caller)
+            self.add(*caller.address, caller.requests)
+            caller = self.idle.pop()
         caller.since = since
         caller.channel.send(request)
 
@@ -265,7 +271,7 @@ def run(job: dict, report: Callable[[str], None]) -> None:
     if job["tls"]:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    callers, tally = Callers(context), Tally()
+    callers, tally = Callers(context, reconnects=job["reconnects"]), Tally()
     requests = [request.encode() for request in job["requests"]]
     for number in range(job["connections"]):
         host, port = job["targets"][number % len(job["targets"])]

@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from benchmarks import processes
 from benchmarks.macro.cases import ALL_WORKLOADS, OPEN, PUBLISHED_ROUNDS_MIN, PUBLISHED_SECONDS_MIN, SECONDS_MIN, Case
 from benchmarks.macro.peers import OURS, THEIRS, VAULT, Peer
 
@@ -36,6 +37,7 @@ def run_generator(
     connections: int = 32,
     tls: bool = False,
     rate: float = 0.0,
+    reconnects: bool = False,
 ) -> dict[str, Any]:
     """Run the load generator in its own process, and return its result with the servers' `cpu_seconds`."""
     job = {
@@ -46,6 +48,7 @@ def run_generator(
         "connections": connections,
         "tls": tls,
         "rate": rate,
+        "reconnects": reconnects,
     }
     command = [sys.executable, "-I", "-S", GENERATOR]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as generator:
@@ -93,17 +96,29 @@ def compute_figures(result: dict[str, Any]) -> Measured:
     }
 
 
-def measure(peer: Peer, case: Case, seconds: float, rate: float = 0.0) -> Measured:
-    """Measure one round of a case. Raises RequestsFailed."""
-    requests = ALL_WORKLOADS[case.workload].requests(peer, peer.token, case.value_bytes)
-    targets = peer.targets(case.to, tls=case.tls)
+def measure(peer: Peer, case: Case, seconds: float, rate: float = 0.0, requests: Sequence[str] = ()) -> Measured:
+    """Measure one round of a case, with its workload's requests unless `requests` has any. Raises RequestsFailed."""
+    core_samples = []
+
+    def sample_cpu_seconds() -> float:
+        core_samples.append(sum(map(processes.own_cpu_seconds, peer.pids)))
+        return peer.cpu_seconds()
+
     result = run_generator(
-        targets, requests, peer.cpu_seconds, seconds, connections=case.connections, tls=case.tls, rate=rate
+        peer.targets(case.to, tls=case.tls),
+        requests or ALL_WORKLOADS[case.workload].requests(peer, peer.token, case.value_bytes),
+        sample_cpu_seconds,
+        seconds,
+        connections=case.connections,
+        tls=case.tls,
+        rate=rate or case.rate,
+        reconnects=case.reconnects,
     )
     try:
-        return compute_figures(result)
+        figures = compute_figures(result)
     except RequestsFailed as error:
         raise RequestsFailed(f"{case}, {peer.name}: {error}") from error
+    return figures | {"core_cpu_us": round((core_samples[1] - core_samples[0]) / result["requests"] * 1e6, 1)}
 
 
 def compare(peers: Sequence[Peer], case: Case, rounds: int, seconds: float) -> dict[str, Any]:

@@ -45,6 +45,9 @@ class FakeVault:
     responses: dict[tuple[str, str], list[FakeResponse]] = field(default_factory=dict)
     faults: list[FakeResponse] = field(default_factory=list)
     """The responses to the next requests, which then have no effect."""
+    keeps_alive: bool = False
+    """Whether a connection stays open after a response. Set it before the first request."""
+    connection_count: int = 0
 
     def add_response(self, method: str, path: str, body: Any = None, status: int = 200, **headers: str) -> None:
         content = body if isinstance(body, bytes) else b"" if body is None else json.dumps(body).encode()
@@ -68,6 +71,13 @@ class FakeVault:
 
 def _build_handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
     class Handler(BaseHTTPRequestHandler):
+        def setup(self) -> None:
+            vault.connection_count += 1
+            if vault.keeps_alive:
+                self.protocol_version = "HTTP/1.1"
+                self.disable_nagle_algorithm = True  # the head and the body are separate writes
+            super().setup()
+
         def handle_one_request(self) -> None:
             self.raw_requestline = self.rfile.readline(65537)
             if not self.raw_requestline or not self.parse_request():
