@@ -39,13 +39,13 @@ class ACLResolver:
         """Returns the entry of a token that is valid in this namespace, or None."""
 
     def get_identity_policies(self, entry: TokenEntry) -> tuple[str, ...] | None:
-        """Return a token's identity policies in its own namespace, or None if its entity is disabled or deleted."""
+        """Return a token's identity policies in its own namespace, or None if its entity no longer accepts it."""
         if not entry.entity_id:
             return ()
         entity = self._identity.resolve(entry.entity_id)
         if entry.creation_time < entity.tokens_valid_from and entry.entity_id not in entity.merged_ids:
             return None
-        return entity.policies if entity.is_active else None
+        return entity.policies if entity.is_active and entry.entity_generation == entity.generation else None
 
     def get_token_store(self, entry: TokenEntry) -> TokenStore:  # noqa: ARG002 -- the subclass needs it
         """Return the store that holds a caller's token."""

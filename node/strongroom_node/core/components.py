@@ -20,6 +20,7 @@ from strongroom_node.core.mounts.plugins import PluginCatalog
 from strongroom_node.core.mounts.router import EngineFactory, Router
 from strongroom_node.core.mounts.system_view import EngineServices
 from strongroom_node.core.mounts.table import MountTable
+from strongroom_node.core.offboarding.service import TASK_KIND, OffboardingService
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.thread_pool import PoolShare
@@ -32,7 +33,7 @@ from strongroom_node.events.leases import LeaseEventSender
 from strongroom_node.events.sender import ScopedEventSender
 from strongroom_node.expiration.intents import IntentStore
 from strongroom_node.expiration.leases import LeaseStore
-from strongroom_node.expiration.tasks import TaskRunner, TaskStore
+from strongroom_node.expiration.tasks import TaskRunner, TaskStore, build_task_key
 from strongroom_node.expiration.worker import ExpirationWorker
 from strongroom_node.external_keys import records as external_key_records
 from strongroom_node.external_keys.service import ExternalKeyService
@@ -44,6 +45,7 @@ from strongroom_node.policy.store import PolicyStore
 from strongroom_node.quotas.store import QuotaStore
 from strongroom_node.sdk.errors import RootNamespaceOnly
 from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.tasks import Task
 from strongroom_node.sync import store as sync_store
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.tokens.store import TokenStore
@@ -51,6 +53,7 @@ from strongroom_node.tokens.ttl import TTLLimits
 from strongroom_node.watch.registry import WatchRegistry
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.scope import Scope
+from strongroom_storage.transaction import Transaction
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +76,7 @@ class Components:
     router: Router
     policies: PolicyStore
     identity: IdentityStore
+    offboarding: OffboardingService
     acl_resolver: ACLResolver
     authorizers: Authorizers
     lockout: UserLockout
@@ -145,9 +149,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, authorizers, expiration)
     plugins.register(build_token_engine_type(tokens, support))
-    list_auth_types = partial(plugins.list_names, "auth")
-    engine_type = declare_identity_engine(identity, mounts.get_by_accessor, list_auth_types, tokens.lookup_access_grant)
-    plugins.register(engine_type)
+    offboarding = _register_identity_engine(node, deps, plugins, services, identity, tokens)
     return Components(
         namespace=namespace,
         scope=scope,
@@ -161,6 +163,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
         router=router,
         policies=policies,
         identity=identity,
+        offboarding=offboarding,
         acl_resolver=acl_resolver,
         authorizers=authorizers,
         lockout=UserLockout(now, node.lockouts, namespace.id),
@@ -184,6 +187,31 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
         takeover_hold=node.takeover_hold,
         _node=node if namespace.is_root else None,
     )
+
+
+def _register_identity_engine(
+    node: NodeServices,
+    deps: NamespaceDependencies,
+    plugins: PluginCatalog,
+    services: EngineServices,
+    identity: IdentityStore,
+    tokens: TokenStore,
+) -> OffboardingService:
+    """Register the type of `identity/`, and return the service with which it and `sys/` offboard entities."""
+    mounts = services.mounts
+    tasks = services.tasks
+
+    def schedule(tx: Transaction, entity_id: str, task: Task) -> None:
+        tasks.put(tx, build_task_key(mounts.all()["sys/"].accessor, TASK_KIND, entity_id), task)
+
+    offboarding = OffboardingService(deps.namespace, identity, deps.descendants, schedule, node.now)
+    list_auth_types = partial(plugins.list_names, "auth")
+    plugins.register(
+        declare_identity_engine(
+            identity, mounts.get_by_accessor, list_auth_types, tokens.lookup_access_grant, offboarding
+        )
+    )
+    return offboarding
 
 
 def _build_router(node: NodeServices, mounts: MountTable, create_engine: EngineFactory) -> Router:

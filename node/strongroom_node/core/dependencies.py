@@ -1,6 +1,6 @@
 """How one namespace's components reach other namespaces. The package `namespaces` implements these protocols."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Protocol
 
@@ -28,6 +28,9 @@ class DescendantAccess(Protocol):
 
     def find_within(self, namespace_id: str) -> Namespace | None:
         """Return this namespace or a descendant by its ID; None for any other, or one that is being deleted."""
+
+    def iter_subtree_ids(self) -> AsyncIterator[str]:
+        """Yield the IDs of this namespace and all its descendants, each before its own children."""
 
     def open(self, namespace_id: str) -> "Components":
         """Return the components of this namespace or a descendant. They are valid only until the next await."""

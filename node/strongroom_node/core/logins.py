@@ -54,6 +54,8 @@ class LoginProcessor:
             raise BadRequest("requests with inline authentication cannot generate tokens")
         record_indexes = self._get_record_indexes(mount, login.records)
         entity_id = await self._resolve_entity(login, route)
+        # The generation is read before any further wait, so that an offboarding during the login invalidates its token.
+        generation = self._components.identity.resolve(entity_id).generation if entity_id else 0
         login = _apply_display_name_and_ip_binding(login, mount, request.remote_address)
         enforcements = self._find_enforcements(mount, entity_id)
         if enforcements and not entity_id:
@@ -73,6 +75,7 @@ class LoginProcessor:
                 accessor=mount.accessor,
                 address=request.remote_address,
                 record_indexes=record_indexes,
+                entity_generation=generation,
             )
             requirement = {
                 "mfa_request_id": request_id,
@@ -86,11 +89,11 @@ class LoginProcessor:
                 await self._require_mfa(enforcements, entity_id, factors, request.remote_address)
             except PermissionDenied:
                 raise PermissionDenied from None  # as in Vault, only a two-phase login gives the reasons
-            if not self._components.identity.is_active(entity_id):  # the entity may be disabled during an MFA push
+            if not self._components.identity.is_current(entity_id, generation):  # it may change during an MFA push
                 raise PermissionDenied
             require_unchanged(record_indexes, self._get_record_indexes(mount, record_indexes))
         entry = await self._issue_token(
-            login, entity_id, mount, request.path, response, is_inline=request.is_inline_login
+            login, entity_id, generation, mount, request.path, response, is_inline=request.is_inline_login
         )
         if request.is_inline_login:
             request.inline_entry = entry
@@ -107,14 +110,15 @@ class LoginProcessor:
         if pending_login is None or mount is None:
             raise BadRequest("invalid request ID")
         entity_id = pending_login.entity_id
+        generation = pending_login.entity_generation
         await self._require_mfa(self._find_enforcements(mount, entity_id), entity_id, factors, pending_login.address)
         if await self._pending_logins.consume(login_id) is None:
             raise BadRequest("invalid request ID")
-        if entity_id and not components.identity.is_active(entity_id):
+        if entity_id and not components.identity.is_current(entity_id, generation):
             raise PermissionDenied
         require_unchanged(pending_login.record_indexes, self._get_record_indexes(mount, pending_login.record_indexes))
         response = Response()
-        await self._issue_token(pending_login.login, entity_id, mount, pending_login.path, response)
+        await self._issue_token(pending_login.login, entity_id, generation, mount, pending_login.path, response)
         return response
 
     def _get_record_indexes(self, mount: Mount, records: Iterable[str]) -> dict[str, int]:
@@ -167,13 +171,21 @@ class LoginProcessor:
         await self.mfa_validator.validate(enforcements, LoginUser(context, address), factors)
 
     async def _issue_token(
-        self, login: Login, entity_id: str, mount: Mount, path: str, response: Response, *, is_inline: bool = False
+        self,
+        login: Login,
+        entity_id: str,
+        generation: int,
+        mount: Mount,
+        path: str,
+        response: Response,
+        *,
+        is_inline: bool = False,
     ) -> TokenEntry:
         components = self._components
         identity_policies = components.identity.get_policies(entity_id) if entity_id else ()
         mount = components.mounts.require_mounted(mount, path)
         token_type = "batch" if is_inline else mount.config.token_type
-        context = LoginContext(path, token_type, components.mounts.get_mount_ttl_limits(mount))
+        context = LoginContext(path, token_type, components.mounts.get_mount_ttl_limits(mount), generation)
         draft = draft_login_token(login, entity_id, identity_policies, context, components.now())
         tokens = components.tokens
         token, entry = tokens.create_inline(draft.entry) if is_inline else await tokens.create(draft.entry)

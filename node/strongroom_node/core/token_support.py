@@ -79,10 +79,14 @@ class CoreTokenSupport:
         """Return the policies of an entity and its groups."""
         return self._identity.get_policies(entity_id) if entity_id else ()
 
-    async def resolve_entity_alias(self, alias: str) -> str:
-        """Return the entity ID for an alias on the token mount, creating the entity if needed."""
+    async def resolve_entity_alias(self, alias: str) -> tuple[str, int]:
+        """Return the entity ID and generation for an alias on the token mount, creating the entity if needed.
+
+        A disabled entity has generation 0 here, so that a token requested during its offboarding never becomes valid.
+        """
         mount = self._mounts.all()["auth/token/"]
-        return await self._identity.ensure_entity(mount, alias, {}, is_user_input=True)
+        entity_id = await self._identity.ensure_entity(mount, alias, {}, is_user_input=True)
+        return entity_id, self._identity.get_generation(entity_id) if self._identity.is_active(entity_id) else 0
 
     def get_mount_ttl_limits(self, path: str) -> TTLLimits:
         """Return the lease limits of the mount that serves a path."""

@@ -56,6 +56,8 @@ _JWT_HEADER: Final = base64.urlsafe_b64encode(b'{"alg":"ES512","typ":"JWT"}').rs
 _JWT_CHARACTERS_MAX: Final = 4096
 _CLOCK_SKEW_SECONDS: Final = 5
 
+_Creators = tuple[tuple[str, str], ...]
+
 
 class WrapRecord(msgspec.Struct, frozen=True):
     """The metadata that a lookup returns and a rewrap needs. The time is in Unix seconds, the TTL in seconds."""
@@ -159,7 +161,7 @@ class ResponseWrapper:
         is_jwt = request.wrap_format == "jwt" and request.path != WRAP_PATH
         key = await self._ensure_signing_key() if is_jwt else None
         with self._tokens.view.transaction() as tx:
-            info, entry = self._store_response(tx, record, body)
+            info, entry = self._store_response(tx, record, body, _identify_creator(request, response))
         await tx.commit()
         if key is not None:
             info.token = self._sign_jwt(key, info.token, entry, accessor)
@@ -167,8 +169,10 @@ class ResponseWrapper:
                 response.warn(NO_ADDRESS_WARNING)
         return info
 
-    def _store_response(self, tx: Transaction, record: WrapRecord, body: bytes) -> tuple[WrapInfo, TokenEntry]:
-        info, entry = self.create_token_in_transaction(tx, record, RESPONSE_WRAPPING_POLICY)
+    def _store_response(
+        self, tx: Transaction, record: WrapRecord, body: bytes, creators: _Creators = ()
+    ) -> tuple[WrapInfo, TokenEntry]:
+        info, entry = self.create_token_in_transaction(tx, record, RESPONSE_WRAPPING_POLICY, creators)
         tx.for_view(self._cubbyholes).put(
             _locate_response(entry, record), msgspec.json.encode(_StoredResponse(body.decode()))
         )
@@ -177,7 +181,7 @@ class ResponseWrapper:
         return info, entry
 
     def create_token_in_transaction(
-        self, tx: Transaction, record: WrapRecord, policy: str
+        self, tx: Transaction, record: WrapRecord, policy: str, creators: _Creators = ()
     ) -> tuple[WrapInfo, TokenEntry]:
         """Create a wrapping token without contents. A control group's token has no use limit."""
         draft = TokenEntry(
@@ -188,6 +192,7 @@ class ResponseWrapper:
             creation_time=self._now(),
             creation_ttl=record.creation_ttl,
             explicit_max_ttl=record.creation_ttl,
+            creators=creators,
         )
         token, entry = self._tokens.create_in_transaction(tx, draft)
         tx.for_view(self._cubbyholes).put(f"{entry.key}/wrapinfo", msgspec.json.encode(record))
@@ -255,9 +260,10 @@ class ResponseWrapper:
         if (other_wrapper := self._find_namespace_wrapper(token)) is not None:
             return await other_wrapper.rewrap(token)
         with self._tokens.view.transaction() as tx:
+            entry = self._lookup_wrapping_entry(self.extract_token(token))
             record, body = self._consume_token(tx, token)
             renewed_record = msgspec.structs.replace(record, creation_time=self._now())
-            info, _ = self._store_response(tx, renewed_record, body)
+            info, _ = self._store_response(tx, renewed_record, body, () if entry is None else entry.creators)
         await tx.commit()
         return Response(wrap_info=info, source=record.share and record.share.build_event("rewrap-share"))
 
@@ -357,6 +363,15 @@ class ResponseWrapper:
         except (*JSON_ERRORS, ValueError, InvalidSignature):
             return token
         return str(claims["jti"]) if claims.get("type") == "wrapping" and isinstance(claims.get("jti"), str) else token
+
+
+def _identify_creator(request: Request, response: Response) -> _Creators:
+    """Return the entity whose offboarding withdraws a wrapped response: the caller's, or that of a login."""
+    if request.auth is not None and request.auth.entity_id:
+        return ((request.auth.namespace, request.auth.entity_id),)
+    if response.login is not None and response.auth is not None and response.auth.entity_id:
+        return ((request.resolved_namespace.token_namespace_id, response.auth.entity_id),)
+    return ()
 
 
 def _locate_response(entry: TokenEntry, record: WrapRecord) -> str:

@@ -77,6 +77,9 @@ def compute_lease(request: Request, secret: Secret, limits: TTLLimits, now: floa
         batch_token_origin=(ANCESTOR_TOKEN_ORIGIN if is_ancestor_namespace_token else get_token_origin(owner))
         if owner.type == "batch"
         else None,
+        guest_entity=(owner.namespace, owner.entity_id)
+        if is_ancestor_namespace_token and owner.type == "batch" and owner.entity_id
+        else None,
     )
     return lease, granted_ttl.warnings
 

@@ -5,6 +5,7 @@ entity/name/<name>                  ID | name in its original case
 entity/merged/<id>                  ID of the entity that it was merged into
 entity/group/<id>/<group>           the entity's groups
 entity/joined/<id>                  written whenever the entity joins or leaves a group
+entity/offboarded/<id>              the latest offboarding; it outlives the entity
 alias/id/<id>                       ID of the entity
 alias/name/<accessor>/<name>        ID | ID of the entity
 group/id/<id>, group/name/<name>    as for entities
@@ -23,6 +24,7 @@ from urllib.parse import quote
 ENTITY: Final = "entity/id/"
 ENTITY_NAME: Final = "entity/name/"
 ENTITY_MERGED: Final = "entity/merged/"
+ENTITY_OFFBOARDED: Final = "entity/offboarded/"
 ENTITY_GROUP: Final = "entity/group/"
 ENTITY_MEMBERSHIP_MARKER: Final = "entity/joined/"
 ALIAS: Final = "alias/id/"

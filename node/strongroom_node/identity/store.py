@@ -9,7 +9,7 @@ import msgspec
 import structlog
 
 from strongroom_cluster.write_tracker import wait_for_seen_writes
-from strongroom_node.identity import entities, groups, keys
+from strongroom_node.identity import entities, groups, keys, offboarding
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
@@ -42,6 +42,8 @@ class ResolvedEntity:
     merged_ids: tuple[str, ...] = ()
     tokens_valid_from: int = 0
     """Unix seconds. A token issued earlier for this entity ID belongs to a deleted entity that had the same ID."""
+    generation: int = 0
+    """How often the resolved ID was offboarded. A token is valid only if it carries this number."""
 
     def estimate_bytes(self) -> int:
         """Estimate the size of this entity's cache entry."""
@@ -107,6 +109,16 @@ class IdentityStore:
     def is_active(self, entity_id: str) -> bool:
         """Return False if the entity is disabled or deleted, in which case its tokens are unusable."""
         return self.resolve(entity_id).is_active
+
+    def get_generation(self, entity_id: str) -> int:
+        """Return how often exactly this ID was offboarded. A credential is valid only while this is unchanged."""
+        record = offboarding.get(self.view, entity_id)
+        return 0 if record is None else record.generation
+
+    def is_current(self, entity_id: str, generation: int) -> bool:
+        """Return whether an entity is active, and was not offboarded since `get_generation` returned this number."""
+        entity = self.resolve(entity_id)
+        return entity.is_active and entity.generation == generation
 
     def get_policies(self, entity_id: str) -> tuple[str, ...]:
         """Return the sorted policies of the entity and all its groups."""
@@ -378,14 +390,13 @@ class IdentityStore:
             0 if entity is None else self.view.get_modify_index(keys.ENTITY_MEMBERSHIP_MARKER + entity.id)
         )
         if cached is None or cached.entity is not entity or cached.membership_index != membership_index:
-            cached = _CacheEntry(
-                entity, membership_index, _UNKNOWN_ENTITY if entity is None else self._resolve_entity(entity)
-            )
+            resolved = _UNKNOWN_ENTITY if entity is None else self._resolve_entity(entity, entity_id)
+            cached = _CacheEntry(entity, membership_index, resolved)
             self._budget.put(self._cache, entity_id, cached, cached.resolved.estimate_bytes(), self._tenant)
         cached.generation = self._generation
         return cached.resolved
 
-    def _resolve_entity(self, entity: Entity) -> ResolvedEntity:
+    def _resolve_entity(self, entity: Entity, requested_id: str) -> ResolvedEntity:
         entity_groups = self.list_groups(entity.id)
         policies = sorted({*entity.policies, *(name for group in entity_groups for name in group.policies or ())})
         context = IdentityContext(
@@ -405,7 +416,10 @@ class IdentityStore:
             groups=tuple(map(_build_group_context, entity_groups)),
         )
         tokens_valid_from = entity.created // MICROSECONDS if entity.is_imported else 0
-        return ResolvedEntity(not entity.disabled, tuple(policies), context, entity.merged_ids, tokens_valid_from)
+        generation = self.get_generation(requested_id)  # an ID that was merged into the entity keeps its own
+        return ResolvedEntity(
+            not entity.disabled, tuple(policies), context, entity.merged_ids, tokens_valid_from, generation
+        )
 
 
 def list_guest_group_ids(view: StorageView, guest: ResolvedEntity) -> list[str]:

@@ -93,6 +93,8 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """
     hold_start: float = 0.0
     """For a lease that was issued while the cluster was on hold, the start of that hold, which identifies it."""
+    guest_entity: tuple[str, str] | None = None
+    """The namespace ID and entity ID of an ancestor namespace's batch token that created the lease, for offboarding."""
 
     @property
     def is_token(self) -> bool:

@@ -143,6 +143,12 @@ class Descendants:
             async for descendant in self.iter_descendants(child):
                 yield descendant
 
+    async def iter_subtree_ids(self) -> AsyncIterator[str]:
+        """Yield the IDs of this namespace and all its descendants, each before its own children."""
+        yield self._namespace.id
+        async for record in self.iter_descendants():
+            yield record.id
+
     def locate(self, path: str) -> tuple[str, str]:
         """Return the ID of the namespace that contains a path, possibly this one, and the rest of the path."""
         try:

@@ -55,6 +55,8 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     field when it rewrites the record."""
     is_carried: bool = False
     """Whether the source of a takeover issued the token. `creation_time` cannot show that, because clocks differ."""
+    entity_generation: int = 0
+    """How often the entity had been offboarded when the token was issued. The next offboarding invalidates it."""
 
     def __repr__(self) -> str:
         """Omit the metadata and the auth method's internal data."""

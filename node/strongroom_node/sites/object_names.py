@@ -26,6 +26,7 @@ _PATHS: Final = {
     "core/audit/devices": "sys/audit",
     "token/role/": "auth/token/roles/",
     "identity/entity/id/": "identity/entity/id/",
+    "identity/entity/offboarded/": "sys/offboard/",
     "identity/group/id/": "identity/group/id/",
     "mfa/": "identity/mfa/",
     "oidc/": "identity/oidc/",

@@ -17,6 +17,7 @@ from strongroom_node.system import (
     mfa,
     monitor,
     namespaces,
+    offboarding,
     policies,
     profiles,
     quotas,
@@ -133,6 +134,6 @@ def declare_system_type(runtime: NamespaceRuntime, core: "Core | None", shared: 
         periodic=_run_periodic_work,
         periodic_during_takeover_hold=_run_periodic_work,
         list_external_systems=lambda engine: engine.components.external_keys.list_connection_names(),
-        tasks=(sync.TASK,),
+        tasks=(sync.TASK, offboarding.TASK),
         built_in_mount_only=True,
     )

@@ -44,6 +44,7 @@ class BatchClaims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     bound_cidrs: tuple[str, ...] = ()
     no_default_policy: bool = False
     creators: tuple[tuple[str, str], ...] = ()
+    entity_generation: int = 0
 
 
 _ENCODER = msgspec.msgpack.Encoder()
@@ -70,6 +71,7 @@ def encrypt_token(key: bytes, entry: TokenEntry, suffix: str = "") -> str:
         bound_cidrs=entry.bound_cidrs,
         no_default_policy=entry.no_default_policy,
         creators=entry.creators,
+        entity_generation=entry.entity_generation,
     )
     header = _VERSION + random_bytes(_SALT_BYTES) + random_bytes(_NONCE_BYTES)
     body = _derive_cipher(key, header).encrypt(header[-_NONCE_BYTES:], _ENCODER.encode(claims), _CONTEXT + header)
@@ -141,4 +143,5 @@ def _build_entry(claims: BatchClaims, token_key: str, namespace_id: str) -> Toke
         ttl=claims.ttl,
         namespace=namespace_id,
         creators=claims.creators,
+        entity_generation=claims.entity_generation,
     )

@@ -62,7 +62,7 @@ class TokenRequest(msgspec.Struct, frozen=True):
 class CreationContext(msgspec.Struct, frozen=True):
     """The context of a token creation request: its path, sudo capability, TTL limits and time.
 
-    `entity_id` is the entity resolved from the requested alias. `creators` is the result of `list_creators`.
+    `entity_id` and `entity_generation` are those of the requested alias. `creators` is the result of `list_creators`.
     `namespace_id` is that of the new token, as in `TokenEntry.namespace`.
     """
 
@@ -74,6 +74,7 @@ class CreationContext(msgspec.Struct, frozen=True):
     entity_id: str = ""
     creators: tuple[tuple[str, str], ...] = ()
     namespace_id: str = ""
+    entity_generation: int = 0
 
 
 class TokenDraft(msgspec.Struct, frozen=True):
@@ -172,6 +173,7 @@ def draft_token(
     if token_request.period > 0 and not context.is_sudo:
         raise BadRequest("root or sudo privileges required to create periodic token")
     entity_id = context.entity_id or ("" if is_orphan else parent.entity_id)
+    entity_generation = context.entity_generation if context.entity_id else parent.entity_generation
     entry = TokenEntry(
         key="",
         parent="" if is_orphan else parent.key,
@@ -186,6 +188,7 @@ def draft_token(
         renewable=token_request.renewable and token_type == "service" and (role is None or role.renewable),
         type=token_type,
         entity_id=entity_id,
+        entity_generation=entity_generation if entity_id else 0,
         role="" if role is None else role.name,
         bound_cidrs=_resolve_bound_cidrs(parent, role, is_orphan=is_orphan or bool(context.entity_id)),
         no_default_policy=token_request.no_default_policy,

@@ -62,13 +62,15 @@ async def _create_token(
     if namespace_id := engine.store.namespace.token_namespace_id:
         parent = creation.restrict_to_namespace(token_request, parent, namespace_id, is_sudo=support.is_sudo(request))
     alias = creation.validate_entity_alias(token_request, role)
+    entity_id, entity_generation = await support.resolve_entity_alias(alias) if alias else ("", 0)
     context = creation.CreationContext(
         path=request.path,
         is_orphan_path=is_orphan_path,
         is_sudo=token_request.needs_sudo and support.is_sudo(request),
         limits=support.get_mount_ttl_limits(request.path),
         now=engine.store.now(),
-        entity_id=await support.resolve_entity_alias(alias) if alias else "",
+        entity_id=entity_id,
+        entity_generation=entity_generation,
         creators=creators,
         namespace_id=namespace_id,
     )

@@ -16,11 +16,12 @@ _EXPLICIT_TYPES: Final = ("service", "batch")
 
 
 class LoginContext(msgspec.Struct, frozen=True):
-    """The context of a login: the request path, and the mount's token type and TTL limits."""
+    """The context of a login: the request path, the mount's token type and TTL limits, and the entity's generation."""
 
     path: str
     token_type: str
     limits: TTLLimits
+    entity_generation: int = 0
 
 
 def draft_login_token(
@@ -46,6 +47,7 @@ def draft_login_token(
         creation_ttl=granted_ttl.ttl,
         type="batch",
         entity_id=entity_id,
+        entity_generation=context.entity_generation,
         bound_cidrs=params.bound_cidrs,
         no_default_policy=params.no_default_policy,
     )

@@ -26,8 +26,8 @@ class TokenSupport(Protocol):
     def get_identity_policies(self, entity_id: str) -> tuple[str, ...]:
         """Return the policies of an entity and its groups."""
 
-    async def resolve_entity_alias(self, alias: str) -> str:
-        """Return the ID of the entity that has this alias on the token mount, creating the entity if needed."""
+    async def resolve_entity_alias(self, alias: str) -> tuple[str, int]:
+        """Return the ID and generation of the entity with this alias on the token mount, creating it if needed."""
 
     def get_mount_ttl_limits(self, path: str) -> TTLLimits:
         """Return the default and maximum lease TTL of the mount that serves a path."""

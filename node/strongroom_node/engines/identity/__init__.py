@@ -6,6 +6,7 @@ from strongroom_node.engines.identity import entity, entity_alias, group, group_
 from strongroom_node.engines.identity.engine import FindVaultGrant, IdentityEngine
 from strongroom_node.engines.identity.oidc import PATHS as OIDC_PATHS
 from strongroom_node.engines.identity.oidc import run_periodic_cleanup, run_periodic_work
+from strongroom_node.identity.offboarding import Offboarder
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
@@ -27,6 +28,7 @@ def declare_identity_engine(
     find_mount: Callable[[str], Mount | None],
     auth_types: Callable[[], Collection[str]],
     find_vault_grant: FindVaultGrant = lambda _token: None,
+    offboarder: Offboarder | None = None,
 ) -> EngineType:
     """Declare the `identity/` engine on top of a node's identity store.
 
@@ -36,7 +38,7 @@ def declare_identity_engine(
     return EngineType(
         name="identity",
         summary="Manages the entities, aliases and groups that identify callers.",
-        create=lambda context: IdentityEngine(context, store, find_mount, auth_types, find_vault_grant),
+        create=lambda context: IdentityEngine(context, store, find_mount, auth_types, find_vault_grant, offboarder),
         paths=PATHS,
         periodic=run_periodic_work,
         periodic_during_takeover_hold=run_periodic_cleanup,

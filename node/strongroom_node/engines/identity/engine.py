@@ -4,17 +4,19 @@ from collections.abc import Callable, Collection
 from typing import Any, Final
 
 from strongroom_node.identity.keys import encode_name, lowercase_name, unpack_pair
+from strongroom_node.identity.offboarding import Offboarder
 from strongroom_node.identity.records import Alias, Entity, Group
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import Engine, MountContext
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, Internal
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.timestamps import format_micros
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.token_fields import sanitize_policies
+from strongroom_storage.transaction import Transaction
 
 METADATA_KEYS_MAX: Final = 64
 METADATA_KEY_BYTES_MAX: Final = 128
@@ -42,6 +44,7 @@ class IdentityEngine(Engine):
         find_mount: Callable[[str], Mount | None],
         auth_types: Callable[[], Collection[str]],
         find_vault_grant: FindVaultGrant,
+        offboarder: Offboarder | None,
     ) -> None:
         """Keep the store and the callbacks that query mounts and tokens."""
         super().__init__(context)
@@ -49,6 +52,23 @@ class IdentityEngine(Engine):
         self.find_mount = find_mount
         self.auth_types = auth_types
         self.find_vault_grant = find_vault_grant
+        self._offboarder = offboarder
+
+    def start_offboarding(self, tx: Transaction, entity: Entity) -> Entity:
+        """Disable an entity and invalidate its tokens for good. Return the entity as stored. Raises BadRequest.
+
+        Call `finish_offboarding` after the commit. The entity may be deleted in the same transaction.
+        """
+        return self._require_offboarder().start(tx, entity)
+
+    async def finish_offboarding(self, entity_id: str) -> bool:
+        """Revoke what an offboarded entity still holds. Return False if that takes too long; a task then continues."""
+        return await self._require_offboarder().finish(entity_id)
+
+    def _require_offboarder(self) -> Offboarder:
+        if self._offboarder is None:
+            raise Internal("the identity engine runs without a token store, and cannot offboard")
+        return self._offboarder
 
     def require_auth_mount(self, accessor: str) -> Mount:
         """Return the auth mount with this accessor. Raise BadRequest if there is none."""

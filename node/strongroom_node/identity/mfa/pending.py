@@ -35,6 +35,7 @@ class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
     address: str
     expire_time: float = msgspec.field(name="ends")
     record_indexes: dict[str, int] = msgspec.field(name="changes", default_factory=dict)
+    entity_generation: int = 0
 
     @property
     def entity_id(self) -> str:
@@ -67,7 +68,15 @@ class PendingLogins:
         self._view, self._now = store.view, store.now
 
     async def store(
-        self, login: Login, entity_id: str, *, path: str, accessor: str, address: str, record_indexes: dict[str, int]
+        self,
+        login: Login,
+        entity_id: str,
+        *,
+        path: str,
+        accessor: str,
+        address: str,
+        record_indexes: dict[str, int],
+        entity_generation: int = 0,
     ) -> str:
         """Store a pending login and return its ID."""
         request_id, now = random_uuid(), self._now()
@@ -84,6 +93,7 @@ class PendingLogins:
             address=address,
             expire_time=now + PENDING_TTL_SECONDS,
             record_indexes=record_indexes,
+            entity_generation=entity_generation,
         )
         with self._view.transaction() as tx:
             for expiry_key in tx.walk(records.LOGIN_EXPIRY_PREFIX, limit=_EXPIRED_DELETIONS_MAX):

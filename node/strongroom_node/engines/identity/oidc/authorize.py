@@ -66,11 +66,13 @@ def _build_grant(engine: IdentityEngine, request: Request) -> Grant:
     if max(len(request.get(field, "")) for field in ("nonce", "scope")) > PARAMETER_CHARACTERS_MAX:
         raise build_invalid_request_error(f"nonce and scope must have at most {PARAMETER_CHARACTERS_MAX} characters")
     challenge, method = _parse_pkce_challenge(request, client)
+    entity_id = _authorize_entity(engine, request, client)
     return Grant(
         provider=name,
         client=client_name,
         client_id=client.client_id,
-        entity_id=_authorize_entity(engine, request, client),
+        entity_id=entity_id,
+        entity_generation=engine.store.get_generation(entity_id),
         scopes=tuple(sorted(set(scopes) & set(provider.scopes_supported))),
         redirect_uri=redirect_uri,
         nonce=request.get("nonce", ""),

@@ -140,7 +140,8 @@ def _build_claims(engine: IdentityEngine, grant: Grant, client: OIDCClient, now:
     Raises OAuthError if the user may no longer log in to the client, or if two scopes produce the same claim.
     """
     identity = engine.store.get_template_context(grant.entity_id)
-    if identity is None or not is_entity_assigned(engine, grant.entity_id, client):
+    is_current = engine.store.is_current(grant.entity_id, grant.entity_generation)
+    if identity is None or not is_current or not is_entity_assigned(engine, grant.entity_id, client):
         raise OAuthError("access_denied", "identity entity not authorized by client assignment")
     claims: dict[str, Any] = {}
     for name in grant.scopes:

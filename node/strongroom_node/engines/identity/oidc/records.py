@@ -114,3 +114,4 @@ class Grant(OIDCRecord, frozen=True, kw_only=True, omit_defaults=True):
     auth_time: int = msgspec.field(name="authenticated", default=0)
     code_challenge: str = ""
     code_challenge_method: str = ""
+    entity_generation: int = 0

@@ -16,6 +16,7 @@ from strongroom_node.engines.identity.oidc.jws import ALGORITHMS, TOKEN_BYTES_MA
 from strongroom_node.engines.identity.oidc.keyring import get_unix_time
 from strongroom_node.engines.identity.oidc.records import DAY_SECONDS, Config, Role
 from strongroom_node.engines.identity.oidc.store import CONFIG, KEYS, ROLES
+from strongroom_node.identity import offboarding
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Text
 from strongroom_node.sdk.path import Path, Where
@@ -112,8 +113,12 @@ def _validate_token(engine: IdentityEngine, token: str, client_id: str) -> None:
         raise TokenInvalid("token is expired (exp)")
     if client_id and claims.get("aud") != client_id:
         raise TokenInvalid("invalid audience claim (aud)")
-    if not engine.store.is_active(str(claims.get("sub", ""))):
+    entity_id = str(claims.get("sub", ""))
+    if not engine.store.is_active(entity_id):
         raise TokenInvalid("entity was not found, or is disabled")
+    record = offboarding.get(engine.store.view, entity_id)
+    if record is not None and claims.get("iat", 0) <= record.time:
+        raise TokenInvalid("entity was offboarded after the token was issued")
 
 
 def _verify_signature(engine: IdentityEngine, token: str) -> dict[str, Any]:

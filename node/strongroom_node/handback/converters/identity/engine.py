@@ -9,8 +9,9 @@ from strongroom_node.handback.converters.identity import entities, groups, mfa, 
 from strongroom_node.identity import keys
 from strongroom_node.identity.mfa.pending import PendingLogin
 from strongroom_node.identity.mfa.records import MFAAttempts
+from strongroom_node.identity.offboarding import Offboarding
 
-NOT_RETURNED: Final = (Grant, ImportedAlias, MFAAttempts, OIDCRecord, PendingLogin)
+NOT_RETURNED: Final = (Grant, ImportedAlias, MFAAttempts, Offboarding, OIDCRecord, PendingLogin)
 
 _INDEXES: Final = (
     *(keys.ENTITY_NAME, keys.ENTITY_MERGED, keys.ENTITY_GROUP, keys.ENTITY_MEMBERSHIP_MARKER, keys.ALIAS),
@@ -28,6 +29,7 @@ def convert(mount: HandbackMount) -> None:
     oidc.convert_oidc(mount)
     mfa.discard_unused_records(mount.namespace)
     mount.discard(*_INDEXES)
+    mount.discard(keys.ENTITY_OFFBOARDED)  # no token returns, and the entity stays disabled
 
 
 CONVERTER: Final = HandbackConverter(convert)

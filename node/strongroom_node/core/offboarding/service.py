@@ -1,0 +1,119 @@
+"""Offboard an entity: one transaction invalidates its tokens, and a resumable revocation removes what it holds."""
+
+import asyncio
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from strongroom_node.core.dependencies import DescendantAccess
+from strongroom_node.core.offboarding.holdings import Holdings, NamespaceStores, Person, find_holdings
+from strongroom_node.identity import offboarding
+from strongroom_node.identity.offboarding import Offboarding
+from strongroom_node.identity.records import Entity
+from strongroom_node.identity.store import IdentityStore
+from strongroom_node.sdk.errors import NotFound
+from strongroom_node.sdk.namespace import Namespace
+from strongroom_node.sdk.tasks import Task
+from strongroom_storage.transaction import Transaction
+
+TASK_KIND: Final = "offboard"
+
+RESPONSE_WAIT_SECONDS: Final = 10.0
+"""How long a request revokes before it leaves the rest to the task. It is well below the timeouts of clients."""
+
+TASK_DELAY_SECONDS: Final = RESPONSE_WAIT_SECONDS
+"""When the task starts. It always runs, and so also finds what the person's requests in flight have created."""
+
+_log = structlog.get_logger("identity")
+
+
+class OffboardingService:
+    """Offboards one namespace's entities. `schedule` stores the task of an entity ID on the `sys/` mount."""
+
+    def __init__(
+        self,
+        namespace: Namespace,
+        identity: IdentityStore,
+        descendants: DescendantAccess,
+        schedule: Callable[[Transaction, str, Task], None],
+        now: Callable[[], float],
+    ) -> None:
+        self._namespace = namespace
+        self._identity = identity
+        self._descendants = descendants
+        self._schedule = schedule
+        self._now = now
+
+    def start(self, tx: Transaction, entity: Entity, excluded_namespace_ids: Collection[str] = ()) -> Entity:
+        """Disable an entity, invalidate its tokens and schedule the revocation of the rest. Raises BadRequest."""
+        offboarding.require_supported(self._identity.view)
+        now = self._now()
+        self._schedule(tx, entity.id, Task(at=now + TASK_DELAY_SECONDS))
+        return offboarding.begin(tx.for_view(self._identity.view), entity, now, excluded_namespace_ids)
+
+    async def finish(self, entity_id: str) -> bool:
+        """Run a pending revocation for up to `RESPONSE_WAIT_SECONDS`. Return whether it is complete."""
+        if self._is_pending(entity_id):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(RESPONSE_WAIT_SECONDS):
+                    await self.revoke_holdings(entity_id)
+        return not self._is_pending(entity_id)
+
+    def _is_pending(self, entity_id: str) -> bool:
+        record = offboarding.get(self._identity.view, entity_id)
+        return record is not None and record.is_pending
+
+    async def revoke_holdings(self, entity_id: str) -> None:
+        """Revoke what an offboarded entity holds here and in the descendants. It may be interrupted and repeated."""
+        record = offboarding.get(self._identity.view, entity_id)
+        if record is None:
+            return
+        person = self._build_person(entity_id, record)
+        excluded_ids = frozenset(record.excluded_namespace_ids)
+        own_token_keys: list[str] = []
+        async for namespace_id in self._descendants.iter_subtree_ids():
+            with suppress(NotFound), self._descendants.keep_open(namespace_id) as stores:  # it may have been deleted
+                holdings = await find_holdings(stores, person)
+                own_token_keys += [entry.key for entry in holdings.tokens]
+                if namespace_id not in excluded_ids:
+                    await _withdraw(stores, person, holdings)
+        # The tokens go last, because the shares and requests of their descendants are found through them.
+        with self._descendants.keep_open(self._namespace.id) as stores:
+            await stores.tokens.revoke(*own_token_keys)
+        with self._identity.view.transaction() as tx:
+            if record.is_pending and offboarding.get(tx, entity_id) == record:  # otherwise it was offboarded again
+                offboarding.put(tx, entity_id, replace(record, is_pending=False))
+        if await tx.commit():
+            _log.info("entity offboarded", entity=entity_id, tokens=len(own_token_keys))
+
+    def _build_person(self, entity_id: str, record: Offboarding) -> Person:
+        entity_ids = frozenset((entity_id, *record.merged_ids))
+        person = Person(self._namespace.token_namespace_id, entity_ids)
+        person.generations = {each: self._identity.get_generation(each) for each in entity_ids}
+        if self._identity.is_active(entity_id):
+            person.until = record.time
+        return person
+
+
+async def _withdraw(stores: NamespaceStores, person: Person, holdings: Holdings) -> None:
+    """Remove everything but the person's own tokens, whose revocation includes their descendants and leases."""
+    await stores.tokens.revoke(*(entry.key for entry in (*holdings.wrapping_tokens, *holdings.shares)))
+    approvals = stores.approvals
+    for key in [pending.key for pending in holdings.requests]:
+        with approvals.store.view.transaction() as tx:
+            if (pending := approvals.store.get_in_transaction(tx, key)) is not None:
+                approvals.store.remove_in_transaction(tx, pending)
+                approvals.emit_event(tx, "withdraw", pending, pending.requester)
+        await tx.commit()
+    for key in [pending.key for pending in holdings.approved_requests]:
+        with approvals.store.view.transaction() as tx:
+            if (pending := approvals.store.get_in_transaction(tx, key)) is not None:
+                authorizations = tuple(each for each in pending.authorizations if not person.has_acted(each))
+                approvals.store.put_in_transaction(tx, replace(pending, authorizations=authorizations))
+        await tx.commit()
+    # A lease that has expired is being revoked already, and scheduling it again would reset its backoff.
+    now = stores.leases.now()
+    await stores.leases.schedule_revocation(*(lease.id for lease in holdings.batch_leases if lease.expire_time > now))
