@@ -35,6 +35,8 @@ class Case:
     """Requests per second, the same for every server; 0 leaves the rate to `loop`."""
     reconnects: bool = False
     """Whether each request has a new connection."""
+    curve: str = ""
+    """The client's only key exchange group, by OpenSSL's name. The default depends on the machine's `openssl.cnf`."""
 
     @property
     def differences(self) -> dict[str, Any]:
@@ -69,6 +71,7 @@ class Case:
         words += ["open loop"] if self.loop == OPEN else []
         words += [f"{self.rate} per second"] if self.rate else []
         words += ["new connections"] if self.reconnects else []
+        words += [self.curve] if self.curve else []
         return ", ".join(words)
 
 

@@ -49,13 +49,15 @@ class Row:
 
 
 _READ, _WRITE, _ENCRYPT = PRODUCTION
+_CONNECT = replace(_READ, connections=3, reconnects=True)
 _NODE_READ = Case("kv-read", tls=True, audit=True)
 _NODE_WRITE = Case("kv-write", tls=True, audit=True)
 
 ROWS = (
     Row("read-100", "Read, 100 per second", replace(_READ, rate=100), 1.5),
     Row("write-20", "Write, 20 per second", replace(_WRITE, rate=20)),
-    Row("connect", "Read on a new TLS connection", replace(_READ, connections=3, reconnects=True), 1.0),
+    Row("connect", "Read on a new TLS connection, P-256", replace(_CONNECT, curve="prime256v1"), 1.0),
+    Row("connect-p384", "Read on a new TLS connection, P-384", replace(_CONNECT, curve="secp384r1"), 1.0),
     Row("read", "Read, saturated", _READ, 4.5),
     Row("write", "Write, saturated", _WRITE, 7.0),
     Row("encrypt", "Encrypt, saturated", _ENCRYPT, 3.8),

@@ -271,6 +271,8 @@ def run(job: dict, report: Callable[[str], None]) -> None:
     if job["tls"]:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        if job["curve"]:
+            context.set_ecdh_curve(job["curve"])
     callers, tally = Callers(context, reconnects=job["reconnects"]), Tally()
     requests = [request.encode() for request in job["requests"]]
     for number in range(job["connections"]):

@@ -38,6 +38,7 @@ def run_generator(
     tls: bool = False,
     rate: float = 0.0,
     reconnects: bool = False,
+    curve: str = "",
 ) -> dict[str, Any]:
     """Run the load generator in its own process, and return its result with the servers' `cpu_seconds`."""
     job = {
@@ -48,6 +49,7 @@ def run_generator(
         "connections": connections,
         "tls": tls,
         "rate": rate,
+        "curve": curve,
         "reconnects": reconnects,
     }
     command = [sys.executable, "-I", "-S", GENERATOR]
@@ -113,6 +115,7 @@ def measure(peer: Peer, case: Case, seconds: float, rate: float = 0.0, requests:
         tls=case.tls,
         rate=rate or case.rate,
         reconnects=case.reconnects,
+        curve=case.curve,
     )
     try:
         figures = compute_figures(result)
