@@ -47,7 +47,10 @@ class FakeVault:
     """The responses to the next requests, which then have no effect."""
     keeps_alive: bool = False
     """Whether a connection stays open after a response. Set it before the first request."""
+    disconnects: int = 0
+    """How many of the next requests take effect, but get a closed connection instead of their response."""
     connection_count: int = 0
+    closed_count: int = 0
 
     def add_response(self, method: str, path: str, body: Any = None, status: int = 200, **headers: str) -> None:
         content = body if isinstance(body, bytes) else b"" if body is None else json.dumps(body).encode()
@@ -78,6 +81,10 @@ def _build_handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
                 self.disable_nagle_algorithm = True  # the head and the body are separate writes
             super().setup()
 
+        def finish(self) -> None:
+            vault.closed_count += 1
+            super().finish()
+
         def handle_one_request(self) -> None:
             self.raw_requestline = self.rfile.readline(65537)
             if not self.raw_requestline or not self.parse_request():
@@ -88,6 +95,10 @@ def _build_handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
             request = FakeRequest(self.command, path, dict(self.headers.items()), body, self.path)
             vault.requests.append(request)
             response = vault.faults.pop(0) if vault.faults else vault.respond(request)
+            if vault.disconnects:
+                vault.disconnects -= 1
+                self.close_connection = True
+                return
             self.send_response(response.status)
             for name, value in response.headers.items():
                 self.send_header(name, value)

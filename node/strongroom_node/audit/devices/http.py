@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -12,7 +13,7 @@ from strongroom_node.audit.options import parse_prefix
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-from strongroom_node.sdk.web import WebRequestFailed, create_tls_context, send_request
+from strongroom_node.sdk.web import WebClient, WebRequestFailed, create_tls_context
 
 RESPONSE_TIMEOUT_SECONDS: Final = 5.0
 BODY_BYTES_MAX: Final = 256 << 10
@@ -65,6 +66,7 @@ class HTTPSink:
         self._headers = {"Content-Type": _CONTENT_TYPE, **headers}
         self._tls = create_tls_context(ca_cert) if uri.startswith("https:") else None
         self._loop = asyncio.get_running_loop()
+        self._client = WebClient()
         self._accepted_count = 0
         """How many lines the collector accepted before the previous `write` failed."""
 
@@ -90,18 +92,22 @@ class HTTPSink:
         self._accepted_count = 0
 
     def close(self) -> None:
-        """Reset the retry state. There is no connection to close."""
+        """Reset the retry state, and close the pooled connection."""
         self._accepted_count = 0
+        client, self._client = self._client, WebClient()
+        with suppress(RuntimeError):  # the node has stopped, and its loop is closed
+            self._loop.call_soon_threadsafe(lambda: asyncio.run_coroutine_threadsafe(client.close(), self._loop))
 
     def _post_body(self, body: bytes) -> int:
         try:
-            request = send_request(
+            request = self._client.send_request(
                 "POST",
                 self._uri,
                 headers=self._headers,
                 body=body,
                 tls=self._tls,
                 timeout_seconds=RESPONSE_TIMEOUT_SECONDS,
+                is_idempotent=True,  # delivery is at least once, and would repeat these lines anyway
             )
             return asyncio.run_coroutine_threadsafe(request, self._loop).result(RESPONSE_TIMEOUT_SECONDS + 1).status
         except (WebRequestFailed, TimeoutError) as error:

@@ -38,7 +38,7 @@ class AWSAccountClient(AWS):
     def __init__(self, engine: AWSAuthEngine, keys: AWSKeys) -> None:
         """Use the credentials for one account."""
         self._config = engine.get_client_config()
-        super().__init__(keys, engine.system.now, max_retries=self._config.max_retries)
+        super().__init__(keys, engine.system.now, max_retries=self._config.max_retries, client=engine.web_client)
 
     async def call(self, service: str, url: str, region: str, action: str, **parameters: str) -> ET.Element:
         """Sign and send one call. Raises AWSErrorResponse, SystemThrottled or SystemUnreachable."""

@@ -21,6 +21,7 @@ from strongroom_node.sdk.login import Login, Renewal, require_unchanged
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.web import WebClient
 
 _IAM_FIELDS: Final = ("iam_http_request_method", "iam_request_url", "iam_request_body", "iam_request_headers")
 _EC2_FIELDS: Final = ("pkcs7", "identity", "signature")
@@ -41,7 +42,9 @@ async def login(engine: AWSAuthEngine, request: Request) -> Response | None:
 async def _login_iam(engine: AWSAuthEngine, request: Request) -> Response:
     """Identify the signer of the request through STS, then check that the role is bound to that principal."""
     config = engine.get_client_config()
-    arn, user_id = await _identify_caller(parse_signed_request(request.fields, config), config.max_retries)
+    arn, user_id = await _identify_caller(
+        parse_signed_request(request.fields, config), config.max_retries, engine.web_client
+    )
     try:
         principal = parse_arn(arn)
     except ValueError as error:
@@ -83,10 +86,12 @@ async def _login_iam(engine: AWSAuthEngine, request: Request) -> Response:
     )
 
 
-async def _identify_caller(request: SignedSTSRequest, max_retries: int) -> tuple[str, str]:
+async def _identify_caller(request: SignedSTSRequest, max_retries: int, client: WebClient) -> tuple[str, str]:
     """Return the ARN and unique ID of the principal that signed the request. Raises RequestError."""
     try:
-        root = await send(request.url, request.headers, request.body, "GetCallerIdentity", max_retries=max_retries)
+        root = await send(
+            request.url, request.headers, request.body, "GetCallerIdentity", max_retries=max_retries, client=client
+        )
     except AWSErrorResponse as error:
         raise PermissionDenied(f"error making upstream request: {error.messages[0]}") from error
     except AWSUnavailable as error:

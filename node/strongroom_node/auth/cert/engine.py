@@ -9,7 +9,8 @@ from strongroom_node.auth.cert.records import CONFIG, CRLS, ROLES, Config, Role,
 from strongroom_node.auth.cert.trust import TrustAnchors
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.crypto.certificates import is_ca_certificate, read_certificates
-from strongroom_node.sdk.engine import Engine, MountContext
+from strongroom_node.sdk.engine import MountContext
+from strongroom_node.sdk.web._engine import WebEngine
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -22,7 +23,7 @@ class LoadedRole:
     responders: tuple[x509.Certificate, ...]
 
 
-class CertEngine(Engine):
+class CertEngine(WebEngine):
     """A cert mount. Its OCSP cache and CRL refresh schedule are in memory and may be lost at any time."""
 
     def __init__(self, context: MountContext) -> None:

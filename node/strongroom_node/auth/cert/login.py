@@ -115,7 +115,7 @@ async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Ro
                 match.chain[0], match.chain[1], match.loaded_role.responders, role.ocsp_this_update_max_age
             )
             if not await ocsp.passes_ocsp_check(
-                role, query, engine.ocsp_cache, now, engine.get_config().ocsp_cache_size
+                engine.web_client, role, query, engine.ocsp_cache, now, engine.get_config().ocsp_cache_size
             ):
                 continue
         current_role = engine.get_role(match.name)  # the role may have changed or been deleted during the checks

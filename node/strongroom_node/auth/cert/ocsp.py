@@ -17,7 +17,7 @@ from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsag
 
 from strongroom_node.auth.cert.records import Role
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
-from strongroom_node.sdk.web import WebRequestFailed, send_request
+from strongroom_node.sdk.web import WebClient, WebRequestFailed
 
 SERVERS_MAX: Final = 4
 SERVER_TIMEOUT_SECONDS: Final = 5.0
@@ -75,7 +75,9 @@ class OCSPCache:
             self._statuses.popitem(last=False)
 
 
-async def passes_ocsp_check(role: Role, query: OCSPQuery, cache: OCSPCache, now: float, cache_size_max: int) -> bool:
+async def passes_ocsp_check(
+    client: WebClient, role: Role, query: OCSPQuery, cache: OCSPCache, now: float, cache_size_max: int
+) -> bool:
     """Return whether a certificate passes the role's OCSP check.
 
     The first response with the status good or revoked decides, unless the role requires all servers to agree. If the
@@ -88,7 +90,7 @@ async def passes_ocsp_check(role: Role, query: OCSPQuery, cache: OCSPCache, now:
     servers = (role.ocsp_servers_override or _read_responder_urls(query.leaf))[:SERVERS_MAX]
     results: list[tuple[bool, float]] = []
     for url in servers:
-        result = await _query_responder(url, query, now, retries=role.ocsp_max_retries)
+        result = await _query_responder(client, url, query, now, retries=role.ocsp_max_retries)
         if result is not None:
             results.append(result)
             if not result[0] or not role.ocsp_query_all_servers:
@@ -100,17 +102,20 @@ async def passes_ocsp_check(role: Role, query: OCSPQuery, cache: OCSPCache, now:
     return is_valid
 
 
-async def _query_responder(url: str, query: OCSPQuery, now: float, *, retries: int) -> tuple[bool, float] | None:
+async def _query_responder(
+    client: WebClient, url: str, query: OCSPQuery, now: float, *, retries: int
+) -> tuple[bool, float] | None:
     """Return one server's result and its expiry, or None without a valid response. Retry 5xx and network errors."""
     # SHA-1 only identifies the issuer here, and many responders support no other hash.
     request = ocsp.OCSPRequestBuilder().add_certificate(query.leaf, query.issuer, hashes.SHA1()).build()  # noqa: S303
     headers = {"Content-Type": "application/ocsp-request", "Accept": "application/ocsp-response"}
+    body = request.public_bytes(Encoding.DER)
     with suppress(TimeoutError):
         async with asyncio.timeout(SERVER_TIMEOUT_SECONDS):
             for attempt in range(1 + retries):
                 await asyncio.sleep(_RETRY_DELAY_SECONDS if attempt else 0)
                 with suppress(WebRequestFailed):
-                    response = await send_request("POST", url, headers=headers, body=request.public_bytes(Encoding.DER))
+                    response = await client.send_request("POST", url, headers=headers, body=body, is_idempotent=True)
                     if response.status < 500:
                         return (
                             parse_ocsp_response(response.body, request, query, now) if response.status == 200 else None

@@ -57,34 +57,42 @@ class GitHubUser:
     teams: list[Team]
 
 
-async def fetch_token_owner(base_url: str, token: str) -> GitHubUser:
+async def fetch_token_owner(client: web.WebClient, base_url: str, token: str) -> GitHubUser:
     """Return the owner of a token. Raise PermissionDenied if the token is invalid or lacks the required scope."""
     if _TOKEN.fullmatch(token) is None:
         raise BadRequest("invalid token")
-    user = (await _fetch_page(base_url, "user", token, _User))[0]
+    user = (await _fetch_page(client, base_url, "user", token, _User))[0]
     if not is_valid_map_key(user.login):  # it becomes the alias name, which policy templates use
         raise PermissionDenied
-    organizations = await _fetch_all_pages(base_url, "user/orgs", token, list[Organization])
-    return GitHubUser(user.login, organizations, await _fetch_all_pages(base_url, "user/teams", token, list[Team]))
+    organizations = await _fetch_all_pages(client, base_url, "user/orgs", token, list[Organization])
+    return GitHubUser(
+        user.login, organizations, await _fetch_all_pages(client, base_url, "user/teams", token, list[Team])
+    )
 
 
-async def fetch_organization_id(base_url: str, name: str) -> int:
+async def fetch_organization_id(client: web.WebClient, base_url: str, name: str) -> int:
     """Return an organization's ID, which needs no token. Raise RequestError."""
-    return (await _fetch_page(base_url, f"orgs/{name}", "", Organization))[0].id
+    return (await _fetch_page(client, base_url, f"orgs/{name}", "", Organization))[0].id
 
 
-async def _fetch_all_pages(base_url: str, path: str, token: str, response_type: type[list[T]]) -> list[T]:
+async def _fetch_all_pages(
+    client: web.WebClient, base_url: str, path: str, token: str, response_type: type[list[T]]
+) -> list[T]:
     """Fetch all pages of a list. Build each URL locally, so that a Link header cannot send the token elsewhere."""
     all_items: list[T] = []
     for page in range(1, PAGES_MAX + 1):
-        items, has_more = await _fetch_page(base_url, f"{path}?per_page={PAGE_SIZE}&page={page}", token, response_type)
+        items, has_more = await _fetch_page(
+            client, base_url, f"{path}?per_page={PAGE_SIZE}&page={page}", token, response_type
+        )
         all_items += items
         if not has_more:
             return all_items
     raise UpstreamFailed("GitHub's response has too many pages")
 
 
-async def _fetch_page(base_url: str, path: str, token: str, response_type: type[T]) -> tuple[T, bool]:
+async def _fetch_page(
+    client: web.WebClient, base_url: str, path: str, token: str, response_type: type[T]
+) -> tuple[T, bool]:
     """Return one decoded response, and whether there is a next page."""
     headers = {
         "Accept": "application/vnd.github+json",
@@ -94,7 +102,7 @@ async def _fetch_page(base_url: str, path: str, token: str, response_type: type[
     if token:
         headers["Authorization"] = f"Bearer {token}"
     try:
-        response = await web.send_request("GET", (base_url or BASE_URL) + path, headers=headers)
+        response = await client.send_request("GET", (base_url or BASE_URL) + path, headers=headers)
     except web.WebRequestFailed as error:
         raise SystemUnreachable(f"GitHub is unreachable: {error}") from error
     _check_status(response)

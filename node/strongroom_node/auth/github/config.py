@@ -43,7 +43,7 @@ async def write(engine: GitHubEngine, request: Request) -> Response | None:
     )
     if not organization_id:
         try:
-            organization_id = await fetch_organization_id(base_url, organization)
+            organization_id = await fetch_organization_id(engine.web_client, base_url, organization)
         except RequestError as error:
             warning = MISSING_ID_WARNING.format(reason="; ".join(error.messages))
 

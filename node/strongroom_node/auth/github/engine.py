@@ -6,10 +6,10 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import UnsupportedPath
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams, sanitize_policies
+from strongroom_node.sdk.web._engine import WebEngine
 
 DEFAULT_KEY: Final = "default"
 """The map entry whose policies apply to every member, as in Vault."""
@@ -48,7 +48,7 @@ TEAMS: Final = _declare_policy_map("team/")
 USERS: Final = _declare_policy_map("user/")
 
 
-class GitHubEngine(Engine):
+class GitHubEngine(WebEngine):
     """A github mount."""
 
     def get_config(self) -> Config | None:

@@ -32,7 +32,7 @@ async def _build_login_for_org_member(engine: GitHubEngine, config: Config, requ
     """Build the login for a GitHub token. Raise PermissionDenied unless its owner is in the organization."""
     if not config.token.allows_address(request.remote_address):
         raise PermissionDenied
-    caller = await fetch_token_owner(config.base_url, token)
+    caller = await fetch_token_owner(engine.web_client, config.base_url, token)
     config_before_fetch = config
     config = engine.get_config() or Config(organization="")
     # Ignore `organization_id`, because a concurrent login may have stored it in the meantime.

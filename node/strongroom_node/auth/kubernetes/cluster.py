@@ -1,6 +1,7 @@
 """Call the Kubernetes API: review tokens, and read namespaces and service accounts."""
 
 from dataclasses import replace
+from functools import partial
 from typing import Final, TypeVar
 
 import msgspec
@@ -20,7 +21,9 @@ _CALLER_TOKEN_SOURCE: Final = "the login JWT"
 _ALIAS_ANNOTATION_PREFIX: Final = "vault.hashicorp.com/alias-metadata-"
 
 
-def build_client(config: Config, caller_token: str, namespace: Namespace) -> KubernetesClient:
+def build_client(
+    config: Config, caller_token: str, namespace: Namespace, web_client: web.WebClient
+) -> KubernetesClient:
     """Return an API client. It uses the caller's token if neither the configuration nor the pod provides one.
 
     Only a mount of the root namespace gets the pod's credentials, because a tenant could otherwise configure its own
@@ -34,6 +37,8 @@ def build_client(config: Config, caller_token: str, namespace: Namespace) -> Kub
         token_field="token_reviewer_jwt",
         may_use_pod_credentials=may_use_pod_credentials,
     )
+    # The auth method's only POST is the TokenReview, which changes nothing.
+    client = replace(client, send_request=partial(web_client.send_request, is_idempotent=True))
     return client if client.bearer else replace(client, bearer=caller_token, bearer_source=_CALLER_TOKEN_SOURCE)
 
 

@@ -4,9 +4,9 @@ from typing import Final
 
 import msgspec
 
-from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
+from strongroom_node.sdk.web._engine import WebEngine
 
 ALIAS_SOURCE_UID: Final = "serviceaccount_uid"
 ALIAS_SOURCE_NAME: Final = "serviceaccount_name"
@@ -47,7 +47,7 @@ CONFIG: Final = Records("config", Config)
 ROLES: Final = Records("role/", Role)
 
 
-class KubernetesEngine(Engine):
+class KubernetesEngine(WebEngine):
     """A kubernetes mount: its configuration, and roles at `role/<name>`."""
 
     def get_config(self) -> Config | None:

@@ -43,7 +43,7 @@ async def login(engine: KubernetesEngine, request: Request) -> Response | None:
     if config is None:
         raise BadRequest("could not load backend configuration: the auth method is not configured")
     account = validate_token(token, role, config, engine.system.now())
-    client = build_client(config, token, engine.system.namespace)
+    client = build_client(config, token, engine.system.namespace, engine.web_client)
     await review_token(client, token, account, role.audience)
     if not await _is_namespace_allowed(client, account, role):
         raise PermissionDenied("namespace not authorized")
@@ -107,7 +107,7 @@ async def renew(engine: KubernetesEngine, request: Request) -> Response | None:
     try:
         async with asyncio.timeout(RENEWAL_CHECK_TIMEOUT_SECONDS):
             await _verify_account(
-                build_client(config, token, engine.system.namespace),
+                build_client(config, token, engine.system.namespace, engine.web_client),
                 request.auth.meta,
                 role,
                 token,

@@ -143,7 +143,12 @@ class AWSSecretsEngine(RootKeyEngine):
         endpoints = _list_endpoints(root, service)
         with self.system.get_health_tracker().track_call(operation):
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
-                aws = AWS(await self._resolve_credentials(root), self.system.now, max_retries=root.max_retries)
+                aws = AWS(
+                    await self._resolve_credentials(root),
+                    self.system.now,
+                    max_retries=root.max_retries,
+                    client=self.web_client,
+                )
                 try:
                     for url, region in endpoints[:-1]:
                         with suppress(AWSUnavailable, TimeoutError):

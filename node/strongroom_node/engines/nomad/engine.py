@@ -106,6 +106,7 @@ class NomadEngine(Engine):
                 headers={"X-Nomad-Token": config.token} if config.token else {},
                 body=None if body is None else msgspec.json.encode(body),
                 tls=await self._get_tls_context(config) if url.startswith("https:") else None,
+                is_idempotent=method != "PUT",  # each PUT creates a token
             )
         except WebRequestFailed as error:
             raise SystemUnreachable(str(error)) from None

@@ -75,10 +75,15 @@ def parse_base_url(url: str) -> str:
     return url.rstrip("/")
 
 
+def _has_idle_connections(pool: "ClientSession") -> bool:
+    return pool.connector is not None and any(pool.connector._conns.values())  # noqa: SLF001  -- no public count
+
+
 class WebClient:
     """Sends requests over a pool of connections. A mount creates one, and closes it in `Engine.close`.
 
-    A connection is reused only for the same server and the same `tls` object, so cache the TLS context.
+    A connection is reused only for the same server, proxy, `server_name` and `tls` object. Cache the TLS context, and
+    create a new one when a CA or a client certificate changes. The pool stores no cookies or headers.
     """
 
     def __init__(self, *, is_pooled: bool = True) -> None:
@@ -101,12 +106,17 @@ class WebClient:
         timeout_seconds: float = RESPONSE_TIMEOUT_SECONDS,
         bytes_max: int = RESPONSE_BYTES_MAX,
         unix_socket: str = "",
+        is_idempotent: bool | None = None,
     ) -> WebResponse:
         """Send one request through the environment's proxy. Redirects are not followed.
 
         If the URL came from a document, pass that document's URL as `named_by`. The URL must then have the same origin,
         or be `https` and public, so that an outsider cannot reach the internal network through this node. With
         `unix_socket`, the request goes to that socket instead of the URL's host.
+
+        A server may close an idle connection just as it is reused. If the server disconnects without a response, an
+        idempotent request is therefore retried once, on a new connection. `is_idempotent` defaults to the method's
+        meaning in HTTP.
 
         Raises WebRequestFailed if there is no response, or if it exceeds `timeout_seconds` or `bytes_max`.
         """
@@ -135,6 +145,7 @@ class WebClient:
                 bytes_max=bytes_max,
                 unix_socket=unix_socket,
                 pool=self._pool,
+                is_idempotent=is_idempotent,
             )
         finally:
             _in_flight_by_server[server] -= 1
@@ -149,7 +160,9 @@ class WebClient:
         await self._close_unused_pool()
 
     async def _close_unused_pool(self) -> None:
-        if self._pool is not None and not (self._is_pooled or self._in_flight):
+        if self._pool is None or self._in_flight:
+            return
+        if not (self._is_pooled and _has_idle_connections(self._pool)):
             pool, self._pool = self._pool, None
             await pool.close()
 

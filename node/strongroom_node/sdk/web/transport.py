@@ -27,6 +27,8 @@ from strongroom_node.sdk.web.response import (
 IDLE_CONNECTION_SECONDS: Final = 4.0
 """How long a pool keeps an idle connection: less than 5 seconds, the shortest common keep-alive timeout."""
 
+_IDEMPOTENT_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS", "PUT", "DELETE"})
+
 
 class _PublicAddressResolver(AbstractResolver):
     """Resolves host names to public addresses only.
@@ -76,8 +78,11 @@ async def _create_connector(url: str, referrer_url: str, proxy: str | None) -> a
 
 
 def open_session(connector: aiohttp.BaseConnector | None = None) -> aiohttp.ClientSession:
-    """Open a session that stores no cookies and decompresses nothing."""
-    return aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar(), auto_decompress=False)
+    """Open a session that stores no cookies, decompresses nothing and repeats no request."""
+    session = aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar(), auto_decompress=False)
+    # aiohttp would repeat every PUT, even one that creates a token, and possibly on another stale connection.
+    session._retry_connection = False  # noqa: SLF001  -- it has no public switch
+    return session
 
 
 def open_pooled_session() -> aiohttp.ClientSession:
@@ -99,32 +104,41 @@ async def exchange(
     bytes_max: int,
     unix_socket: str = "",
     pool: aiohttp.ClientSession | None = None,
+    is_idempotent: bool | None = None,
 ) -> WebResponse:
     """Send one request and return its response; see `web.send_request`. Raises WebRequestFailed.
 
     `named_by` is the URL of the remote document that supplied `url`, if any. A request that needs its own connector,
     for a Unix socket or to reject private addresses, does not use `pool`.
     """
-    try:
+    may_retry = method in _IDEMPOTENT_METHODS if is_idempotent is None else is_idempotent
+
+    async def send(shared_session: aiohttp.ClientSession | None) -> WebResponse:
         proxy = None if unix_socket else select_proxy(url, getproxies_environment())
+        connector = aiohttp.UnixConnector(unix_socket) if unix_socket else await _create_connector(url, named_by, proxy)
+        async with (
+            nullcontext(shared_session) if shared_session and connector is None else open_session(connector) as session,
+            session.request(
+                method,
+                url,
+                data=body,
+                headers=headers,
+                allow_redirects=False,
+                proxy=proxy,
+                ssl=True if tls is None else tls,
+                server_hostname=server_name or None,
+            ) as response,
+        ):
+            return await _read_response(response, bytes_max)
+
+    try:
         async with asyncio.timeout(timeout_seconds):
-            connector = (
-                aiohttp.UnixConnector(unix_socket) if unix_socket else await _create_connector(url, named_by, proxy)
-            )
-            async with (
-                open_session(connector) if connector is not None or pool is None else nullcontext(pool) as session,
-                session.request(
-                    method,
-                    url,
-                    data=body,
-                    headers=headers,
-                    allow_redirects=False,
-                    proxy=proxy,
-                    ssl=True if tls is None else tls,
-                    server_hostname=server_name or None,
-                ) as response,
-            ):
-                return await _read_response(response, bytes_max)
+            try:
+                return await send(pool)
+            except aiohttp.ClientError as error:
+                if not (may_retry and _describe_error(error) == _CONNECTION_CLOSED_REASON):
+                    raise
+            return await send(None)  # the pool's other idle connections are probably closed too
     except TimeoutError:
         raise WebRequestFailed(f"no response within {timeout_seconds:.0f} seconds") from None
     except (aiohttp.ClientError, ValueError, OSError) as error:
@@ -156,6 +170,7 @@ _REASONS_BY_ERROR_TYPE: Final[tuple[tuple[type[Exception], str], ...]] = (
     (aiohttp.ClientConnectorDNSError, "the server's name cannot be resolved"),
     (aiohttp.ClientSSLError, "the TLS handshake with the server failed"),
     (aiohttp.ServerDisconnectedError, _CONNECTION_CLOSED_REASON),
+    (aiohttp.ClientConnectionResetError, _CONNECTION_CLOSED_REASON),
 )
 
 

@@ -98,6 +98,7 @@ class TransitClient:
             body=None if body is None else msgspec.json.encode(body),
             tls=settings.tls,
             server_name=settings.tls_server_name,
+            is_idempotent=True,  # it only uses keys and renews its token
             timeout_seconds=CALL_TIMEOUT_SECONDS,
             bytes_max=self._bytes_max,
         )

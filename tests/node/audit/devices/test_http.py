@@ -6,6 +6,7 @@ from contextlib import nullcontext
 
 import pytest
 from support.fakes.vault import running_fake
+from support.harness.polling import wait_until
 
 from strongroom_node.audit.devices import http
 from strongroom_node.audit.devices.file import AllowedDirectories
@@ -70,3 +71,14 @@ async def test_collector_is_probed_when_the_device_opens(collector, status, is_a
 async def test_invalid_http_options_are_rejected(options):
     with pytest.raises(BadRequest):
         http.create_sink({"uri": "http://127.0.0.1/", **options}, AllowedDirectories())
+
+
+async def test_deliveries_share_a_connection_until_the_sink_is_closed(collector):
+    collector.keeps_alive = True
+    collector.add_response("POST", "logs", status=204)
+    sink = create_sink(collector)
+    for _ in range(2):
+        await asyncio.to_thread(sink.write, [b"1"])
+    assert collector.connection_count == 1
+    await asyncio.to_thread(sink.close)
+    await wait_until(lambda: collector.closed_count == 1)

@@ -154,3 +154,11 @@ async def test_trusted_rsa_responder_does_not_authenticate_the_response_of_anoth
 async def test_ocsp_response_signed_with_a_hash_shorter_than_sha256_fails_the_login(ca, can_log_in):
     ann = ca.issue()
     assert await can_log_in(ann, ca.build_ocsp_response(ann, digest=hashes.SHA224)) is False
+
+
+async def test_ocsp_queries_share_a_connection(ca, cert, can_log_in, server):
+    server.keeps_alive = True
+    for certificate in (ca.issue("ann"), ca.issue("bob")):
+        assert await can_log_in(certificate, ca.build_ocsp_response(certificate))
+    await cert.engine.close()
+    assert server.connection_count == 1

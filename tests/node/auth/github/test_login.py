@@ -161,3 +161,10 @@ async def test_renewal_rechecks_membership_and_teams(mount, github):
     github.users.clear()
     with pytest.raises(PermissionDenied):
         await ENGINE.renew_login(mount.engine, request)
+
+
+async def test_calls_of_a_login_share_a_connection(mount, github):
+    github.keeps_alive, github.connection_count = True, 0
+    await login(mount, github.token("ann", ["acme"], {"acme": []}))
+    await mount.engine.close()
+    assert github.connection_count == 1

@@ -11,6 +11,9 @@ from strongroom_node.auth.kubernetes.cluster import build_client, review_token
 from strongroom_node.auth.kubernetes.engine import Config
 from strongroom_node.sdk.errors import PermissionDenied, UpstreamFailed
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE
+from strongroom_node.sdk.web import WebClient
+
+UNPOOLED = WebClient(is_pooled=False)
 
 
 @pytest.mark.integration
@@ -19,12 +22,15 @@ async def test_token_review_accepts_only_a_valid_token_of_the_claimed_service_ac
     token = cluster.token()
     account = ServiceAccount("prod", "web", "u-1", audiences=(AUDIENCE,))
     with_reviewer = build_client(
-        Config(host=address, token_reviewer_jwt=REVIEWER, allow_local_ca_jwt=False), "", ROOT_NAMESPACE
+        Config(host=address, token_reviewer_jwt=REVIEWER, allow_local_ca_jwt=False), "", ROOT_NAMESPACE, UNPOOLED
     )
     await review_token(with_reviewer, token, account, "")
     await review_token(with_reviewer, token, account, AUDIENCE)
     await review_token(
-        build_client(Config(host=address, allow_local_ca_jwt=False), token, ROOT_NAMESPACE), token, account, ""
+        build_client(Config(host=address, allow_local_ca_jwt=False), token, ROOT_NAMESPACE, UNPOOLED),
+        token,
+        account,
+        "",
     )
     with pytest.raises(PermissionDenied):
         await review_token(with_reviewer, "unknown", account, "")
@@ -32,14 +38,17 @@ async def test_token_review_accepts_only_a_valid_token_of_the_claimed_service_ac
         await review_token(with_reviewer, token, ServiceAccount("prod", "job", account.uid), "")
     with pytest.raises(PermissionDenied):
         await review_token(
-            build_client(Config(host=address, allow_local_ca_jwt=False), "unknown", ROOT_NAMESPACE),
+            build_client(Config(host=address, allow_local_ca_jwt=False), "unknown", ROOT_NAMESPACE, UNPOOLED),
             "unknown",
             account,
             "",
         )
     with pytest.raises(UpstreamFailed):
         await review_token(
-            build_client(Config(host=address, token_reviewer_jwt="old"), "", ROOT_NAMESPACE), token, account, ""
+            build_client(Config(host=address, token_reviewer_jwt="old"), "", ROOT_NAMESPACE, UNPOOLED),
+            token,
+            account,
+            "",
         )
 
 

@@ -368,3 +368,31 @@ async def test_login_fails_if_the_config_changes_during_the_token_review(mount, 
 async def test_token_with_invalid_utf8_is_denied(mount):
     token = "eyJhbGciOiL_In0.e30.c2ln"  # the header is {"alg":"\xff"}
     await expect_denial(mount, token)
+
+
+async def test_logins_share_a_connection_until_the_ca_changes_or_the_mount_closes(mount):
+    ca = trustme.CA()
+    with running_cluster_api(ca) as api:
+        api.keeps_alive = True
+
+        async def trust(issuer):
+            pem = issuer.cert_pem.bytes().decode()
+            await mount.request("update", "config", {"kubernetes_host": api.address, "kubernetes_ca_cert": pem})
+
+        await trust(ca)
+        for name in ("u-1", "u-2"):
+            assert (await login(mount, api.token(uid=name))).alias == name
+        assert api.connection_count == 1
+        await trust(trustme.CA())
+        with pytest.raises(SystemUnreachable, match="not trusted"):
+            await login(mount, api.token())
+        await trust(ca)
+        await mount.engine.close()
+        await login(mount, api.token())
+        assert api.connection_count == 2
+
+
+async def test_token_review_is_retried_if_the_api_closes_the_connection(mount, cluster):
+    cluster.disconnects = 1
+    assert (await login(mount, cluster.token())).alias == "u-1"
+    assert len(cluster.requests) == 2

@@ -20,6 +20,8 @@ from strongroom_node.sdk.kubernetes.client import KubernetesClient
 from strongroom_node.sdk.ldap.connection import DirectoryErrorResult, Entry
 from strongroom_node.sdk.ldap.directory import Directory
 
+UNPOOLED = web.WebClient(is_pooled=False)
+
 
 def build_provider(address):
     metadata = DiscoveryDocument(issuer=address, jwks_uri=address, token_endpoint=f"{address}/token")
@@ -27,17 +29,19 @@ def build_provider(address):
 
 
 async def call_aws_sts(address):
-    await aws_login._identify_caller(SimpleNamespace(url=address, headers={}, body=b""), 0)
+    await aws_login._identify_caller(SimpleNamespace(url=address, headers={}, body=b""), 0, UNPOOLED)
 
 
 async def call_aws_ec2(address):
     config = SimpleNamespace(max_retries=0, endpoint=address)
-    engine = SimpleNamespace(get_client_config=lambda: config, system=SimpleNamespace(now=lambda: 0.0))
+    engine = SimpleNamespace(
+        get_client_config=lambda: config, system=SimpleNamespace(now=lambda: 0.0), web_client=UNPOOLED
+    )
     await aws_api.AWSAccountClient(engine, AWSKeys("id", "secret")).fetch_instance("i-1", "us-east-1", "1")
 
 
 async def call_github(address):
-    await github_api.fetch_token_owner(f"{address}/", "token")
+    await github_api.fetch_token_owner(UNPOOLED, f"{address}/", "token")
 
 
 async def call_kubernetes(address):

@@ -10,6 +10,7 @@ from support.servers.moto import running_moto
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.engines.aws import ENGINE
 from strongroom_node.sdk import web
+from strongroom_node.sdk.web import transport
 
 _ENVIRONMENT = ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_IAM", "AWS_ENDPOINT_URL_STS", "AWS_REGION", "AWS_DEFAULT_REGION")
 _DOCUMENT = '{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}'
@@ -34,15 +35,15 @@ def aws(moto):
 @pytest.fixture(autouse=True)
 def blocked_urls(monkeypatch):
     """Block every request to a host other than loopback, and return the list of blocked URLs."""
-    urls, send_request = [], web.send_request
+    urls, exchange = [], transport.exchange
 
-    async def guarded(method, url, **options):
+    async def guarded(method, url, *arguments, **options):
         if urlsplit(url).hostname == "127.0.0.1":
-            return await send_request(method, url, **options)
+            return await exchange(method, url, *arguments, **options)
         urls.append(url)
         raise web.WebRequestFailed("this test stays on its machine")
 
-    monkeypatch.setattr(web, "send_request", guarded)
+    monkeypatch.setattr(transport, "exchange", guarded)
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     for name in _ENVIRONMENT:
         monkeypatch.delenv(name, raising=False)

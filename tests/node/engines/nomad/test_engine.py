@@ -45,6 +45,12 @@ class TestFakeNomad(NomadSuite):
         fake.add_response("DELETE", "acl/token/id", body, status)
         assert "marked-token" not in str(await node.expect_error("update", REVOKE_ALL, sync=True))
 
+    async def test_token_creation_is_not_repeated_after_a_lost_response(self, node, fake):
+        await configure(node, address=fake.address)
+        fake.disconnects = 1
+        assert "closed the connection" in str(await node.expect_error("read", "nomad/creds/app"))
+        assert fake.paths().count("PUT acl/token") == 1
+
     async def test_acls_are_not_bootstrapped_during_the_takeover_hold(self, node, fake):
         bodies = {"config/access": {"address": fake.address}, "role/app": {"policies": "readers"}}
         rejected = await try_everything_on_hold(node, "nomad/", bodies=bodies)

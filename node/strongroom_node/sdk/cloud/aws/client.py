@@ -22,6 +22,8 @@ from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status
 
+_IDEMPOTENT_PREFIXES: Final = ("Get", "List", "Describe", "AssumeRole", "Encrypt", "Decrypt", "Sign")
+"""The prefixes of the actions that change nothing in the account."""
 _API_VERSIONS: Final = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
 
 REASON_CHARACTERS_MAX: Final = 512
@@ -116,8 +118,11 @@ def resolve_endpoint(service: str, region: str) -> tuple[str, str]:
 class AWS:
     """An AWS client that signs calls with the given credentials. `now` returns Unix seconds."""
 
-    def __init__(self, keys: AWSKeys, now: Callable[[], float], *, max_retries: int = 0) -> None:
-        """Create the client. See `send` for `max_retries`."""
+    def __init__(
+        self, keys: AWSKeys, now: Callable[[], float], *, max_retries: int = 0, client: web.WebClient | None = None
+    ) -> None:
+        """Create the client. See `send` for `max_retries` and `client`."""
+        self._client = client
         self._max_retries = max_retries
         self.keys = keys
         self._now = now
@@ -127,7 +132,7 @@ class AWS:
         url = build_endpoint_url(url)
         body = urlencode({"Action": action, "Version": _API_VERSIONS[service], **parameters}).encode()
         headers = sign_request(self.keys, service, region, url, body, self._now())
-        return await send(url, headers, body, action, max_retries=self._max_retries)
+        return await send(url, headers, body, action, max_retries=self._max_retries, client=self._client)
 
     async def call_json(
         self,
@@ -151,7 +156,13 @@ class AWS:
         }
         headers = sign_request(self.keys, service, region, url, body, self._now(), protocol_headers)
         try:
-            response = await client.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
+            response = await client.send_request(
+                "POST",
+                url.rstrip("/") + "/",
+                headers=headers,
+                body=body,
+                is_idempotent=action.startswith(_IDEMPOTENT_PREFIXES),
+            )
         except web.WebRequestFailed as error:
             raise AWSUnavailable(f"AWS is unreachable: {error}") from error
         try:
@@ -224,26 +235,41 @@ def _get_sdk_session() -> Any:
     return get_session()
 
 
-async def send(url: str, headers: Mapping[str, str], body: bytes, action: str, *, max_retries: int = 0) -> ET.Element:
+async def send(
+    url: str,
+    headers: Mapping[str, str],
+    body: bytes,
+    action: str,
+    *,
+    max_retries: int = 0,
+    client: web.WebClient | None = None,
+) -> ET.Element:
     """Send a signed call and return the root of its response. Raises AWSErrorResponse or AWSUnavailable.
 
     A call is retried up to `max_retries` times if it is throttled or gets a 5xx. A call that creates a user or a key is
     not retried after a 5xx, because it may have taken effect. A retry would then create a duplicate, and no lease or
-    role would track the first one.
+    role would track the first one. Only an idempotent call uses the pool of `client`, so that a stale connection
+    cannot leave the outcome of a change unknown.
     """
     for retry in range(min(DEFAULT_RETRIES if max_retries < 0 else max_retries, RETRIES_MAX)):
         try:
-            return await _send_once(url, headers, body, action)
+            return await _send_once(url, headers, body, action, client)
         except AWSUnavailable as error:
             if not (error.is_throttled or (is_outage_status(error.status) and not action.startswith("Create"))):
                 raise
         await asyncio.sleep(RETRY_BACKOFF.compute_delay(retry + 1))
-    return await _send_once(url, headers, body, action)
+    return await _send_once(url, headers, body, action, client)
 
 
-async def _send_once(url: str, headers: Mapping[str, str], body: bytes, action: str) -> ET.Element:
+async def _send_once(
+    url: str, headers: Mapping[str, str], body: bytes, action: str, client: web.WebClient | None
+) -> ET.Element:
+    is_idempotent = action.startswith(_IDEMPOTENT_PREFIXES)
+    send_request = client.send_request if client and is_idempotent else web.send_request
     try:
-        response = await web.send_request("POST", url.rstrip("/") + "/", headers=headers, body=body)
+        response = await send_request(
+            "POST", url.rstrip("/") + "/", headers=headers, body=body, is_idempotent=is_idempotent
+        )
     except web.WebRequestFailed as error:
         raise AWSUnavailable(f"AWS is unreachable: {error}") from error
     root = _parse_xml(response.body)

@@ -14,7 +14,7 @@ import msgspec
 from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.sdk.cloud.aws.client import NO_SUCH_ENTITY, AWSErrorResponse, describe_aws_error, list_members
 from strongroom_node.sdk.deprecation import keep_released_names
-from strongroom_node.sdk.engine import Engine, MountContext
+from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import Records
@@ -22,6 +22,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.rotation import root as root_rotation  # noqa: F401  -- holds successors of released names
 from strongroom_node.sdk.rotation.root import RootKey, RootRotation
+from strongroom_node.sdk.web._engine import WebEngine
 from strongroom_storage.transaction import Transaction
 
 KEYS_MAX: Final = 2
@@ -32,7 +33,7 @@ KEY_POLL_SECONDS: Final = 1.0
 """The number of attempts to use a new key, and the delay between them. AWS usually accepts a key within seconds."""
 
 
-class RootKeyEngine(Engine, ABC):
+class RootKeyEngine(WebEngine, ABC):
     """A mount whose configuration holds an access key of an IAM user."""
 
     root_records: ClassVar[Records[Any]]
