@@ -18,6 +18,7 @@ from strongroom_node.lease_index.index import POSTPONED_INDEX, DueEntry, LeaseIn
 from strongroom_node.lease_index.lease import DECODE_ERRORS
 from strongroom_node.tokens.record import ORPHAN_CHILDREN, build_expiration_index_id
 from strongroom_node.tokens.store import TokenStore
+from strongroom_storage.aligned_timers import get_aligned_delay
 from strongroom_storage.errors import StorageError
 from strongroom_storage.transaction import Transaction
 
@@ -35,8 +36,8 @@ BUSY_SCAN_INTERVAL_SECONDS: Final = 1.0
 
 CORRUPT_RECORD_RETRY_DELAY_SECONDS: Final = 3600.0
 
-IDLE_SECONDS_MAX: Final = 30.0
-"""The maximum interval between scans, in case a commit took longer than the TTL of the lease that it created."""
+IDLE_SCAN_INTERVAL_SECONDS: Final = 1.0
+"""The maximum interval between scans, in case the clock has stepped, or a commit took longer than its lease's TTL."""
 
 _log = structlog.get_logger("expiration")
 
@@ -211,10 +212,10 @@ class ExpirationWorker:
             else:
                 expired_entries.append(due_entry)
         await self._delete_stale_entries(stale_entries)
-        if expired_entries:
-            await self._index.rate_limiter.wait_for_slot()
         try:
-            await self._tokens.revoke(*(due_entry.token for due_entry in expired_entries))
+            if expired_entries:  # even an empty revocation would request another scan
+                await self._index.rate_limiter.wait_for_slot()
+                await self._tokens.revoke(*(due_entry.token for due_entry in expired_entries))
         except DECODE_ERRORS:
             for due_entry in expired_entries:
                 try:
@@ -286,7 +287,9 @@ class ExpirationWorker:
     async def _sleep_until_due(self, next_due_time: float | None) -> None:
         now = self._now()
         wake_time = min(
-            now + IDLE_SECONDS_MAX, self._earliest_due, float("inf") if next_due_time is None else next_due_time
+            now + get_aligned_delay(IDLE_SCAN_INTERVAL_SECONDS),
+            self._earliest_due,
+            float("inf") if next_due_time is None else next_due_time,
         )
         self._sleeps_until = wake_time
         try:

@@ -15,7 +15,7 @@ import structlog
 from strongroom_node.core.mounts.periodic import PERIODIC_INTERVAL_SECONDS
 from strongroom_node.expiration.clock_steps import ClockStepDetector
 from strongroom_node.expiration.revocation import is_fatal_error
-from strongroom_node.expiration.worker import IDLE_SECONDS_MAX, SCAN_INTERVAL_SECONDS_MIN
+from strongroom_node.expiration.worker import SCAN_INTERVAL_SECONDS_MIN
 from strongroom_node.namespaces.deletion import advance_deletion
 from strongroom_node.namespaces.ledger import DueWork, WorkKind
 from strongroom_node.namespaces.store import NamespaceRecord
@@ -34,6 +34,9 @@ PAGE_SIZE: Final = 32
 
 STORAGE_RETRY_SECONDS: Final = 1.0
 FAILURE_RETRY_SECONDS: Final = 60.0
+
+IDLE_SECONDS_MAX: Final = 30.0
+"""The maximum interval between scans, in case a commit took longer than the TTL of the lease that it created."""
 
 _log = structlog.get_logger("expiration")
 

@@ -420,3 +420,11 @@ async def test_resumed_revoke_orphan_does_not_revoke_the_children(harness):
     await revoke_all_due(harness.worker)
     assert harness.tokens.get_stored(parent.key) is None
     assert harness.tokens.lookup(child).is_orphan
+
+
+async def test_scan_that_finds_nothing_due_does_not_request_another_scan(harness):
+    await harness.token(ttl=DAY)
+    notified_times = []
+    harness.index.set_listener(notified_times.append)
+    await harness.worker.scan_due()
+    assert notified_times == []
