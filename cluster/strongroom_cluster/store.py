@@ -19,6 +19,7 @@ from strongroom_cluster.local import TERM, LocalLog
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.recovery import StoreDirectory, StoreSource
 from strongroom_cluster.snapshots.stream import ReadView
+from strongroom_storage.aligned_timers import get_aligned_delay
 from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
@@ -51,7 +52,8 @@ class StoreFiles:
 
     def start_trimming_memory_map(self) -> None:
         """Start limiting the resident size of the store's memory map."""
-        self._timer = asyncio.get_running_loop().call_later(self.backend.trim(), self.start_trimming_memory_map)
+        delay = get_aligned_delay(self.backend.trim())
+        self._timer = asyncio.get_running_loop().call_later(delay, self.start_trimming_memory_map)
 
     async def close(self, *, is_clean: bool) -> None:
         """Release all files. With `is_clean`, also sync the store and mark it as cleanly closed."""

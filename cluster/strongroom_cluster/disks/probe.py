@@ -1,6 +1,5 @@
 """The disk probe, with which a node detects a hung or slow disk before a request does, and detects its recovery."""
 
-import asyncio
 import os
 import tempfile
 from contextlib import suppress
@@ -9,6 +8,7 @@ from typing import IO, Final
 
 from strongroom_cluster.disks.health import PROBE_INTERVAL_SECONDS
 from strongroom_cluster.disks.watch import DiskThread, DiskWatch
+from strongroom_storage.aligned_timers import sleep_aligned
 
 _SECTOR: Final = bytes(512)
 
@@ -28,7 +28,7 @@ class DiskProbe:
         self._is_running = True
         try:
             while True:
-                await asyncio.sleep(PROBE_INTERVAL_SECONDS)
+                await sleep_aligned(PROBE_INTERVAL_SECONDS)
                 if self._watch.has_peers() and not self._watch.health.operations:
                     self._thread.start(self._sync_file, lambda _seconds, _error: self._close_if_stopped())
         finally:

@@ -139,6 +139,11 @@ class PeerConnections:
         if self.stall_reporter is not None:
             self.stall_reporter.record_heartbeat()
 
+    def report_heartbeat(self) -> None:
+        """Notify the stall reporter that the event loop has just sent or received a heartbeat of the log."""
+        if self.stall_reporter is not None:
+            self.stall_reporter.record_early_heartbeat()
+
     def _handle_stall_notice(self, peer: str, term: int) -> None:
         if self._not_isolated.is_set():
             self._participant.on_peer_stalled(peer, term)

@@ -16,11 +16,13 @@ from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.disk.space import DISK_CHECK_INTERVAL_SECONDS
+from strongroom_cluster.raft.idle import can_pause_until, can_skip_next_tick, is_settled
 from strongroom_cluster.raft.journal_writer import JournalWriter
-from strongroom_cluster.raft.messages import Message
+from strongroom_cluster.raft.messages import AppendEntries, Message
 from strongroom_cluster.raft.proposals import InFlightProposals, resolve_proposal
 from strongroom_cluster.raft.read_batcher import ReadIndexBatcher
 from strongroom_cluster.traces import FIRST_TAGGING_FORMAT
+from strongroom_storage.aligned_timers import IDLE_INTERVAL_SECONDS, get_aligned_delay
 
 _log = structlog.get_logger("strongroom.raft")
 
@@ -53,6 +55,10 @@ class RaftLog(NotifyingLog):
         self._is_running = False
         self._loop: asyncio.AbstractEventLoop
         self._tick_handle: asyncio.TimerHandle | None = None
+        self._is_paused = False  # whether the next tick is postponed, because the node is idle
+        self._was_woken = False  # since the last tick
+        self.on_heartbeat: Callable[[], None] = lambda: None
+        """Called on each tick of a leader, and when a follower receives a heartbeat."""
         self.stats = context.stats
         self.core = RaftCore(context, self._wake)
         self._proposals = InFlightProposals(context, self.core)
@@ -286,6 +292,8 @@ class RaftLog(NotifyingLog):
         if self._is_running:
             self._read_batcher.close_batch()
             self.core.receive(peer, message)
+            if self._is_paused and type(message) is AppendEntries:
+                self.on_heartbeat()
 
     def on_connected(self, peer: str, peer_format: int) -> None:
         """Report a new connection to the core."""
@@ -294,6 +302,7 @@ class RaftLog(NotifyingLog):
     def on_disconnected(self, peer: str) -> None:
         """Report a lost connection to the core."""
         self.core.on_disconnected(peer)
+        self._resume_ticks()  # an election may be due soon
 
     def on_unreachable(self, peer: str, address: str, reason: str) -> None:
         """Report an unreachable peer to the core."""
@@ -326,12 +335,16 @@ class RaftLog(NotifyingLog):
     def _wake(self) -> None:
         if not self._is_wake_scheduled and self._is_running:
             self._is_wake_scheduled = True
+            self._was_woken = True
+            if self._is_paused:
+                self._resume_ticks()
             # Skip one loop iteration, so that requests that arrived during this one are handled first and do not wait
             # while a large command is applied.
             self._loop.call_soon(self._loop.call_soon, self._handle_wake)
 
     def _tick(self) -> None:
         if self._is_running:
+            self._is_paused = False
             current_time = now()
             if current_time >= self._next_disk_check_at:
                 self._next_disk_check_at = current_time + DISK_CHECK_INTERVAL_SECONDS
@@ -341,8 +354,33 @@ class RaftLog(NotifyingLog):
             self.core.check_disk_health()
             self._run_iteration()
             self._proposals.expire(current_time, is_disk_full=self._notifier.is_disk_full or self.core.space.is_full)
-            delay = self._timings.tick_interval_seconds * (2 if self.core.elections.has_recent_leader_contact else 1)
-            self._tick_handle = self._loop.call_later(delay, self._tick)
+            self._schedule_tick(current_time)
+
+    def _schedule_tick(self, tick_started_at: float) -> None:
+        """Schedule the next tick, omitting those in which an idle node would have nothing to do."""
+        core = self.core
+        delay = self._timings.tick_interval_seconds * (2 if core.elections.has_recent_leader_contact else 1)
+        is_idle = not self._was_woken and is_settled(core)
+        self._was_woken = False
+        if core.raft.is_leader and core.configuration.progress:
+            self.on_heartbeat()
+            if is_idle and can_skip_next_tick(core, self._timings, tick_started_at):
+                delay *= 2
+        elif is_idle:
+            pause_seconds = get_aligned_delay(
+                DISK_CHECK_INTERVAL_SECONDS if core.raft.is_leader else IDLE_INTERVAL_SECONDS
+            )
+            if pause_seconds > delay and can_pause_until(core, now() + pause_seconds):
+                self._is_paused = True
+                core.stalls.expect_pause(pause_seconds)
+                delay = pause_seconds
+        self._tick_handle = self._loop.call_later(delay, self._tick)
+
+    def _resume_ticks(self) -> None:
+        if self._is_paused and self._is_running and self._tick_handle is not None:
+            self._is_paused = False
+            self._tick_handle.cancel()
+            self._tick_handle = self._loop.call_later(self._timings.tick_interval_seconds, self._tick)
 
     def _record_free_space(self) -> None:
         try:

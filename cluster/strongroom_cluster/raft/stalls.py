@@ -42,6 +42,10 @@ class StallTolerance:
         if self._raft.record_alive(peer) if self._raft.is_leader else self._elections.on_leader_stalled(peer):
             self._last_notice_at = now()
 
+    def expect_pause(self, delay_seconds: float) -> None:
+        """Record that the next tick is due only after `delay_seconds`, so that the pause does not count as a stall."""
+        self._last_iteration_at = now() + delay_seconds - self._timings.heartbeat_interval_seconds
+
     def compensate_for_own_stall(self) -> None:
         """Extend the timeouts by the time in which this node could neither send nor read. Call before each tick.
 

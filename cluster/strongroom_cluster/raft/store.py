@@ -125,6 +125,7 @@ class RaftStore:
         self.peer_connections = PeerConnections(
             settings.host, settings.port, transport, handle_forwarded, lambda node: node in log.members, log
         )
+        log.on_heartbeat = self.peer_connections.report_heartbeat
         self.stages = components.stages  # restored snapshots that are staged to replace the store
         self.history = components.history
         # Lets a standby find the writes of a request that it forwarded in the log.

@@ -26,6 +26,7 @@ from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.tls.certificates import RETIRED_CA_GRACE_SECONDS, CertificateInvalid, identify_peer, is_trusted
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_cluster.tls.rejections import RejectionLog
+from strongroom_storage.aligned_timers import sleep_aligned
 
 # Negotiated through ALPN, so that several protocols and versions can share the cluster port.
 PROTOCOLS: Final = build_alpn_protocols("strongroom-raft")
@@ -101,6 +102,7 @@ class MTLSTransport:
         self._links: dict[str, _Link] = {}
         self._dialers: dict[str, asyncio.Task[None]] = {}
         self._open_links: set[_Link] = set()
+        self._links_changed = asyncio.Event()  # set when a link closes or its CA is retired
         self._rejected_until: dict[str, float] = {}  # redial times for peers that sent `NotMember`
         self._receiver: TransportReceiver | None = None
         self._context: ssl.SSLContext | None = None
@@ -116,6 +118,7 @@ class MTLSTransport:
             if not link.has_retired_ca and not link.is_trusted(credentials.trusted_cas):
                 link.has_retired_ca = True
                 asyncio.get_running_loop().call_later(RETIRED_CA_GRACE_SECONDS, link.abort)
+        self._links_changed.set()
 
     def create_link(self) -> asyncio.Protocol:
         """Create the server side of a connection for which the cluster listener has completed the TLS handshake."""
@@ -184,8 +187,11 @@ class MTLSTransport:
         last_connected_at = now()
         while True:
             if self._is_connected(peer):
+                await self._wait_until_disconnected(peer)
                 last_connected_at = now()
-            elif now() >= self._rejected_until.get(peer, 0.0):
+                await sleep_aligned(redial_seconds)  # half the delay on average
+                continue
+            if now() >= self._rejected_until.get(peer, 0.0):
                 try:
                     # Not `wait_for`: in Python 3.11 it loses a cancellation that arrives just as the call completes.
                     async with asyncio.timeout(timings.connect_timeout_seconds):
@@ -196,6 +202,11 @@ class MTLSTransport:
                     elif now() - last_connected_at >= UNREACHABLE_AFTER_SECONDS and self._receiver is not None:
                         self._receiver.on_unreachable(peer, self._addresses[peer], str(error) or "no response")
             await asyncio.sleep(redial_seconds)
+
+    async def _wait_until_disconnected(self, peer: str) -> None:
+        while self._is_connected(peer):
+            self._links_changed.clear()
+            await self._links_changed.wait()
 
     def _is_connected(self, peer: str) -> bool:
         link = self._links.get(peer)
@@ -265,6 +276,7 @@ class MTLSTransport:
     def unregister_link(self, link: "_Link") -> None:
         """Unregister a closed link."""
         self._open_links.discard(link)
+        self._links_changed.set()
         if self._links.get(link.peer) is link:
             del self._links[link.peer]
             if self._receiver is not None:

@@ -19,6 +19,7 @@ from strongroom_cluster.stalls import reporter
 from strongroom_cluster.stalls.heartbeat import SharedHeartbeat
 from strongroom_cluster.stalls.notices import HEARTBEAT_INTERVAL_SECONDS
 from strongroom_cluster.tls.credentials import NodeCredentials
+from strongroom_storage.aligned_timers import get_aligned_delay
 
 _log = structlog.get_logger("strongroom.stalls")
 
@@ -26,6 +27,9 @@ CHECK_INTERVAL_SECONDS: Final = 0.5
 """How often the peers and the reporter are checked. Changes within one interval cause one restart."""
 
 RESTART_DELAY_SECONDS: Final = 5.0
+
+POSTPONED_HEARTBEAT_SECONDS: Final = 1.5 * HEARTBEAT_INTERVAL_SECONDS
+"""The delay of the timer after `record_early_heartbeat`: after Raft's next heartbeat, and before notices start."""
 
 
 class StallParticipant(Protocol):
@@ -79,6 +83,11 @@ class ReporterSupervisor:
         if self._heartbeat is not None:
             self._heartbeat.record_heartbeat(0 if self.is_isolated else self._participant.term_for_stall_notices)
 
+    def record_early_heartbeat(self) -> None:
+        """Send the reporter a heartbeat while the event loop is awake anyway, so that the timer need not wake it."""
+        if self._heartbeat is not None and self._heartbeat.seconds_since_heartbeat >= HEARTBEAT_INTERVAL_SECONDS / 2:
+            self._record_heartbeats_periodically(POSTPONED_HEARTBEAT_SECONDS)
+
     def close(self) -> None:
         """Stop the reporter. Idempotent."""
         if self._check_handle is not None:
@@ -86,7 +95,7 @@ class ReporterSupervisor:
         self._stop_reporter()
 
     def _check_reporter(self) -> None:
-        delay = CHECK_INTERVAL_SECONDS
+        delay = get_aligned_delay(CHECK_INTERVAL_SECONDS)
         try:
             self._update_reporter()
         except OSError as error:
@@ -127,11 +136,11 @@ class ReporterSupervisor:
         self._stdin_socket.sendall(reporter.encode_settings(self._credentials, addresses))  # about 2 KiB
         self._record_heartbeats_periodically()
 
-    def _record_heartbeats_periodically(self) -> None:
+    def _record_heartbeats_periodically(self, delay: float = HEARTBEAT_INTERVAL_SECONDS) -> None:
         self.record_heartbeat()
-        self._heartbeat_handle = asyncio.get_running_loop().call_later(
-            HEARTBEAT_INTERVAL_SECONDS, self._record_heartbeats_periodically
-        )
+        if self._heartbeat_handle is not None:
+            self._heartbeat_handle.cancel()
+        self._heartbeat_handle = asyncio.get_running_loop().call_later(delay, self._record_heartbeats_periodically)
 
     def _stop_reporter(self) -> None:
         if self._heartbeat_handle is not None:

@@ -20,6 +20,7 @@ from strongroom_node.events.selector import EventSelector
 from strongroom_node.events.time_slices import TimeSliceQueue, TimeSliceRequest
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.watch.protocol import NO_QUORUM, SEALED, NodeState
+from strongroom_storage.aligned_timers import get_aligned_delay
 
 TICK_SECONDS: Final = 1.0
 """The interval at which every subscription gets a time slice to recheck its token, even if there are no new events."""
@@ -163,7 +164,7 @@ class EventFeed:
         """Schedule the subscriptions' slices. `start_recording` returns once this node sees that recording is on."""
         self._start_recording = start_recording
         loop = asyncio.get_running_loop()
-        next_tick = loop.time() + TICK_SECONDS
+        next_tick = loop.time() + get_aligned_delay(TICK_SECONDS)
         try:
             while True:
                 yielded_at = time.perf_counter()
@@ -175,7 +176,7 @@ class EventFeed:
                             await self._wakeup.wait()
                 self._wakeup.clear()
                 if is_tick := loop.time() >= next_tick:
-                    next_tick = loop.time() + TICK_SECONDS
+                    next_tick = loop.time() + get_aligned_delay(TICK_SECONDS)
                     self.tick_count += 1
                 if self._waiters and get_node_state().is_read_unavailable:
                     self.terminate_all(NO_QUORUM)

@@ -18,6 +18,7 @@ from strongroom_node.events.event import Event, decode_event, encode_event, pars
 from strongroom_node.events.log import RING_SLOTS, EventLog, EventsLost, LoggedEvent
 from strongroom_node.events.selector import EventSelector
 from strongroom_node.sdk.concurrency.pacing import Pacer
+from strongroom_storage.aligned_timers import sleep_aligned
 from strongroom_storage.transaction import Transaction
 
 TENANT_EVENTS_MAX: Final = 1024
@@ -127,7 +128,7 @@ class EventRetention:
     async def run(self) -> None:
         """Copy events before the ring overwrites them, until cancelled."""
         while True:
-            await asyncio.sleep(POLL_INTERVAL_SECONDS)
+            await sleep_aligned(POLL_INTERVAL_SECONDS)
             async with self.reserve_room():
                 pass
 

@@ -29,6 +29,7 @@ from strongroom_node.ha.root_key_distribution import ROOT_KEY_KINDS
 from strongroom_node.ha.snapshots.restorer import RaftRestoreTarget, SnapshotRestorer
 from strongroom_node.ha.wire import ForwardedMessageInvalid, convert_to_legacy_ceremony
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
+from strongroom_storage.aligned_timers import sleep_aligned
 from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.ha")
@@ -185,7 +186,7 @@ class RaftCluster(ClusterComponents):
             except (RequestError, StorageError) as error:
                 _log.debug("echo to the active node failed", error=type(error).__name__)
             self.statuses.sample_applied_index()
-            await asyncio.sleep(ECHO_INTERVAL_SECONDS)
+            await sleep_aligned(ECHO_INTERVAL_SECONDS)
 
     async def handle_echo(self, node_id: str, payload: bytes) -> None:
         """Handle another node's echo on the active node."""

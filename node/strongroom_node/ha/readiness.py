@@ -12,6 +12,7 @@ import structlog
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
 from strongroom_cluster.stalls.timer import StallTolerantTimer
+from strongroom_storage.aligned_timers import sleep_aligned
 
 _log = structlog.get_logger("core.ha")
 
@@ -79,7 +80,7 @@ class ReadinessProbe:
                     _log.info("serving reads again", leader=self._log.leader or "")
             finally:
                 read_task.cancel()
-            await asyncio.sleep(PROBE_INTERVAL_SECONDS)
+            await sleep_aligned(PROBE_INTERVAL_SECONDS)
 
     async def _wait_for_read(self, read_task: asyncio.Future[None]) -> bool:
         """Return whether the read completes in time, not counting a stall of this node or of a peer."""

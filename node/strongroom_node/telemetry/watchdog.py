@@ -1,7 +1,7 @@
 """Detects stalls of the event loop, and logs what the loop was doing.
 
 A timer on the loop records a heartbeat, and a thread samples the loop's stack when the heartbeat is late. This adds no
-work to a request.
+work to a request. A nearly idle loop has fewer heartbeats, so the first short stall after a quiet period may be missed.
 """
 
 import asyncio
@@ -17,6 +17,7 @@ import structlog
 
 from strongroom_node.sdk.request import Request
 from strongroom_node.telemetry.thread_frames import get_thread_frames
+from strongroom_storage.aligned_timers import IDLE_INTERVAL_SECONDS, get_aligned_delay
 
 STALL_METRIC: Final = "runtime.loop.stall"
 
@@ -24,7 +25,13 @@ STALL_THRESHOLD_SECONDS: Final = 0.1
 """A longer gap between two heartbeats is a stall."""
 
 HEARTBEAT_INTERVAL_SECONDS: Final = 0.025
-"""The reported duration of a stall exceeds the real one by at most this interval."""
+"""The reported duration of a stall exceeds the real one by at most this interval, or the idle one."""
+
+BUSY_CPU_SHARE: Final = 0.2
+"""The loop is nearly idle while it uses less of a core, measured over `IDLE_INTERVAL_SECONDS` or more."""
+
+IDLE_AFTER_SECONDS: Final = 5.0
+"""How long the loop must be nearly idle and free of stalls before heartbeats slow to `IDLE_INTERVAL_SECONDS`."""
 
 STUCK_THRESHOLD_SECONDS: Final = 5.0
 """After this time the thread logs a stall that is still in progress, because it may never end."""
@@ -72,6 +79,25 @@ class StallLogLimit:
         return omitted
 
 
+@dataclass(slots=True)
+class LoopActivity:
+    """Decides from the event loop's CPU time and stalls whether it is nearly idle."""
+
+    busy_at: float
+    window_start: float
+    window_cpu_start: float
+
+    def record_heartbeat(self, now: float, cpu_seconds: float, *, has_stalled: bool) -> bool:
+        """Record the loop's total CPU time, and return whether the loop is nearly idle."""
+        window_seconds = max(now - self.window_start, IDLE_INTERVAL_SECONDS)
+        if has_stalled or cpu_seconds - self.window_cpu_start >= BUSY_CPU_SHARE * window_seconds:
+            self.busy_at = now
+        if now - self.window_start >= IDLE_INTERVAL_SECONDS:
+            self.window_start = now
+            self.window_cpu_start = cpu_seconds
+        return now - self.busy_at >= IDLE_AFTER_SECONDS
+
+
 class StallWatchdog:
     """Watches the running event loop while `run` is awaited. `record_stall` receives each stall's milliseconds."""
 
@@ -79,23 +105,34 @@ class StallWatchdog:
         self._record_stall = record_stall
         self._log_limit = StallLogLimit()
         self._heartbeat = 0.0
+        self._idle_seconds = 0.0
+        """How much later than usual the next heartbeat is due. It is set before `_heartbeat`, for the thread."""
         self._sample: tuple[float, dict[str, Any]] = (0.0, {})
         """The log fields of the latest sample, with the heartbeat that preceded it."""
 
     async def run(self) -> None:
         """Record heartbeats and report stalls until cancelled."""
         stopped = threading.Event()
+        self._idle_seconds = 0.0
         self._heartbeat = time.monotonic()
         arguments = asyncio.get_running_loop(), threading.get_ident(), stopped
         threading.Thread(target=self._sample_stalls, args=arguments, name="watchdog", daemon=True).start()
+        cpu_seconds = time.thread_time()
+        activity = LoopActivity(busy_at=self._heartbeat, window_start=self._heartbeat, window_cpu_start=cpu_seconds)
         try:
             while True:
-                cpu_start = time.thread_time()
-                await asyncio.sleep(HEARTBEAT_INTERVAL_SECONDS)
+                await asyncio.sleep(HEARTBEAT_INTERVAL_SECONDS + self._idle_seconds)
                 previous = self._heartbeat
-                self._heartbeat = time.monotonic()
-                if self._heartbeat - previous > STALL_THRESHOLD_SECONDS:
-                    self._report_stall(previous, time.thread_time() - cpu_start)
+                cpu_start = cpu_seconds
+                now = time.monotonic()
+                cpu_seconds = time.thread_time()
+                has_stalled = now - previous - self._idle_seconds > STALL_THRESHOLD_SECONDS
+                is_idle = activity.record_heartbeat(now, cpu_seconds, has_stalled=has_stalled)
+                delay = get_aligned_delay(IDLE_INTERVAL_SECONDS) if is_idle else HEARTBEAT_INTERVAL_SECONDS
+                self._idle_seconds = delay - HEARTBEAT_INTERVAL_SECONDS
+                self._heartbeat = now
+                if has_stalled:
+                    self._report_stall(previous, cpu_seconds - cpu_start)
         finally:
             stopped.set()
 
@@ -115,9 +152,9 @@ class StallWatchdog:
         """Sample a stall whenever its duration has doubled, so that the last sample is from its second half."""
         while not stopped.is_set():
             heartbeat = self._heartbeat
-            delay = FIRST_SAMPLE_DELAY_SECONDS
+            delay = first_delay = FIRST_SAMPLE_DELAY_SECONDS + self._idle_seconds
             is_logged = False
-            while not stopped.wait(min(heartbeat + delay - time.monotonic(), FIRST_SAMPLE_DELAY_SECONDS)):
+            while not stopped.wait(min(heartbeat + delay - time.monotonic(), first_delay)):
                 stall_seconds = time.monotonic() - heartbeat
                 if self._heartbeat != heartbeat:
                     break

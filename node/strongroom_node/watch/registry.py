@@ -18,6 +18,7 @@ from strongroom_node.watch.protocol import (
     build_empty_result,
     find_end_reason,
 )
+from strongroom_storage.aligned_timers import get_aligned_delay
 from strongroom_storage.errors import StorageError
 
 WATCHES_MAX: Final = 4096
@@ -245,7 +246,7 @@ class WatchRegistry:
             while True:
                 with suppress(TimeoutError):
                     # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a write.
-                    async with asyncio.timeout(_STATE_POLL_INTERVAL_SECONDS):
+                    async with asyncio.timeout(get_aligned_delay(_STATE_POLL_INTERVAL_SECONDS)):
                         await self._has_new_writes.wait()
                 self._terminate_outdated_watches(node_state())
                 if self._has_new_writes.is_set():

@@ -20,8 +20,8 @@ RESIDENT_BYTES_MAX: Final = 144 << 20
 
 # The map is released in this many chunks, because releasing it at once would block requests for 10 ms.
 _CHUNK_COUNT: Final = 64
-CHECK_INTERVAL_SECONDS: Final = 0.25
-"""Poll interval while below the limit. At 5,000 random reads a second, 64 KiB each, RSS grows 80 MB per interval."""
+CHECK_INTERVAL_SECONDS: Final = 0.2
+"""Poll interval while below the limit. At 5,000 random reads a second, 64 KiB each, RSS grows 64 MB per interval."""
 RELEASE_INTERVAL_SECONDS: Final = 0.004
 """Delay before the next chunk of the map is released."""
 
@@ -44,11 +44,10 @@ class ResidentLimit:
     def enforce(self) -> float:
         """Release the next chunk of the map if file pages exceed the limit. Return the seconds until the next call."""
         try:
-            pages = int(_STATM.read_bytes().split()[2])
+            if _count_resident_file_pages() * _PAGE_BYTES <= self._resident_bytes_max:
+                return CHECK_INTERVAL_SECONDS
             size = self._file.stat().st_size  # release nothing if the file has been moved
         except (OSError, ValueError, IndexError):
-            return CHECK_INTERVAL_SECONDS
-        if pages * _PAGE_BYTES <= self._resident_bytes_max:
             return CHECK_INTERVAL_SECONDS
         self._mapping = self._mapping or find_mapping(self._file)
         if self._mapping is None:
@@ -59,6 +58,14 @@ class ResidentLimit:
         offset = self._chunk_index * chunk_bytes
         self._madvise(start + offset, max(0, min(chunk_bytes, length - offset)), _MADV_DONTNEED)
         return RELEASE_INTERVAL_SECONDS
+
+
+def _count_resident_file_pages() -> int:
+    descriptor = os.open(_STATM, os.O_RDONLY)  # a file object would double the cost of an idle node's check
+    try:
+        return int(os.read(descriptor, _PAGE_BYTES).split()[2])
+    finally:
+        os.close(descriptor)
 
 
 def find_mapping(file: Path) -> tuple[int, int] | None:

@@ -187,3 +187,18 @@ async def test_no_stall_notice_is_sent_while_the_process_is_stopped_by_sigstop(p
             await asyncio.gather(report_task, return_exceptions=True)
             process.kill()
             os.close(status)
+
+
+async def test_stall_after_an_early_heartbeat_is_reported_and_the_timer_keeps_running(pair):
+    sender, receiver = pair
+    await connect(sender, receiver)
+    reporter = sender.connections.stall_reporter
+    timer = reporter._heartbeat_handle
+    ctypes.PyDLL(None).usleep(30_000)
+    sender.connections.report_heartbeat()
+    assert timer.cancelled()
+    postponed_timer = reporter._heartbeat_handle
+    await wait_until(lambda: reporter._heartbeat_handle is not postponed_timer)
+    async with asyncio.timeout(60):
+        while not receiver.notices:
+            await stall()

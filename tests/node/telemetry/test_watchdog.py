@@ -11,7 +11,14 @@ from support.harness.node import running_node
 
 from strongroom_node.core.pipeline import Pipeline
 from strongroom_node.telemetry import watchdog
-from strongroom_node.telemetry.watchdog import LINES_PER_WINDOW_MAX, WINDOW_SECONDS, StallLogLimit, StallWatchdog
+from strongroom_node.telemetry.watchdog import (
+    IDLE_AFTER_SECONDS,
+    LINES_PER_WINDOW_MAX,
+    WINDOW_SECONDS,
+    LoopActivity,
+    StallLogLimit,
+    StallWatchdog,
+)
 
 
 def block_until(is_over):
@@ -108,3 +115,26 @@ def test_stall_logging_is_rate_limited_except_for_a_much_longer_stall():
     assert [limit.admit(1.0, 0.2) for _ in range(LINES_PER_WINDOW_MAX + 2)] == [0] * LINES_PER_WINDOW_MAX + [None] * 2
     assert [limit.admit(2.0, seconds) for seconds in (0.39, 0.4, 0.7)] == [None, 3, None]
     assert [limit.admit(1.0 + WINDOW_SECONDS, 0.2) for _ in range(2)] == [1, 0]
+
+
+@pytest.mark.integration
+async def test_stall_that_starts_on_an_idle_loop_is_logged_with_its_stack(stall_watchdog, monkeypatch):
+    monkeypatch.setattr(LoopActivity, "record_heartbeat", lambda *_, **__: True)
+    while stall_watchdog._idle_seconds <= 0:
+        await asyncio.sleep(0.01)
+    with capture_logs() as lines:
+        block_until_sampled(stall_watchdog)
+        time.sleep(watchdog.STALL_THRESHOLD_SECONDS)
+        line = await wait_for_line(stall_watchdog, lines, "block_until")
+    assert line["duration_ms"] in map(round, stall_watchdog.stalls)
+
+
+@pytest.mark.parametrize(
+    ("cpu_seconds", "has_stalled", "is_idle"), [(0.03, False, True), (0.05, False, False), (0.0, True, False)]
+)
+def test_idle_loop_becomes_busy_after_a_stall_or_a_burst_of_work(cpu_seconds, has_stalled, is_idle):
+    activity = LoopActivity(busy_at=0.0, window_start=0.0, window_cpu_start=0.0)
+    assert not activity.record_heartbeat(IDLE_AFTER_SECONDS - 1, 0.0, has_stalled=False)
+    assert activity.record_heartbeat(IDLE_AFTER_SECONDS, 0.0, has_stalled=False)
+    assert activity.record_heartbeat(IDLE_AFTER_SECONDS + 0.2, cpu_seconds, has_stalled=has_stalled) is is_idle
+    assert activity.record_heartbeat(IDLE_AFTER_SECONDS + 1, cpu_seconds, has_stalled=False) is is_idle

@@ -55,6 +55,15 @@ class LeaderReplication:
             and current_time >= self._sent_at + self._context.timings.tick_interval_seconds
         )
 
+    def has_recent_round(self, since: float) -> bool:
+        """Return whether a round with all entries and the current commit index was sent at or after `since`."""
+        indexes = (self._context.journal.last_index, self._raft.commit_index)
+        return self._sent_at >= since and self._last_sent_indexes == indexes
+
+    def have_followers_responded(self, since: float) -> bool:
+        """Return whether every follower has responded at or after `since`."""
+        return all(self._raft.get_last_response_time(name, 0.0) >= since for name in self._configuration.progress)
+
     def send_round(self) -> None:
         """Send each follower its missing entries or a heartbeat."""
         self.start_heartbeat_round()

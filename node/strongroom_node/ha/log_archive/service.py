@@ -19,6 +19,7 @@ from strongroom_node.ha.snapshots.automated import AutoSnapshots
 from strongroom_node.ha.snapshots.layout import PROGRESS_PREFIX
 from strongroom_node.ha.snapshots.stream import ArchiveStream
 from strongroom_node.sdk.errors import RequestError
+from strongroom_storage.aligned_timers import sleep_aligned
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import NotActive, StorageError
 
@@ -75,7 +76,7 @@ class LogArchiveService:
         """Retain the log while a schedule archives it, so that this node could continue the archive."""
         while True:
             self._update_retention()
-            await asyncio.sleep(SCHEDULE_POLL_INTERVAL_SECONDS)
+            await sleep_aligned(SCHEDULE_POLL_INTERVAL_SECONDS)
 
     def _update_retention(self) -> None:
         is_archiving = bool(self._list_intervals())

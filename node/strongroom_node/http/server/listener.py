@@ -22,6 +22,7 @@ from strongroom_node.http.server.tls import create_tls_context, reload_certifica
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.static_headers import StaticHeaderCache
 from strongroom_node.http.wire import states
+from strongroom_storage.aligned_timers import get_aligned_delay
 
 BODIES_BYTES_MAX: Final = 256 << 20
 """Memory budget for all bodies being received or handled. It grows to the maximum request size if that is larger."""
@@ -242,7 +243,7 @@ class Listener:
     def _check_deadlines_periodically(self) -> None:
         self.expire_connections(self.loop.time())
         self._deadline_timer = self.loop.call_later(
-            self.settings.timeouts.check_interval, self._check_deadlines_periodically
+            get_aligned_delay(self.settings.timeouts.check_interval), self._check_deadlines_periodically
         )
 
     def log_unsent_error(self, error: BaseException) -> None:
