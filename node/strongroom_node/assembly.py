@@ -27,7 +27,5 @@ def create_core(
 ) -> Core:
     """Create a core with the `sys/` engine registered, ready to be started."""
     core = Core(store, seal, config, now, old_seal, host, create_backend, monotonic)
-    core.namespaces.register(
-        partial(declare_system_type, core=core, shared=SharedSystemState(core.namespaces.node.barrier))
-    )
+    core.namespaces.register(partial(declare_system_type, core=core, shared=SharedSystemState(core.namespaces.node)))
     return core

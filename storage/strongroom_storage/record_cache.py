@@ -21,6 +21,13 @@ DecodedWrite = tuple[str, bytes, Callable[[bytes], Any], Any]
 _NO_EPOCH: Final = -1
 
 
+def _reset_use(entries: dict[str, Any], key: str) -> bool:
+    """Make the next use of an entry compare its index, which restores its epoch. A deleted record never passes."""
+    epoch, *rest = entries[key]
+    entries[key] = (_NO_EPOCH, *rest)
+    return bool(epoch != _NO_EPOCH)
+
+
 class RecordCache:
     """A bounded map from path to (epoch of the last check, record index, decoder, object).
 
@@ -31,13 +38,13 @@ class RecordCache:
     `negative_entries` is the negative cache: it maps paths without a record to the epoch of that lookup.
     """
 
-    __slots__ = ("_budget", "_find_tenant", "entries", "negative_entries")
+    __slots__ = ("_find_tenant", "budget", "entries", "negative_entries")
 
     def __init__(self, bytes_max: int = BYTES_MAX) -> None:
         self.entries: dict[str, tuple[int, int, Callable[[bytes], Any], Any]] = {}
         self.negative_entries: dict[str, int] = {}
         self._find_tenant: Callable[[str], str] | None = None
-        self._budget = CacheBudget(bytes_max)
+        self.budget = CacheBudget(bytes_max, _reset_use)
 
     def partition_by_tenant(self, find_tenant: Callable[[str], str]) -> None:
         """Divide the cache among tenants. `find_tenant` returns a path's tenant, or "" for root."""
@@ -49,7 +56,7 @@ class RecordCache:
         """Cache an object, replacing any previous entry for the key."""
         tenant = "" if self._find_tenant is None else self._find_tenant(key)
         size_bytes = _ENTRY_OVERHEAD_BYTES + _DECODED_BYTES_PER_BYTE * record_bytes
-        self._budget.put(self.entries, key, (epoch, index, decode, value), size_bytes, tenant)
+        self.budget.put(self.entries, key, (epoch, index, decode, value), size_bytes, tenant)
 
     def update_if_cached(
         self, key: str, index: int, decode: Callable[[bytes], Any], value: Any, record_bytes: int
@@ -60,12 +67,13 @@ class RecordCache:
 
     def add_negative_entry(self, key: str, epoch: int) -> None:
         """Record that a key does not exist in this epoch."""
-        self.entries.pop(key, None)
+        if key in self.entries:
+            self.budget.evict(self.entries, key)
         if len(self.negative_entries) >= NEGATIVE_ENTRIES_MAX:
             self.negative_entries.clear()
         self.negative_entries[key] = epoch
 
     def clear(self) -> None:
         """Remove all entries."""
-        self._budget.clear()
+        self.budget.clear()
         self.negative_entries.clear()

@@ -100,7 +100,7 @@ class StorageView:
 
     def evict(self, path: str) -> None:
         """Evict the cached value of a path that will not be read again."""
-        self._cached.pop(self.prefix + path, None)
+        self._barrier.record_cache.budget.evict(self._cached, self.prefix + path)
 
     def _decode_and_cache(self, full_path: str, decode: Callable[[bytes], T]) -> T | None:
         self._barrier.require_unsealed()

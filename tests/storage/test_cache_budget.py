@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_storage.cache_budget import CacheBudget
+from strongroom_storage.cache_budget import CacheBudget, CacheGroup
 
 TENANTS = ["", "a", "b", "c", "d", "e"]
 
@@ -41,3 +41,52 @@ def test_cache_stays_within_its_limits_and_no_tenant_evicts_a_root_namespace_ent
         assert budget.size_bytes == root_bytes + sum(tenant_bytes)
     budget.clear()
     assert not any(caches.values())
+
+
+def test_second_sweep_evicts_an_entry_unless_it_was_used_or_replaced():
+    budget, cache = CacheBudget(400, lambda _cache, key: key == "used"), {}
+    for key in ("idle", "used", "replaced", "removed"):
+        budget.put(cache, key, None, 10, "a")
+    del cache["removed"]
+    list(budget.sweep())
+    assert list(cache) == ["idle", "used", "replaced"]
+    budget.put(cache, "replaced", None, 10, "a")
+    list(budget.sweep())
+    assert list(cache) == ["used", "replaced"]
+    assert budget.size_bytes == 20
+
+
+def test_cache_may_change_while_a_sweep_pauses():
+    budget, cache = CacheBudget(10_000), {}
+    for number in range(1000):
+        budget.put(cache, number, None, 1)
+    list(budget.sweep())
+    for _ in budget.sweep():
+        budget.clear()
+        budget.put(cache, 999, None, 1)
+    assert list(cache) == [999]
+
+
+def test_full_group_evicts_from_the_largest_owner_on_the_side_that_exceeds_its_half():
+    first, second, cache = CacheBudget(4000), CacheBudget(4000), {}
+    group = CacheGroup(1000, first, second)
+    first.put(cache, "root", None, 450)
+    first.put(cache, "small tenant", None, 100, "a")
+    for number in range(100):
+        second.put(cache, ("large tenant", number), None, 50, "b")
+        assert group.size_bytes <= 1000
+    assert {"root", "small tenant"} < cache.keys()
+    for number in range(100):
+        second.put(cache, number, None, 50)
+        assert group.size_bytes <= 1000
+    assert {"small tenant", 99} < cache.keys()
+
+
+def test_entry_that_exceeds_the_group_stays_only_until_the_next_insertion():
+    budget, cache = CacheBudget(8000), {}
+    CacheGroup(1000, budget)
+    budget.put(cache, "root", None, 100)
+    budget.put(cache, "large", None, 2000, "a")
+    assert list(cache) == ["root", "large"]
+    budget.put(cache, "other", None, 100, "b")
+    assert list(cache) == ["root", "other"]

@@ -155,7 +155,7 @@ async def test_sealing_clears_the_object_cache(vault: Any) -> None:
 def test_get_cached_returns_the_same_value_as_get(create_vault: Any, steps: list[tuple[str, bytes | None]]) -> None:
     async def run() -> None:
         vault = await create_vault()
-        vault.barrier.record_cache._budget.bytes_max = 4096
+        vault.barrier.record_cache.budget.bytes_max = 4096
         view = vault.barrier.view("m/")
         for path, value in steps:
             await put(view, path, value)

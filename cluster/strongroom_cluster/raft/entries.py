@@ -56,6 +56,7 @@ class EntryPipeline:
         self.pending: dict[int, _PendingProposal] = {}
         self.abandoned_index = 0
         self.overdue_index = 0
+        self._swept_index = 0
 
     def append(self, data: bytes, on_resolved: ProposalCallback) -> int:
         """Append an entry and return its index. This node must be a leader that may propose."""
@@ -96,6 +97,15 @@ class EntryPipeline:
         journal.trim(raft.applied_index)
         if self.pending and raft.is_established_leader:
             self._reject_overwritten()
+
+    def evict_old_entries(self) -> None:
+        """Evict from memory the entries that were applied before the previous call, unless a follower lacks them."""
+        followers = self._configuration.progress.values() if self._raft.is_leader else ()
+        applied_index = self._raft.applied_index
+        self._context.journal.evict_before(
+            min(self._swept_index, applied_index, *(follower.match_index for follower in followers))
+        )
+        self._swept_index = applied_index
 
     def _apply_entry(self, index: int) -> int:
         """Apply an entry and return its term. Raises StoreFull without changing anything."""

@@ -107,6 +107,11 @@ class AuditBroker:
         """Return whether the response to a request must be audited."""
         return request.audited is not None or bool(self._load_builders())
 
+    def clear_caches(self) -> None:
+        """Evict the cached parts of entries."""
+        for builder in self._builders.values():
+            builder.clear_caches()
+
     def clear_salts(self) -> None:
         """Drop the cached salts because the barrier is being sealed. In-flight requests keep theirs."""
         self._devices, self._builders, self._epoch = {}, {}, None

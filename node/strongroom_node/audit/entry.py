@@ -105,6 +105,11 @@ class EntryBuilder:
         self._caller_mount_parts: dict[tuple[object, ...], _CallerMountPart] = {}
         self._cached_data: dict[str, _CachedData] = {}
 
+    def clear_caches(self) -> None:
+        """Evict the cached parts of entries, which refer to decrypted tokens and secrets."""
+        self._caller_mount_parts.clear()
+        self._cached_data.clear()
+
     def build_shared_part(self, request: Request, headers: dict[str, Any]) -> SharedPart:
         """Build the part that both entries share. Call this after the ACL check.
 

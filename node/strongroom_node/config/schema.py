@@ -22,6 +22,9 @@ LEASE_TTL_SECONDS_DEFAULT: Final = 2_764_800.0
 
 WORKERS_MAX: Final = 64
 
+MEMORY_LIMIT_BYTES_MIN: Final = 256 << 20
+"""The smallest `memory_limit`: the core process needs 100 MiB, and more for its caches and requests."""
+
 
 def _parse_log_level(name: str, value: Value) -> str:
     level = parse_level(values.read_string(name, value) or "info")
@@ -42,6 +45,14 @@ def _parse_libraries(name: str, value: Value) -> Mapping[str, str]:
     if not all(isinstance(path, str) and path.startswith("/") for path in libraries.values()):
         raise HCLError(value.position, f"{name} must map names to absolute paths")
     return libraries
+
+
+def _parse_memory_limit(name: str, value: Value) -> int:
+    """Parse a size. A small one is rejected, because its unit was probably left out."""
+    size_bytes = values.read_size(name, value)
+    if size_bytes and size_bytes < MEMORY_LIMIT_BYTES_MIN:
+        raise HCLError(value.position, f'{name} must be 0 or at least "{MEMORY_LIMIT_BYTES_MIN >> 20}MiB"')
+    return size_bytes
 
 
 def _parse_workers(name: str, value: Value) -> int:
@@ -172,6 +183,8 @@ class ServerConfig:
     allow_unauthenticated_workflows: bool = setting(values.read_boolean, default=False)
     administrative_namespace_path: str = setting(values.read_string, "")
     license_path: str = setting(values.read_string, "")
+    memory_limit: int = setting(_parse_memory_limit, 0)
+    """The memory for which the node sizes its caches and workers, if that is less than its cgroup or machine has."""
     workers: int = setting(_parse_workers, -1)
     """The number of additional processes that serve reads. `auto` starts one for each core after the first, up to
     seven, and none on two cores."""

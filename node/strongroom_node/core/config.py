@@ -45,3 +45,5 @@ class CoreConfig:
     """The plugins to register, as the configuration declared them at startup."""
     entry_bytes_max: int = VALUE_BYTES_MAX
     """The largest KV secret that a client may write: `max_entry_size`."""
+    cache_bytes: int = 0
+    """The memory for the caches of each process. With 0, each cache has only its own limit."""

@@ -3,7 +3,7 @@
 import time
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
-from typing import Any
+from typing import Any, Final
 
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.core.config import CoreConfig
@@ -16,7 +16,7 @@ from strongroom_node.events.feed import EventFeed
 from strongroom_node.events.log import EventLog
 from strongroom_node.identity.imported_lockouts import ImportedLockouts
 from strongroom_node.identity.lockout import LockoutTables
-from strongroom_node.identity.store import ENTITY_CACHE_BYTES_MAX
+from strongroom_node.identity.store import create_entity_budget
 from strongroom_node.lease_index.time_slices import TimeSliceRateLimiter
 from strongroom_node.plugin_host.host import PluginHost
 from strongroom_node.policy.acl_cache import PolicyCacheBudgets
@@ -28,6 +28,9 @@ from strongroom_node.usage.counting import CountingCoverage, ProcessCounters
 from strongroom_node.watch.registry import WatchRegistry
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.cache_budget import CacheBudget
+
+DOCUMENTS_BYTES_MAX: Final = 32 << 20
+"""The budget for cached OpenAPI documents. A document that covers one mount of every type takes about 1 MiB."""
 
 
 class NodeServices:
@@ -80,11 +83,22 @@ class NodeServices:
         self.lockouts = LockoutTables(config.user_lockout)
         self.imported_lockouts = ImportedLockouts(barrier)  # user lockouts migrated from a Vault or OpenBao backup
         self.policy_budgets = PolicyCacheBudgets()
-        self.entity_budget = CacheBudget(ENTITY_CACHE_BYTES_MAX)
+        self.entity_budget = create_entity_budget()
+        self.document_budget = CacheBudget(DOCUMENTS_BYTES_MAX)
         self.watchers = WatchRegistry()
         self.event_log = EventLog(barrier, now)
         self.event_feed = EventFeed(self.event_log, settings.cluster_id)
         self.counters = ProcessCounters(now, flush_usage, is_enabled=config.tracks_usage)
+
+    def list_cache_budgets(self) -> list[CacheBudget]:
+        """Return the budgets that share this process's memory for caches, and that are swept."""
+        return [
+            self.barrier.record_cache.budget,
+            self.policy_budgets.policy_sets,
+            self.policy_budgets.lookups,
+            self.entity_budget,
+            self.document_budget,
+        ]
 
     async def require_primary(self) -> None:
         """Raise NotActive, WriteFenced or ClusterOnHold unless this node may change external systems.

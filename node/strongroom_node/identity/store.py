@@ -66,6 +66,20 @@ class _CacheEntry:
         self.generation = -1
 
 
+def create_entity_budget() -> CacheBudget:
+    """Create the budget for the resolved entities of all namespaces."""
+    return CacheBudget(ENTITY_CACHE_BYTES_MAX, _reset_use)
+
+
+def _reset_use(cache: dict[str, Any], entity_id: str) -> bool:
+    """Make the next use of an entity validate it, which restores its generation. A guest's entry has no such mark."""
+    cached = cache[entity_id]
+    if not isinstance(cached, _CacheEntry) or cached.generation == -1:
+        return False
+    cached.generation = -1
+    return True
+
+
 class IdentityStore:
     """Entities, aliases and groups under `identity/`.
 
@@ -89,7 +103,7 @@ class IdentityStore:
         this namespace's groups. The cached entities count against the share of `budget` that belongs to `tenant`.
         """
         self.ancestors = ancestors
-        self._budget = budget or CacheBudget(ENTITY_CACHE_BYTES_MAX)
+        self._budget = budget or create_entity_budget()
         self._tenant = tenant
         self._guest_cache: dict[str, tuple[ResolvedEntity, tuple[int, int], ResolvedEntity]] = {}
         self.oidc = scope.view("oidc/")  # outside identity/, so OIDC codes do not invalidate the cache

@@ -146,6 +146,21 @@ class NamespaceTree:
         if (runtime := self._open_runtimes.pop(namespace_id, None)) is not None:
             runtime.evict()
 
+    def sweep(self) -> Iterator[None]:
+        """Close the namespaces and mounts that another process has deleted, and sweep the caches of engines.
+
+        The tree may be used, closed or sealed whenever this yields.
+        """
+        for namespace_id in (ROOT_ID, *self._open_runtimes):
+            if self._is_closed or self.node.barrier.is_sealed:
+                return
+            runtime = self.root if namespace_id == ROOT_ID else self._open_runtimes.get(namespace_id)
+            if self.store.find_by_id(namespace_id) is None:
+                self.evict(namespace_id)
+            elif runtime is not None:
+                runtime.components.router.sweep()
+            yield
+
     def close_engines(self) -> None:
         """Close all engines and all namespaces but root, after a loss of leadership or a restore."""
         for namespace_id in list(self._open_runtimes):

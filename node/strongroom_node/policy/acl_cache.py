@@ -81,14 +81,14 @@ class PolicyCacheBudgets:
     """The limits of the compiled policies of all namespaces together."""
 
     def __init__(self) -> None:
-        self.policy_sets = CacheBudget(POLICY_SETS_BYTES_MAX)
+        self.policy_sets = CacheBudget(POLICY_SETS_BYTES_MAX, lambda sets, names: sets[names].reset_use())
         self.lookups = CacheBudget(LOOKUPS_BYTES_MAX)
 
 
 class _CachedSet:
     """A policy set with everything that refers to its rules, so that evicting it frees all of their memory."""
 
-    __slots__ = ("acls", "derived_acl_bytes", "expires_at", "generation", "names", "policy_set")
+    __slots__ = ("acls", "derived_acl_bytes", "expires_at", "generation", "idle_acls", "names", "policy_set")
 
     def __init__(self, policy_set: PolicySet, generation: int, expires_at: float) -> None:
         self.expires_at = expires_at
@@ -99,8 +99,24 @@ class _CachedSet:
         """The latest generation of the store at which the policies were found unchanged."""
         self.acls: dict[str, tuple[IdentityContext | None, ACL]] = {}
         """Each caller's identity and ACL, by entity ID. The key is "" if the rules do not depend on the caller."""
+        self.idle_acls: dict[str, tuple[IdentityContext | None, ACL]] = {}
+        """The entries of `acls` that have not been used since the last sweep."""
         self.derived_acl_bytes = 0
-        """The memory used by `acls` and by the rule tables of the canonical ACLs."""
+        """The memory used by `acls`, `idle_acls` and the rule tables of the canonical ACLs."""
+
+    def reset_use(self) -> bool:
+        """Evict the ACLs of idle callers, and return whether the set has been used since the previous call."""
+        self.derived_acl_bytes = max(
+            0, self.derived_acl_bytes - sum(_estimate_caller_bytes(*entry) for entry in self.idle_acls.values())
+        )
+        self.idle_acls, self.acls = self.acls, {}
+        return bool(self.idle_acls)
+
+    def reuse_idle_acl(self, key: str) -> tuple[IdentityContext | None, ACL] | None:
+        """Move an entry of `idle_acls` back to `acls`, and return it."""
+        if (entry := self.idle_acls.pop(key, None)) is not None:
+            self.acls[key] = entry
+        return entry
 
 
 class ACLCache:
@@ -140,7 +156,9 @@ class ACLCache:
         if cached is None or cached.generation != generation:
             cached = self._load_set(names, generation, inline=inline)
         identity = caller if cached.policy_set.templated else None
-        entry = cached.acls.get("" if identity is None else identity.id)
+        entry = cached.acls.get("" if identity is None else identity.id) or cached.reuse_idle_acl(
+            "" if identity is None else identity.id
+        )
         if entry is not None and (entry[0] is identity or entry[0] == identity):
             acl = entry[1]
             if not acl.expires_at or self._now() < acl.expires_at:
@@ -218,7 +236,7 @@ class ACLCache:
             if cached.expires_at:
                 acl.expires_at = min(acl.expires_at or cached.expires_at, cached.expires_at)
             acl.on_growth = partial(self._charge_growth, cached.names)
-            added_bytes = acl.own_bytes + (0 if identity is None else identity.estimate_bytes())
+            added_bytes = _estimate_caller_bytes(identity, acl)
             if reason := describe_memory_excess(cached.policy_set.estimate_bytes() + added_bytes, self.bytes_max):
                 raise PolicyLimitExceeded(reason)
             self._charge_set(cached, added_bytes)
@@ -236,11 +254,16 @@ class ACLCache:
         derived_bytes_max = max(DERIVED_ACLS_BUDGET_BYTES_MIN, 2 * base_bytes) + added_bytes
         if cached.derived_acl_bytes > min(derived_bytes_max, self.bytes_max - base_bytes):
             cached.acls.clear()
+            cached.idle_acls.clear()
             cached.policy_set.clear_canonical_tables()
             cached.derived_acl_bytes = added_bytes
         self._budgets.policy_sets.put(
             self._sets, cached.names, cached, base_bytes + cached.derived_acl_bytes, self._tenant
         )
+
+
+def _estimate_caller_bytes(identity: IdentityContext | None, acl: ACL) -> int:
+    return acl.own_bytes + (0 if identity is None else identity.estimate_bytes())
 
 
 def _find_first_expiry(records: list[StoredPolicy]) -> float:

@@ -77,6 +77,10 @@ class ClusterBackend(Protocol):
         """Return whether this node is unable to confirm that its state is current."""
         ...
 
+    def evict_old_entries(self) -> None:
+        """Evict from memory the log entries that were applied before the previous call, and that no node needs."""
+        ...
+
     def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return the background loops that run while the node is unsealed, by name."""
         ...
@@ -162,6 +166,9 @@ class StandaloneBackend:
         return {}
 
     get_loops_while_active = get_loops_while_unsealed
+
+    def evict_old_entries(self) -> None:
+        """Do nothing: there are no followers to keep entries for."""
 
     async def bootstrap(self) -> None:
         """Do nothing: there is no cluster."""

@@ -3,26 +3,22 @@
 `functools.lru_cache` counts entries, so it suits only arguments of a small, fixed size.
 """
 
-import threading
 from collections.abc import Callable
 from functools import wraps
 from typing import Final, TypeVar, TypeVarTuple
 
+from strongroom_node.sdk.internal import _memo_budget
 from strongroom_node.sdk.namespace import get_tenant_id
-from strongroom_storage.cache_budget import CacheBudget
 
 Arguments = TypeVarTuple("Arguments")
 T = TypeVar("T")
 
-RESULTS_BYTES_MAX: Final = 80 << 20
-"""The memory budget that all memoized functions share. A tenant's quarter holds the result for a 1 MiB record."""
+RESULTS_BYTES_MAX: Final = _memo_budget.RESULTS_BYTES_MAX
+"""The memory budget that all memoized functions share."""
 
 _ENTRY_BYTES: Final = 1000
 _BYTES_PER_CHARACTER: Final = 16
 """Estimated memory of a result, such as a parsed form or an index, per character of its arguments' `repr`."""
-
-_budget: Final = CacheBudget(RESULTS_BYTES_MAX)
-_lock: Final = threading.Lock()  # pool threads call these functions too
 
 
 def memoize(function: Callable[[*Arguments], T]) -> Callable[[*Arguments], T]:
@@ -37,8 +33,8 @@ def memoize(function: Callable[[*Arguments], T]) -> Callable[[*Arguments], T]:
             pass
         result = function(*arguments)
         size_bytes = _ENTRY_BYTES + _BYTES_PER_CHARACTER * len(repr(arguments))
-        with _lock:
-            _budget.put(results, arguments, result, size_bytes, get_tenant_id())
+        with _memo_budget.lock:
+            _memo_budget.budget.put(results, arguments, result, size_bytes, get_tenant_id())
         return result
 
     return call

@@ -3,14 +3,14 @@
 import math
 import os
 from collections.abc import Iterator
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Final
+
+from strongroom_node.process.cgroups import walk_up_cgroups
 
 WORKERS_MAX: Final = 7
 """Cap on the automatic worker count. Beyond it, the core process, which every worker calls, is the bottleneck."""
 
-_OWN_CGROUP_FILE: Final = Path("/proc/self/cgroup")
-_CGROUP_ROOT: Final = Path("/sys/fs/cgroup")
 _UNLIMITED_CORES: Final = 1 << 16
 
 
@@ -30,27 +30,11 @@ def compute_default_worker_count() -> int:
 
 
 def _list_quota_files() -> Iterator[tuple[Path, ...]]:
-    """Yield the files that may hold a CPU quota, from this process's cgroup (such as a systemd unit's) up to the root.
-
-    In a container, the root is the container's own cgroup, and the reported path may lie outside it and not exist.
-    """
-    try:
-        groups = _OWN_CGROUP_FILE.read_text().splitlines()
-    except OSError:
-        groups = []
-    hierarchies = [tuple(line.split(":", 2)[1:]) for line in groups if line.count(":") >= 2]
-    cpu_path = next((path for controllers, path in hierarchies if "cpu" in controllers.split(",")), None)
-    unified_path = next((path for controllers, path in hierarchies if not controllers), "/")
-    for directory in _walk_up_cgroups(_CGROUP_ROOT, unified_path):
+    """Yield the files that may hold a CPU quota."""
+    for directory in walk_up_cgroups():
         yield (directory / "cpu.max",)
-    for directory in _walk_up_cgroups(_CGROUP_ROOT / "cpu", cpu_path or "/"):  # cgroup v1
+    for directory in walk_up_cgroups("cpu"):
         yield directory / "cpu.cfs_quota_us", directory / "cpu.cfs_period_us"
-
-
-def _walk_up_cgroups(root: Path, path: str) -> Iterator[Path]:
-    group = PurePosixPath("/", path)
-    for ancestor in (group, *group.parents):
-        yield root / str(ancestor).lstrip("/")
 
 
 def _read_quota_cores(files: tuple[Path, ...]) -> int:

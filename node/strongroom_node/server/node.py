@@ -25,7 +25,9 @@ from strongroom_node.http.server.responder import CoreResponder
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
 from strongroom_node.process import hardening
+from strongroom_node.process.memory import MemoryPlan, plan_memory, read_memory_limit
 from strongroom_node.quotas.bucket import RateLimitBuckets
+from strongroom_node.runtime.cache_sweeper import CacheSweeper
 from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.runtime.gauges import UsageCollector, collect_readings_without_scan
 from strongroom_node.runtime.host import HostServices
@@ -53,7 +55,7 @@ from strongroom_node.storages.registry import StorageContext, find_storage
 from strongroom_node.telemetry.audit import register_audit_metrics
 from strongroom_node.telemetry.log import ServerLog
 from strongroom_node.telemetry.log_format import FORMATS
-from strongroom_node.telemetry.metrics import Metrics, get_hostname
+from strongroom_node.telemetry.metrics import MetricReading, Metrics, get_hostname
 from strongroom_node.telemetry.monitor import LogStream
 from strongroom_node.telemetry.runtime import RuntimeMetrics
 from strongroom_node.telemetry.series import CallbackCounter
@@ -73,6 +75,28 @@ DRAIN_KEEP_ALIVE_SECONDS: Final = 1.0
 """How long a shutdown keeps idle connections open for one more request, after leadership has been transferred."""
 
 _log = structlog.get_logger("server")
+
+
+def _plan_memory(config: ServerConfig, *, can_run_workers: bool) -> MemoryPlan:
+    """Divide the node's memory, and log the result."""
+    available_bytes = read_memory_limit()
+    if config.memory_limit > available_bytes:
+        _log.warning("memory_limit exceeds the available memory, which applies", available_mib=available_bytes >> 20)
+    workers_max = compute_default_worker_count() if config.workers < 0 else config.workers
+    plan = plan_memory(
+        min(config.memory_limit or available_bytes, available_bytes),
+        workers_max if can_run_workers else 0,
+        is_fixed=config.workers >= 0,
+    )
+    fields = {
+        "limit_mib": plan.limit_bytes >> 20,
+        "caches_mib": plan.node_cache_bytes >> 20,
+        "workers_max": plan.worker_count,
+    }
+    _log.info("memory budget", **fields)
+    if plan.is_overcommitted:
+        _log.warning("the node may exceed its memory limit", **fields, advice="raise the limit, or lower `workers`")
+    return plan
 
 
 class ServerNode:
@@ -113,9 +137,10 @@ class ServerNode:
             StorageContext(self.config, self.directory, self.fail, self._handle_peer_request)
         )
         shared_backend = opened_storage.store.shared_backend
-        worker_count = compute_default_worker_count() if self.config.workers < 0 else self.config.workers
+        self.memory_plan = _plan_memory(self.config, can_run_workers=shared_backend is not None)
+        worker_count = self.memory_plan.worker_count
         shared_memory = NodeSharedMemory.create() if worker_count and shared_backend is not None else None
-        config = build_core_config(self.config, options, root_token)
+        config = replace(build_core_config(self.config, options, root_token), cache_bytes=self.memory_plan.cache_bytes)
         self.core = create_core(
             opened_storage.store,
             seal,
@@ -127,6 +152,7 @@ class ServerNode:
         self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access, is_dev=options.dev)
         self._peer_requests = PeerRequestHandler(self.core)
         self._seal_reloader = SealReloader(self.config.seals, self.core.seal_manager, self.metrics)
+        self._cache_sweeper = CacheSweeper(self.core.namespaces, self.core.cluster.evict_old_entries)
         self._runtime_metrics = RuntimeMetrics(self._list_pids)
         self._certificate_renewer = ListenerCertificateRenewer(self.core, self._reload_listeners)
         self._background = LoopSupervisor()
@@ -152,10 +178,18 @@ class ServerNode:
         self.metrics.collectors += [
             lambda: collect_readings_without_scan(self.core),
             self._runtime_metrics.readings,
+            self._collect_cache_metrics,
             lambda: collect_certificate_metrics(self.listeners),
         ]
         self.core.cluster.register_metrics(self.metrics)
         register_audit_metrics(self.core.audit_manager, self.metrics)
+
+    def _collect_cache_metrics(self) -> list[MetricReading]:
+        worker_bytes = 0 if self.workers is None else self.workers.sum_cache_bytes()
+        return [
+            MetricReading("cache.size_bytes", self._cache_sweeper.size_bytes + worker_bytes),
+            MetricReading("cache.limit_bytes", self.memory_plan.node_cache_bytes),
+        ]
 
     def _build_host(self, shared_memory: NodeSharedMemory | None) -> HostServices:
         """Build the interface through which the core uses this process."""
@@ -219,6 +253,7 @@ class ServerNode:
         if initialize is not None:
             self._background.start("initialize", initialize)
         self._background.start("watchdog", StallWatchdog(self.metrics.summary(STALL_METRIC).observe).run)
+        self._background.start("caches", self._cache_sweeper.run)
         self._background.start("usage", UsageCollector(self.core, self.metrics).run)
         self._background.start("certificates", partial(self._certificate_renewer.run, lambda: self.config.listeners))
         if self.is_memory_locked and self.directory is not None:

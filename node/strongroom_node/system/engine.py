@@ -4,14 +4,15 @@ import time
 from typing import TYPE_CHECKING
 
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
+from strongroom_node.core.services import NodeServices
 from strongroom_node.ha.node_records import NodeRecordStore
 from strongroom_node.namespaces.tree import NamespaceRuntime
-from strongroom_node.sdk.engine import Engine, MountContext
+from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import RootNamespaceOnly
+from strongroom_node.sdk.internal._caching_engine import CachingEngine
 from strongroom_node.sync.client import ClientCache
 from strongroom_node.system.openapi.cache import DocumentCache
 from strongroom_node.system.scans import ScanScheduler
-from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import NotActive
 
 if TYPE_CHECKING:
@@ -21,17 +22,17 @@ if TYPE_CHECKING:
 class SharedSystemState:
     """The state that the `sys/` engines of all namespaces share, so that its limits apply per process."""
 
-    def __init__(self, barrier: Barrier) -> None:
+    def __init__(self, node: NodeServices) -> None:
         self.scan_scheduler = ScanScheduler()
-        self.openapi_cache = DocumentCache()
-        self._node_records = NodeRecordStore(barrier, time.monotonic)
+        self.openapi_cache = DocumentCache(node.document_budget)
+        self._node_records = NodeRecordStore(node.barrier, time.monotonic)
 
     def has_uniform_version(self) -> bool:
         """Return whether every node of the cluster last reported the same product version as this node."""
         return all(record.version == PRODUCT_VERSION for record in self._node_records.all().values())
 
 
-class SystemEngine(Engine):
+class SystemEngine(CachingEngine):
     """The system backend, which is the only engine with access to all components of its namespace.
 
     In the root namespace, it also has access to the node's core.
@@ -50,6 +51,11 @@ class SystemEngine(Engine):
         self.openapi_cache = shared.openapi_cache
         self.has_uniform_version = shared.has_uniform_version
         self.sync_clients = ClientCache()
+
+    def sweep_caches(self) -> None:
+        """Evict the lookup table of a scan that its client has abandoned. The root namespace does it for all."""
+        if self.components.namespace.is_root:
+            self.scans.sweep()
 
     async def close(self) -> None:
         """Close the connections to sync destinations."""

@@ -20,11 +20,19 @@ class ScanScheduler:
         """Start with no scan in progress."""
         self._lock = asyncio.Lock()
         self._tables_by_cursor: dict[str, dict[str, str]] = {}
+        self._is_table_idle = False
+
+    def sweep(self) -> None:
+        """Evict a lookup table that was already cached at the previous sweep."""
+        if self._is_table_idle:
+            self._tables_by_cursor = {}
+        self._is_table_idle = True
 
     def cache_lookup_table(self, cursor: str, table: dict[str, str]) -> None:
         """Cache a scan's lookup table for the request that continues at `cursor`. This evicts any other table."""
         is_small = len(table) <= CACHED_TABLE_ENTRIES_MAX
         self._tables_by_cursor = {cursor: table} if is_small else {}
+        self._is_table_idle = False
 
     def pop_lookup_table(self, cursor: str) -> dict[str, str] | None:
         """Remove and return the cached lookup table of a cursor. If there is none, the caller must scan again."""

@@ -161,6 +161,7 @@ class WorkerHandlers:
         """Add a worker's report to the node's metrics and in-flight requests."""
         report = msgpack.decode(payload, type=WorkerReport)
         process.missed_reports, process.in_flight = 0, report.in_flight
+        process.cache_bytes = report.cache_bytes
         for mount, operation, is_login, durations in report.request_durations:
             for seconds in durations:
                 self._core.components.metrics.record_request(seconds, mount, operation, is_login)

@@ -111,6 +111,8 @@ class WorkerReport(msgspec.Struct, array_like=True):
     """Encoded usage counters, with their namespace IDs."""
     stalls: list[float] = []
     """The duration, in milliseconds, of each period in which the worker's event loop was blocked."""
+    cache_bytes: int = 0
+    """The estimated memory of the worker's caches."""
 
 
 def build_worker_config(config: CoreConfig) -> CoreConfig:

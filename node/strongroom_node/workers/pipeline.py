@@ -163,7 +163,7 @@ def build_pipeline(
     namespaces = NamespaceTree(
         NodeServices(read_only_store.barrier, config, settings, audit, metrics, buckets, _raise_not_active)
     )
-    namespaces.register(partial(_declare_worker_system_type, SharedSystemState(read_only_store.barrier)))
+    namespaces.register(partial(_declare_worker_system_type, SharedSystemState(namespaces.node)))
     site_gate = SiteGate(SiteStore(read_only_store.barrier))
     create_forwarder = partial(
         WorkerForwarder, read_only_store.log, namespaces=namespaces, forward=partial(sender.forward, "", "")

@@ -85,6 +85,10 @@ class WorkerPool:
         """Return the workers' in-flight requests as of their last reports."""
         return {key: value for process in self._processes for key, value in process.in_flight.items()}
 
+    def sum_cache_bytes(self) -> int:
+        """Return the size of the workers' caches as of their last reports."""
+        return sum(process.cache_bytes for process in self._processes)
+
     def pids(self) -> list[int]:
         """Return the workers' process IDs."""
         return [process.pid for process in self._processes]

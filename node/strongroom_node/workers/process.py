@@ -50,6 +50,7 @@ class WorkerProcess:
         self.is_ready = self.has_been_ready = False
         self.missed_reports = 0
         self.in_flight: dict[str, Any] = {}
+        self.cache_bytes = 0
         self._handlers = handlers
         self._replicated_log = log
         self._exited = asyncio.Event()

@@ -19,6 +19,7 @@ from strongroom_node.http.server.acceptor import ClientAddress
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process import hardening, tuning
+from strongroom_node.runtime.cache_sweeper import CacheSweeper
 from strongroom_node.telemetry.watchdog import StallWatchdog
 from strongroom_node.workers.channel import Channel
 from strongroom_node.workers.log import ForwardedLog
@@ -77,6 +78,7 @@ class WorkerService:
         self._shared_memory = shared_memory
         self._store: ReadOnlyStore | None = None
         self._pipeline: WorkerPipeline | None = None
+        self._cache_sweeper: CacheSweeper | None = None
         self._listeners: list[Listener] = []
         self._background = LoopSupervisor()
         self._exit_request: asyncio.Future[tuple[float, float]] = asyncio.get_running_loop().create_future()
@@ -115,6 +117,8 @@ class WorkerService:
         self._pipeline = pipeline = build_pipeline(
             read_only_store, startup.core, self._sender, self._metrics, self._shared_memory.buckets
         )
+        self._cache_sweeper = CacheSweeper(pipeline.namespaces)
+        self._background.start("caches", self._cache_sweeper.run)
         for listener_index, encoded in enumerate(startup.settings.listeners):
             responder = WorkerResponder(
                 pipeline,
@@ -188,6 +192,7 @@ class WorkerService:
     async def _send_report(self) -> None:
         in_flight = {} if self._pipeline is None else self._pipeline.dispatcher.list_in_flight()
         report = self._metrics.take_report(in_flight)
+        report.cache_bytes = 0 if self._cache_sweeper is None else self._cache_sweeper.size_bytes
         report.usage = [] if self._pipeline is None else self._pipeline.components.usage.process_counters.export()
         try:
             await self._sender.forward("", "", REPORT, msgpack.encode(report), REQUEST_TIMEOUT_SECONDS)

@@ -293,6 +293,7 @@ def test_unreadable_file_is_reported_with_its_path(tmp_path):
         ('ui = "maybe"', "f0.hcl:1:6: ui must be true or false"),
         ("\n  default_lease_ttl = true", 'f0.hcl:2:23: default_lease_ttl must be a duration such as "90s" or "5d"'),
         ('default_lease_ttl = "-1h"', 'f0.hcl:1:21: default_lease_ttl must be a duration such as "90s" or "5d"'),
+        ("memory_limit = 512", 'f0.hcl:1:16: memory_limit must be 0 or at least "256MiB"'),
         ('cache_size = "many"', "f0.hcl:1:14: cache_size must be an integer"),
         ("cluster_name = {}", "f0.hcl:1:16: cluster_name must be a string"),
         ('ui "x" {}', "f0.hcl:1:4: ui does not accept a label"),

@@ -448,7 +448,7 @@ async def test_openapi_document_is_cached_and_rebuilt_when_the_mounts_change(nod
     document = (await node.request("read", "sys/internal/specs/openapi", token)).raw.body
     assert b"/secret/data/" in document
     assert (await node.request("read", "sys/internal/specs/openapi", other_token)).raw.body is document
-    budget = node.core.components.router.find("sys/x").engine.openapi_cache.budget
+    budget = node.core.components.node.document_budget
     budget.bytes_max = 3 * len(document)
     for n in range(5):
         await node.request("update", f"sys/mounts/m{n}", type="kv")

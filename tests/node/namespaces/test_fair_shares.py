@@ -98,7 +98,7 @@ async def test_tenants_are_scheduled_round_robin_and_receive_their_own_errors(re
 
 async def test_cached_records_of_a_tenant_evict_only_its_own_entries(node):
     cache = node.core.store.barrier.record_cache
-    cache._budget.bytes_max = 1 << 20
+    cache.budget.bytes_max = 1 << 20
     await node.request("read", "b/sys/policies/acl/default", await create_token(node, "b/"))
     others = {key for key in cache.entries if node.ids["a"] not in key and node.ids["a/c"] not in key}
     for number in range(20):

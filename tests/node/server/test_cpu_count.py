@@ -5,14 +5,15 @@ from pathlib import Path
 
 import pytest
 
+from strongroom_node.process import cgroups as process_cgroups
 from strongroom_node.server import cpu_count
 
 
 @pytest.fixture
 def cgroups(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Simulate a machine with 16 cores, whose cgroup files are in a temporary directory."""
-    monkeypatch.setattr(cpu_count, "_CGROUP_ROOT", tmp_path)
-    monkeypatch.setattr(cpu_count, "_OWN_CGROUP_FILE", tmp_path / "own")
+    monkeypatch.setattr(process_cgroups, "_CGROUP_ROOT", tmp_path)
+    monkeypatch.setattr(process_cgroups, "_OWN_CGROUP_FILE", tmp_path / "own")
     monkeypatch.setattr(os, "sched_getaffinity", lambda _pid: set(range(16)))
     return tmp_path
 

@@ -77,6 +77,7 @@ class Observer:
                 self, self._core.config, self, pipeline.WorkerMetrics(), RateLimitBuckets()
             )
         self.dispatcher = worker_pipeline.dispatcher
+        self.namespaces = worker_pipeline.namespaces
         return self
 
     async def _get_store_generation(self) -> int:

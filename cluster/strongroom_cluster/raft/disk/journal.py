@@ -210,6 +210,11 @@ class RaftJournal:
             position += 1
         self.deleteEntriesTo(position)
 
+    def evict_before(self, index: int) -> None:
+        """Evict the entries before an applied index. A follower that lacks one of them will need a snapshot."""
+        if index > self.base_index:
+            self.deleteEntriesTo(index - self.base_index)
+
     def evict_before_restore(self, index: int) -> None:
         """Evict the entries before an applied restore.
 

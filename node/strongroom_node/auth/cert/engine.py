@@ -10,6 +10,7 @@ from strongroom_node.auth.cert.trust import TrustAnchors
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.crypto.certificates import is_ca_certificate, read_certificates
 from strongroom_node.sdk.engine import MountContext
+from strongroom_node.sdk.internal._caching_engine import CachingEngine
 from strongroom_node.sdk.web._engine import WebEngine
 
 
@@ -23,7 +24,7 @@ class LoadedRole:
     responders: tuple[x509.Certificate, ...]
 
 
-class CertEngine(WebEngine):
+class CertEngine(WebEngine, CachingEngine):
     """A cert mount. Its OCSP cache and CRL refresh schedule are in memory and may be lost at any time."""
 
     def __init__(self, context: MountContext) -> None:
@@ -31,6 +32,10 @@ class CertEngine(WebEngine):
         self.ocsp_cache = OCSPCache()
         self.crl_refresh_times: dict[str, float] = {}
         """The next refresh time of each CRL, by name."""
+
+    def sweep_caches(self) -> None:
+        """Evict the expired OCSP results."""
+        self.ocsp_cache.evict_expired(self.system.now())
 
     def get_config(self) -> Config:
         """Return the mount's configuration."""

@@ -67,6 +67,10 @@ class OCSPCache:
         is_good, expires_at = self._statuses.get(cache_key, (None, 0.0))
         return is_good if now < expires_at else None
 
+    def evict_expired(self, now: float) -> None:
+        """Evict the results that `find` no longer returns."""
+        self._statuses = OrderedDict(item for item in self._statuses.items() if now < item[1][1])
+
     def put(self, key: CacheKey, is_good: bool, expires_at: float, size_max: int) -> None:
         """Cache a result, and evict the oldest entries beyond `size_max`."""
         self._statuses[key] = is_good, expires_at

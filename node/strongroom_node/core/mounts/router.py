@@ -11,6 +11,7 @@ from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
 from strongroom_node.sdk.errors import RequestError, Sealed
+from strongroom_node.sdk.internal._caching_engine import CachingEngine
 from strongroom_node.sdk.internal.named_paths import NamedPath, index_named_paths
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.canonical import PathCanonicalizer
@@ -216,6 +217,13 @@ class Router:
     def refresh(self) -> None:
         """Close the engines of changed or deleted mounts now, instead of at the next request."""
         self._sync_routes(self._mounts.all())
+
+    def sweep(self) -> None:
+        """Close the engines of changed or deleted mounts, and sweep the caches of the others."""
+        self.refresh()
+        for route in self._routes.values():
+            if isinstance(route.engine, CachingEngine):
+                route.engine.sweep_caches()
 
     def close_engines(self, paths: Iterable[str] | None = None) -> None:
         """Close the engines of the mounts at `paths`, or every engine. Each is recreated on its next use."""

@@ -33,8 +33,9 @@ from strongroom_node.engines.pki.x509.signer import CASigner, is_slow_key
 from strongroom_node.engines.pki.x509.validity import ValidityLimits
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.crypto.mldsa import MLDSA_FORMAT
-from strongroom_node.sdk.engine import Engine, MountContext
+from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
+from strongroom_node.sdk.internal._caching_engine import CachingEngine
 from strongroom_node.sdk.records import Records
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -155,7 +156,7 @@ class LoadedIssuer:
         return None if constraints is None else constraints.path_length
 
 
-class PKIEngine(Engine):
+class PKIEngine(CachingEngine):
     """A PKI mount."""
 
     def __init__(self, context: MountContext) -> None:
@@ -172,6 +173,10 @@ class PKIEngine(Engine):
         """For each CA without a stored delta CRL: its complete CRL, and the empty delta CRL signed for it."""
         self.file_versions: dict[str, Any] = {}
         """For If-Modified-Since: the version of each CA certificate or CRL by path, and when this node first saw it."""
+
+    def sweep_caches(self) -> None:
+        """Evict the OCSP responses, which refer to their issuers and so would retain the key of a deleted one."""
+        self.ocsp_cache.clear()
 
     def now(self) -> int:
         """Return the current time in Unix seconds."""

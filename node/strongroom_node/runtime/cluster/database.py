@@ -193,6 +193,9 @@ class DatabaseBackend(ClusterComponents):
 
     # --- background loops
 
+    def evict_old_entries(self) -> None:
+        """Do nothing: the log is in the database."""
+
     def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return the loops that send echoes, pick up new root keys, and check whether reads can be served."""
         return {

@@ -69,6 +69,10 @@ class RaftBackend(RaftCluster):
         unhealthy = frozenset(node_id for node_id in addresses if not servers.get(node_id, {}).get("healthy"))
         return Standbys(addresses, len(members.voters) // 2 + 1, unhealthy)
 
+    def evict_old_entries(self) -> None:
+        """Evict old entries of the Raft log from memory."""
+        self.store.log.core.entries.evict_old_entries()
+
     def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return the loops that stay in contact with the other nodes and check whether reads can be served."""
         return {

@@ -1,16 +1,12 @@
 """The cache of encoded OpenAPI documents for all namespaces. Requests for a document need no token."""
 
 import asyncio
-from typing import Final
 from weakref import WeakValueDictionary
 
 from strongroom_node.core.components import Components
 from strongroom_node.system.openapi.document import encode_document
 from strongroom_node.system.openapi.external import load_documents
 from strongroom_storage.cache_budget import CacheBudget
-
-DOCUMENTS_BYTES_MAX: Final = 32 << 20
-"""The budget for cached documents. A document that covers one mount of every type takes about 1 MiB."""
 
 
 class DocumentCache:
@@ -19,8 +15,8 @@ class DocumentCache:
     A document is rebuilt when the mount table or a plugin's own OpenAPI document changes.
     """
 
-    def __init__(self) -> None:
-        self.budget = CacheBudget(DOCUMENTS_BYTES_MAX)
+    def __init__(self, budget: CacheBudget) -> None:
+        self._budget = budget
         self._documents: dict[tuple[str, bool, tuple[str, ...]], tuple[tuple[int, int], bytes]] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
@@ -41,5 +37,5 @@ class DocumentCache:
             document = await encode_document(
                 components, mount_paths, plugin_documents, generic_mount_paths=generic_mount_paths
             )
-            self.budget.put(self._documents, key, (generation, document), len(document), tenant)
+            self._budget.put(self._documents, key, (generation, document), len(document), tenant)
             return document
