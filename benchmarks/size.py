@@ -28,7 +28,13 @@ SECRET_BYTES, VERSION_BYTES = 860, 500
 """Stored size of a 200-byte secret, and of each further version."""
 
 MIB = 1 << 20
-NODE_BYTES, WORKER_BYTES = 90 * MIB, 70 * MIB
+NODE_BYTES, WORKER_BYTES = 100 * MIB, 64 * MIB
+PROCESSES_SHARE, CACHES_SHARE = 0.5, 0.25
+"""The node's own plan (`process/memory.py`): the fractions of its memory limit for processes, and for their caches."""
+
+LOG_BYTES = 128 * MIB
+"""The most that the latest Raft entries take in memory."""
+
 JOURNAL_BYTES, SPOOL_BYTES = 256 * MIB, 4096 * MIB
 
 
@@ -67,9 +73,11 @@ def estimate_requirements(load: Load, nodes: int = 3) -> Requirements:
     cores = max(2, math.ceil(busy / max(nodes - 1, 1) / BUSY))
     store = load.secrets * (SECRET_BYTES + (load.versions - 1) * VERSION_BYTES)
     workers = min(max(cores - 1, 0), 7) if cores > 2 else 0
+    process_bytes = NODE_BYTES + workers * WORKER_BYTES
+    memory_bytes = max((process_bytes + LOG_BYTES + store) / (1 - CACHES_SHARE), process_bytes / PROCESSES_SHARE)
     return Requirements(
         cores,
-        NODE_BYTES + workers * WORKER_BYTES + store,
+        math.ceil(memory_bytes),
         3 * store + JOURNAL_BYTES + SPOOL_BYTES,
         max(1, math.ceil(load.writes / WRITES_MAX)),
     )

@@ -2,20 +2,21 @@
 
 Reads, writes, encryptions and one-minute tokens arrive at a constant rate, with a file audit device. Each minute is one
 sample, after which the audit log is rotated. The last third of the samples is compared with the second; the first third
-is the warm-up.
+is the warm-up. `--churn` runs the load of `churn.py` on three nodes instead, and sums their memory.
 """
 
 import argparse
 import statistics
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from benchmarks import processes, results
-from benchmarks.macro import rounds
+from benchmarks.macro import churn, rounds
 from benchmarks.macro.peers import OURS, AuditMissing, Peer, add_configuration_option, running_peer
 from benchmarks.macro.workloads import BRIEF_TOKEN, ENCRYPT, READ, WRITE, Mix
 from benchmarks.progress import Progress
@@ -46,19 +47,21 @@ def find_regressions(samples: Sequence[Mapping[str, float]]) -> list[str]:
     return problems
 
 
-def take_sample(peer: Peer, requests: Sequence[str], rate: float, seconds: float) -> dict[str, Any]:
-    result = rounds.run_generator(
+def run_mix(peer: Peer, requests: Sequence[str], rate: float, seconds: float) -> dict[str, Any]:
+    return rounds.run_generator(
         peer.targets("leader"), requests, peer.cpu_seconds, seconds - rounds.WARM_SECONDS, rate=rate
     )
-    pid = peer.pids[0]
+
+
+def take_sample(peer: Peer, result: Mapping[str, Any]) -> dict[str, Any]:
     return {
         "requests": result["requests"],
         "bad": sum(result["bad"].values()),
         "cpu_us": round(result["cpu_seconds"] / max(result["requests"], 1) * 1e6, 1),
         "p50_us": result["latency_us"]["p50"],
         "p99_us": result["latency_us"]["p99"],
-        "anonymous_mib": round(processes.anonymous_bytes(pid) / 2**20, 1),
-        "descriptors": processes.count_descriptors(pid),
+        "anonymous_mib": round(sum(map(processes.anonymous_bytes, peer.pids)) / 2**20, 1),
+        "descriptors": sum(map(processes.count_descriptors, peer.pids)),
         "disk_mib": round(processes.disk_bytes(peer.cluster.folder / "n0" / "data") / 2**20, 1),
     }
 
@@ -66,27 +69,33 @@ def take_sample(peer: Peer, requests: Sequence[str], rate: float, seconds: float
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=30.0)
-    parser.add_argument("--rate", type=float, default=1000.0, help="requests a second")
+    parser.add_argument("--rate", type=float, help=f"requests a second: 1000, or {churn.RATE:g} with --churn")
+    parser.add_argument("--churn", action="store_true", help="create and delete objects on three nodes")
     parser.add_argument("--no-write", action="store_true", help="print only")
     add_configuration_option(parser)
     options = parser.parse_args(arguments)
+    options.rate = options.rate or (churn.RATE if options.churn else 1000.0)
     machine = results.describe_machine()
     count = max(SAMPLES_MIN, round(options.minutes))
     seconds = options.minutes * 60 / count
     samples: list[dict[str, Any]] = []
     with ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="strongroom-soak-"))
-        peer = stack.enter_context(running_peer(OURS, Path(folder), configuration=options.configure))
+        peer = stack.enter_context(running_peer(OURS, Path(folder), 3 if options.churn else 1, options.configure))
         try:
             stack.enter_context(peer.audited())
         except AuditMissing:
             print("without an audit device: this server has none")
-        requests = MIX.requests(peer, peer.token, VALUE_BYTES)
+        run_load: Callable[[float, float], dict[str, Any]] = (
+            churn.Churn(peer).run
+            if options.churn
+            else partial(run_mix, peer, MIX.requests(peer, peer.token, VALUE_BYTES))
+        )
         progress = stack.enter_context(Progress(count))
         began = time.monotonic()
         for _ in range(count):
             progress.step(f"{options.rate:.0f} requests a second")
-            sample = take_sample(peer, requests, options.rate, seconds)
+            sample = take_sample(peer, run_load(options.rate, seconds))
             samples.append({"minute": round((time.monotonic() - began) / 60, 1), **sample})
             progress.print(", ".join(f"{name} {value}" for name, value in samples[-1].items()))
             peer.rotate_audit_log()
@@ -94,7 +103,7 @@ def main(arguments: Sequence[str]) -> int:
     print("\nnot flat:\n  " + "\n  ".join(failed) if failed else "\nflat")
     if not options.no_write:
         results.write(
-            "soak",
+            "churn" if options.churn else "soak",
             machine,
             {"rate": options.rate, "minutes": options.minutes, "configured": options.configure},
             rows=samples,

@@ -230,6 +230,7 @@ KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
     ("failover", "Failover", report_failover),
     ("storm", "Reads during a login storm", report_storm),
     ("soak", "Soak test", report_soak),
+    ("churn", "Soak test with constant data", report_soak),
     ("micro", "Microbenchmarks", report_microbenchmarks),
 )
 

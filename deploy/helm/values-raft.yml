@@ -15,6 +15,8 @@ server:
   image:
     repository: strongroom
     tag: latest
+  # Size the memory with docs/size.md. Without a limit, the caches may grow to a quarter of the machine's memory.
+  # resources: {requests: {memory: 2Gi}, limits: {memory: 2Gi}}
   extraEnvironmentVars:
     VAULT_CACERT: /vault/userconfig/vault-tls/ca.crt
   extraSecretEnvironmentVars:

@@ -1,6 +1,7 @@
 """The sizing model of docs/size.md, compared with measurements."""
 
 from benchmarks.size import MIB, Load, estimate_request_us, estimate_requirements, load_measured_costs
+from strongroom_node.process.memory import CORE_BYTES, WORKER_BYTES, plan_memory
 
 
 def test_sizing_model_matches_the_latest_measurement():
@@ -11,6 +12,14 @@ def test_sizing_model_matches_the_latest_measurement():
         "kv-mixed": Load(reads=9, writes=1),
     }.items():
         assert 0.75 < estimate_request_us(load) / costs[workload] < 1.35, workload
+
+
+def test_estimated_memory_holds_the_workers_and_caches_that_the_node_plans():
+    for reads, worker_count in ((100, 0), (16_000, 3), (100_000, 7)):
+        memory_bytes = estimate_requirements(Load(reads=reads, secrets=100_000)).memory_bytes
+        plan = plan_memory(memory_bytes, worker_count, is_fixed=False)
+        assert plan.worker_count == worker_count
+        assert memory_bytes - CORE_BYTES - worker_count * WORKER_BYTES - plan.node_cache_bytes > 200 * MIB
 
 
 def test_estimated_hardware_requirements_do_not_decrease_with_more_load():
