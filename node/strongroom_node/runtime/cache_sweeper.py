@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.process import memo_budget
 from strongroom_node.process.heap import HeapTrimmer
-from strongroom_node.sdk.internal import _memo_budget
 from strongroom_storage.cache_budget import CacheGroup
 
 SWEEP_INTERVAL_SECONDS: Final = 120.0
@@ -28,7 +28,7 @@ class CacheSweeper:
         self._node = node = namespaces.node
         self._evict_log_entries = evict_log_entries
         self._budgets = node.list_cache_budgets()
-        self._memo_bytes_max = _memo_budget.RESULTS_BYTES_MAX
+        self._memo_bytes_max = memo_budget.RESULTS_BYTES_MAX
         if cache_bytes := node.config.cache_bytes:
             self._memo_bytes_max = min(self._memo_bytes_max, cache_bytes // _MEMO_DIVISOR)
             CacheGroup(cache_bytes - 2 * self._memo_bytes_max, *self._budgets)
@@ -36,19 +36,19 @@ class CacheSweeper:
     @property
     def size_bytes(self) -> int:
         """Return the estimated memory of the cached entries."""
-        return sum(budget.size_bytes for budget in (*self._budgets, _memo_budget.budget))
+        return sum(budget.size_bytes for budget in (*self._budgets, memo_budget.budget))
 
     async def run(self) -> None:
         """Sweep periodically, and return the freed memory to the system. Runs until canceled."""
         heap = HeapTrimmer()
-        _memo_budget.budget.bytes_max = self._memo_bytes_max
+        memo_budget.budget.bytes_max = self._memo_bytes_max
         try:
             while True:
                 await asyncio.sleep(SWEEP_INTERVAL_SECONDS)
                 await self.sweep()
                 heap.trim()
         finally:
-            _memo_budget.budget.bytes_max = _memo_budget.RESULTS_BYTES_MAX  # this budget outlives the node
+            memo_budget.budget.bytes_max = memo_budget.RESULTS_BYTES_MAX  # this budget outlives the node
 
     async def sweep(self) -> None:
         """Evict what has not been used since the previous sweep. Requests are served in between."""
@@ -60,9 +60,9 @@ class CacheSweeper:
         self._node.barrier.record_cache.negative_entries.clear()
         for budget in self._budgets:
             yield from budget.sweep()
-        memo_steps = _memo_budget.budget.sweep()
+        memo_steps = memo_budget.budget.sweep()
         while True:
-            with _memo_budget.lock:
+            with memo_budget.lock:
                 try:
                     next(memo_steps)
                 except StopIteration:

@@ -7,13 +7,13 @@ from collections.abc import Callable
 from functools import wraps
 from typing import Final, TypeVar, TypeVarTuple
 
-from strongroom_node.sdk.internal import _memo_budget
+from strongroom_node.process import memo_budget
 from strongroom_node.sdk.namespace import get_tenant_id
 
 Arguments = TypeVarTuple("Arguments")
 T = TypeVar("T")
 
-RESULTS_BYTES_MAX: Final = _memo_budget.RESULTS_BYTES_MAX
+RESULTS_BYTES_MAX: Final = memo_budget.RESULTS_BYTES_MAX
 """The memory budget that all memoized functions share."""
 
 _ENTRY_BYTES: Final = 1000
@@ -33,8 +33,8 @@ def memoize(function: Callable[[*Arguments], T]) -> Callable[[*Arguments], T]:
             pass
         result = function(*arguments)
         size_bytes = _ENTRY_BYTES + _BYTES_PER_CHARACTER * len(repr(arguments))
-        with _memo_budget.lock:
-            _memo_budget.budget.put(results, arguments, result, size_bytes, get_tenant_id())
+        with memo_budget.lock:
+            memo_budget.budget.put(results, arguments, result, size_bytes, get_tenant_id())
         return result
 
     return call

@@ -51,7 +51,7 @@ from strongroom_node.server.plan import (
 )
 from strongroom_node.server.preflight import check_audit_files, check_cluster_prerequisites
 from strongroom_node.server.seals import SealReloader, create_seals, log_deferred_seals
-from strongroom_node.storages.registry import StorageContext, find_storage
+from strongroom_node.storages.registry import OpenedStorage, StorageContext, find_storage
 from strongroom_node.telemetry.audit import register_audit_metrics
 from strongroom_node.telemetry.log import ServerLog
 from strongroom_node.telemetry.log_format import FORMATS
@@ -132,10 +132,7 @@ class ServerNode:
         seal, old_seal = create_seals(self.config.seals, self.metrics, defer_errors=True)
         log_deferred_seals(seal)
         self.directory = get_storage_directory(self.config)
-        storage_type = "inmem" if self.config.storage is None else self.config.storage.type
-        opened_storage = find_storage(storage_type).open(
-            StorageContext(self.config, self.directory, self.fail, self._handle_peer_request)
-        )
+        opened_storage = self._open_storage()
         shared_backend = opened_storage.store.shared_backend
         self.memory_plan = _plan_memory(self.config, can_run_workers=shared_backend is not None)
         worker_count = self.memory_plan.worker_count
@@ -163,6 +160,12 @@ class ServerNode:
             )
             self.workers = WorkerPool(self.core, shared_backend, handlers, shared_memory, worker_count)
         self._register_metrics()
+
+    def _open_storage(self) -> OpenedStorage:
+        storage_type = "inmem" if self.config.storage is None else self.config.storage.type
+        return find_storage(storage_type).open(
+            StorageContext(self.config, self.directory, self.fail, self._handle_peer_request)
+        )
 
     def _compute_connections_max(self) -> int:
         """Raise the open file limit, and return each listener's connection limit."""

@@ -104,6 +104,8 @@ DECLARED: Final = (
         ("result", _SNAPSHOT_CONFIG_LABEL),
     ),
     MetricDeclaration("barrier.estimated_encryptions", "counter", "Encryptions under the active key term", ("term",)),
+    MetricDeclaration("cache.limit_bytes", "gauge", "Memory budget for the caches of all processes of the node"),
+    MetricDeclaration("cache.size_bytes", "gauge", "Estimated memory of those caches"),
     MetricDeclaration(
         "connections.change",
         "summary",
@@ -134,8 +136,6 @@ DECLARED: Final = (
         "Milliseconds a request is queued for an external system",
         _EXTERNAL_SYSTEM_LABELS,
     ),
-    MetricDeclaration("cache.limit_bytes", "gauge", "Memory budget for the caches of all processes of the node"),
-    MetricDeclaration("cache.size_bytes", "gauge", "Estimated memory of those caches"),
     MetricDeclaration("core.active", "gauge", "1 on the active node", ("cluster",)),
     MetricDeclaration("core.handle_login_request", "summary", "Milliseconds to handle a login"),
     MetricDeclaration("core.handle_request", "summary", "Milliseconds to handle a request other than a login"),

@@ -16,9 +16,9 @@ from support.harness.raft_node import running_raft_node
 
 from strongroom_node.policy.acl import PolicySet
 from strongroom_node.policy.template import IdentityContext
+from strongroom_node.process import memo_budget
 from strongroom_node.runtime import cache_sweeper
 from strongroom_node.runtime.cache_sweeper import CacheSweeper
-from strongroom_node.sdk.internal import _memo_budget
 from strongroom_node.sdk.memo import memoize
 
 pytestmark = pytest.mark.integration
@@ -186,7 +186,7 @@ async def test_running_sweeper_frees_memoized_results_and_reference_cycles(node,
 
     monkeypatch.setattr(cache_sweeper, "SWEEP_INTERVAL_SECONDS", 0)
     result = weakref.ref(memoize(Result)("a"))
-    assert _memo_budget.budget.size_bytes
+    assert memo_budget.budget.size_bytes
     task = asyncio.create_task(node.sweeper.run())
     try:
         await wait_until(lambda: result() is None)

@@ -2,14 +2,14 @@
 
 import contextvars
 
+from strongroom_node.process import memo_budget
 from strongroom_node.sdk import memo
-from strongroom_node.sdk.internal import _memo_budget
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
 from strongroom_storage.cache_budget import CacheBudget
 
 
 def test_memoized_calls_of_a_tenant_with_large_arguments_evict_only_its_own_cache_entries(monkeypatch):
-    monkeypatch.setattr(_memo_budget, "budget", CacheBudget(1 << 20))
+    monkeypatch.setattr(memo_budget, "budget", CacheBudget(1 << 20))
     calls = []
 
     @memo.memoize

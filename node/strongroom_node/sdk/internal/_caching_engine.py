@@ -8,4 +8,3 @@ class CachingEngine(Engine):
 
     def sweep_caches(self) -> None:
         """Evict the entries that may be unused or derived from deleted records. Each sweep of the caches calls this."""
-        raise NotImplementedError
