@@ -65,7 +65,7 @@ ROWS = (
     Row("node-write-20", "Write, 20 per second", replace(_NODE_WRITE, rate=20), compares_workers=True),
     Row("node-read", "Read, saturated", _NODE_READ, compares_workers=True),
     Row("node-write", "Write, saturated", _NODE_WRITE, compares_workers=True),
-    Row("kubernetes", "Kubernetes login, one node", Case(KUBERNETES_LOGIN, connections=8, tls=True, audit=True), 1.8),
+    Row("kubernetes", "Kubernetes login, one node", Case(KUBERNETES_LOGIN, tls=True, audit=True), 1.8),
 )
 """Low rates come first, so that no worker or cache is left from a saturated round."""
 

@@ -116,6 +116,8 @@ def _build_handler(vault: FakeVault) -> type[BaseHTTPRequestHandler]:
 class TLSServer(ThreadingHTTPServer):
     """Serves HTTPS with a certificate from a CA: `running_fake(TLSServer, fake, ca=ca)`."""
 
+    request_queue_size = 128  # the default of 5 delays concurrent clients by a second
+
     def __init__(self, address: tuple[str, int], handler: Any, ca: trustme.CA) -> None:
         super().__init__(address, handler)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
