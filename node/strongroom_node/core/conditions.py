@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Iterable
 
 from strongroom_node.core.components import Components
 from strongroom_node.identity.mfa.factors import parse_request_headers
+from strongroom_node.identity.mfa.passkeys.challenges import build_request_scope
 from strongroom_node.identity.mfa.services.service import ServiceEnvironment
 from strongroom_node.identity.mfa.validator import LoginUser, MFAValidator
 from strongroom_node.policy.permission import Decision
@@ -58,5 +59,6 @@ class ConditionChecker:
         if context is None:
             raise PermissionDenied("permission denied: this path requires MFA, which needs a token with an entity")
         validator = MFAValidator(identity.mfa, ServiceEnvironment(now=self._components.now))
-        user = LoginUser(context, request.remote_address)
+        scope = build_request_scope(entry, request.operation, self._components.namespace.path + request.path)
+        user = LoginUser(context, request.remote_address, scope)
         await validator.validate_all(method_names, user, parse_request_headers(request.headers))

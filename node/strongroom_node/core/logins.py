@@ -8,10 +8,13 @@ from msgspec.structs import replace
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.router import Route
 from strongroom_node.identity.mfa.factors import Factors, parse_request_headers
-from strongroom_node.identity.mfa.pending import PendingLogins
+from strongroom_node.identity.mfa.passkeys.challenges import ChallengeScope, Purpose
+from strongroom_node.identity.mfa.pending import PendingLogin, PendingLogins
 from strongroom_node.identity.mfa.records import Enforcement
+from strongroom_node.identity.mfa.self_enrollment import store_new_secrets
 from strongroom_node.identity.mfa.services.service import ServiceEnvironment
 from strongroom_node.identity.mfa.validator import LoginUser, MFAValidator, match_enforcements
+from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.login import Login, require_unchanged
@@ -79,14 +82,15 @@ class LoginProcessor:
             )
             requirement = {
                 "mfa_request_id": request_id,
-                "mfa_constraints": self.mfa_validator.describe_requirement(enforcements),
+                "mfa_constraints": self.mfa_validator.describe_requirement(enforcements, entity_id),
             }
             response.auth = Auth(mfa_requirement=requirement)
             response.warn(MFA_REQUIRED)
             return
         if enforcements:
             try:
-                await self._require_mfa(enforcements, entity_id, factors, request.remote_address)
+                user = LoginUser(self._require_identity(entity_id), request.remote_address)
+                await self.mfa_validator.validate(enforcements, user, factors)
             except PermissionDenied:
                 raise PermissionDenied from None  # as in Vault, only a two-phase login gives the reasons
             if not self._components.identity.is_current(entity_id, generation):  # it may change during an MFA push
@@ -105,21 +109,37 @@ class LoginProcessor:
         reasons if a credential is wrong.
         """
         components = self._components
-        pending_login = self._pending_logins.get(login_id)
-        mount = None if pending_login is None else components.mounts.get_by_accessor(pending_login.accessor)
-        if pending_login is None or mount is None:
-            raise BadRequest("invalid request ID")
+        pending_login, mount = self._require_pending_login(login_id)
         entity_id = pending_login.entity_id
         generation = pending_login.entity_generation
-        await self._require_mfa(self._find_enforcements(mount, entity_id), entity_id, factors, pending_login.address)
+        scope = ChallengeScope(Purpose.LOGIN, login_id)
+        user = LoginUser(self._require_identity(entity_id), pending_login.address, scope, pending_login.new_secrets)
+        method_ids = await self.mfa_validator.validate(self._find_enforcements(mount, entity_id), user, factors)
         if await self._pending_logins.consume(login_id) is None:
             raise BadRequest("invalid request ID")
         if entity_id and not components.identity.is_current(entity_id, generation):
             raise PermissionDenied
         require_unchanged(pending_login.record_indexes, self._get_record_indexes(mount, pending_login.record_indexes))
+        if new_secrets := {key: secret for key, secret in user.new_secrets.items() if key in method_ids}:
+            await store_new_secrets(components.identity.mfa, user.identity.id, new_secrets)
         response = Response()
         await self._issue_token(pending_login.login, entity_id, generation, mount, pending_login.path, response)
         return response
+
+    def identify_pending_login(self, login_id: str) -> LoginUser:
+        """Return the user who has passed the first factor of a pending login. Raises BadRequest or PermissionDenied."""
+        pending_login, mount = self._require_pending_login(login_id)
+        if not self._components.identity.is_current(pending_login.entity_id, pending_login.entity_generation):
+            raise PermissionDenied
+        require_unchanged(pending_login.record_indexes, self._get_record_indexes(mount, pending_login.record_indexes))
+        return LoginUser(self._require_identity(pending_login.entity_id), pending_login.address)
+
+    def _require_pending_login(self, login_id: str) -> tuple[PendingLogin, Mount]:
+        pending_login = self._pending_logins.get(login_id)
+        mount = None if pending_login is None else self._components.mounts.get_by_accessor(pending_login.accessor)
+        if pending_login is None or mount is None:
+            raise BadRequest("invalid request ID")
+        return pending_login, mount
 
     def _get_record_indexes(self, mount: Mount, records: Iterable[str]) -> dict[str, int]:
         """Return the log index of the last change to each of a mount's records; 0 for a missing record."""
@@ -162,13 +182,11 @@ class LoginProcessor:
         direct_ids, inherited_ids = identity.list_group_ids(entity.id)
         return match_enforcements(enforcements, mount, (entity.id, *entity.merged_ids, *direct_ids, *inherited_ids))
 
-    async def _require_mfa(
-        self, enforcements: list[Enforcement], entity_id: str, factors: Factors, address: str
-    ) -> None:
+    def _require_identity(self, entity_id: str) -> IdentityContext:
         context = self._components.identity.get_template_context(entity_id)
         if context is None:
             raise PermissionDenied
-        await self.mfa_validator.validate(enforcements, LoginUser(context, address), factors)
+        return context
 
     async def _issue_token(
         self,

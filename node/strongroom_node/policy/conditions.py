@@ -17,7 +17,7 @@ from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duratio
 
 _SELF_AUTHORIZATION_KEYS: Final = ("self_auth_allowed", "self_authorization")
 """Two keys for one setting: the first is from OpenBao's parser, the second from OpenBao's design document."""
-_GROUP_KEYS: Final = frozenset({"ttl", "factor", *_SELF_AUTHORIZATION_KEYS})
+_GROUP_KEYS: Final = frozenset({"ttl", "factor", "require_passkey", *_SELF_AUTHORIZATION_KEYS})
 _FACTOR_KEYS: Final = frozenset({"controlled_capabilities", "identity"})
 _IDENTITY_KEYS: Final = frozenset({"group_names", "group_ids", "approvals"})
 
@@ -75,8 +75,11 @@ def _read_value(body: hcl.ObjectValue, key: str) -> Any:
 def _parse_group(stanza: dict[str, Any]) -> ControlGroup:
     _check_keys(stanza, _GROUP_KEYS)
     flags = [_parse_boolean(stanza[key], key) for key in _SELF_AUTHORIZATION_KEYS if stanza.get(key) is not None]
+    require_passkey = _parse_boolean(stanza.get("require_passkey", False), "require_passkey")
     factors = tuple(
-        replace(_parse_factor(name, factor), self_authorization=bool(flags) and all(flags))
+        replace(
+            _parse_factor(name, factor), self_authorization=bool(flags) and all(flags), require_passkey=require_passkey
+        )
         for factors_by_name in _iter_objects(stanza.get("factor"), "factor")
         for name, value in factors_by_name.items()
         for factor in list(_iter_objects(value, "each factor")) or [{}]

@@ -29,11 +29,14 @@ class Factor:
     """The capability bits to which the factor applies; all of them if the policy names none."""
     self_authorization: bool = False
     """Whether the requester's own approval counts."""
+    require_passkey: bool = False
+    """Whether an approval counts only if its approver has confirmed it with a passkey."""
 
     def describe(self) -> dict[str, Any]:
         """Return who must approve, in API format."""
         groups = {"group_names": list(self.group_names), "group_ids": list(self.group_ids)}
-        return {"name": self.name, "approvals": self.approvals, **groups}
+        passkey = {"require_passkey": True} if self.require_passkey else {}
+        return {"name": self.name, "approvals": self.approvals, **groups, **passkey}
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +99,11 @@ class PathRule:
     def has_conditions(self) -> bool:
         """Return whether the rule was written to require approval or MFA."""
         return self.control_group is not None or bool(self.mfa_methods) or self.is_binding_denial
+
+    @property
+    def requires_passkey_approval(self) -> bool:
+        """Return whether the rule's control group has `require_passkey`."""
+        return self.control_group is not None and any(factor.require_passkey for factor in self.control_group.factors)
 
     @property
     def is_restriction(self) -> bool:

@@ -46,6 +46,9 @@ The length is limited because the policy may be parsed each time a password is g
 _CONDITIONS_FORMAT: Final = 4
 """The storage format that introduced `control_group` and `mfa_methods`. Older nodes ignore them and grant access."""
 
+_PASSKEY_FORMAT: Final = 5
+"""The storage format that introduced `require_passkey`. Older nodes turn a rule that has it into a denial."""
+
 _SETTINGS_FORMAT: Final = 5
 """The storage format that introduced expiry, check-and-set and list filters.
 
@@ -151,6 +154,10 @@ class PolicyStore:
         ):
             feature = "list_scan_response_keys_filter_path"
             raise BadRequest(self._acl_policies.explain_format_wait(feature, _SETTINGS_FORMAT))
+        if not self._acl_policies.is_format_readable(_PASSKEY_FORMAT) and any(
+            rule.requires_passkey_approval for rule in policy.rules
+        ):
+            raise BadRequest(self._acl_policies.explain_format_wait("require_passkey", _PASSKEY_FORMAT))
         await self._put_policy(name, text, settings, cas)
         return policy
 

@@ -10,6 +10,7 @@ from strongroom_node.core.approvals.redaction import select_kv_content, select_s
 from strongroom_node.core.approvals.step import REASON_CHARACTERS_MAX, require_printable_reason
 from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.components import Components
+from strongroom_node.identity.mfa.factors import parse_payload
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Field, Text
@@ -19,6 +20,7 @@ from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.system.mfa.passkeys import PROOF_PAYLOAD, verify_approval
 from strongroom_node.system.self_service import authorize_self_service, deny_request
 from strongroom_storage.transaction import Transaction
 
@@ -87,10 +89,12 @@ class _Reviewer:
                     "group_ids": list(factor.group_ids),
                     "approvals": factor.approvals,
                     "approved_by": count,
+                    "require_passkey": factor.require_passkey,
                 }
                 for factor, count in zip(pending.factors, tally.counts, strict=True)
             ],
             "denial": None if denial is None else {**_describe_participant(denial), "reason": denial.reason},
+            "require_passkey": self._approvals.approvers.needs_passkey(self.participant, pending),
             "is_requester": self.is_requester(pending),
             "can_authorize": denial is None and self.is_approver(pending) and not self.has_approved(pending),
         }
@@ -181,8 +185,13 @@ async def list_pending(engine: "SystemEngine", request: Request) -> Response:
 async def authorize_request(engine: "SystemEngine", request: Request) -> Response:
     """Record the caller's approval. As in OpenBao, it is ignored if the caller is in no approver group."""
     components, store = engine.components, engine.components.approvals.store
+    has_used_passkey = False
+    if factors := parse_payload(request.get("mfa_payload", {})):
+        await verify_approval(engine, request, _find_pending(components, request).accessor, factors)
+        has_used_passkey = True
     reviewer = _Reviewer(components, request, await components.authorizers.load(request))
-    caller, approvers, warnings = reviewer.participant, components.approvals.approvers, []
+    caller = replace(reviewer.participant, has_used_passkey=has_used_passkey)
+    approvers, warnings = components.approvals.approvers, []
     with store.view.transaction() as tx:
         pending = _find_pending(components, request, tx)
         if pending.denial is not None:
@@ -193,6 +202,10 @@ async def authorize_request(engine: "SystemEngine", request: Request) -> Respons
             raise BadRequest("token owner cannot be approver")
         elif reviewer.has_approved(pending):
             raise BadRequest("approver has already authorized")
+        elif not has_used_passkey and approvers.needs_passkey(caller, pending):
+            raise PermissionDenied(
+                "permission denied: this approval requires a passkey; send its assertion in mfa_payload"
+            )
         elif len(pending.authorizations) >= AUTHORIZATIONS_MAX:
             raise BadRequest(f"a request can have at most {AUTHORIZATIONS_MAX} authorizations")
         else:
@@ -256,7 +269,12 @@ PATHS: Final = allow_in_namespaces(
         reaches=Reach.CHECKED_BY_HANDLER,
         help="List the requests that the caller has sent or may approve.",
     ),
-    Path("control-group/authorize", fields=_ACCESSOR, update=authorize_request, help="Approve a request."),
+    Path(
+        "control-group/authorize",
+        fields={**_ACCESSOR, "mfa_payload": PROOF_PAYLOAD},
+        update=authorize_request,
+        help="Approve a request.",
+    ),
     Path(
         "control-group/deny",
         fields={**_ACCESSOR, "reason": Text("Shown to the requester.", max_length=REASON_CHARACTERS_MAX)},

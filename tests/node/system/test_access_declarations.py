@@ -15,10 +15,11 @@ UNAUTHENTICATED = """
     replication/dr/secondary/generate-operation-token/attempt:read,update,delete
     replication/dr/secondary/generate-operation-token/update:update replication/dr/status:read replication/status:read
     storage/raft/bootstrap/answer:update storage/raft/bootstrap/challenge:update wrapping/lookup:read,update
-    seal-backend-status:read wrapping/pubkey:read
+    seal-backend-status:read wrapping/pubkey:read mfa/webauthn/challenge:update mfa/webauthn/enroll:update
 """
 ANY_TOKEN = """
     control-group/deny:update control-group/pending:read
+    mfa/webauthn/passkeys:read mfa/webauthn/remove:update mfa/webauthn/rename:update
     explain:update internal/ui/mounts/{path+}:read internal/ui/namespaces:read search:update watch:update
     wrapping/share:read,update wrapping/share/withdraw:update
 """

@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from strongroom_node.core.approvals.membership import index_members
 from strongroom_node.core.approvals.records import Participant, PendingRequest, RequiredFactor
 from strongroom_node.identity.store import IdentityStore
@@ -58,7 +60,15 @@ class Approvers:
 
     def may_approve(self, participant: Participant, pending: PendingRequest) -> bool:
         """Return whether a participant's approval would count for any factor of a request."""
-        return bool(self.count_approvals(pending, pending.factors, [participant]).approvers)
+        return bool(self._list_approvable_factors(participant, pending))
+
+    def needs_passkey(self, participant: Participant, pending: PendingRequest) -> bool:
+        """Return whether a participant's approval would count for any factor that requires a passkey."""
+        return any(factor.require_passkey for factor in self._list_approvable_factors(participant, pending))
+
+    def _list_approvable_factors(self, participant: Participant, pending: PendingRequest) -> list[RequiredFactor]:
+        tally = self.count_approvals(pending, pending.factors, [replace(participant, has_used_passkey=True)])
+        return [factor for factor, count in zip(pending.factors, tally.counts, strict=True) if count]
 
     def count_approvals(
         self, pending: PendingRequest, factors: Sequence[RequiredFactor], approvers: Sequence[Participant]
@@ -70,9 +80,12 @@ class Approvers:
         distinct_approvers = list(approvers_by_entity.values())
         requester_ids = self._resolve_requester_ids(pending)
         requester_bits = sum(1 << index for index, entity in enumerate(approvers_by_entity) if entity in requester_ids)
+        passkey_bits = sum(approver.has_used_passkey << index for index, approver in enumerate(distinct_approvers))
         counts, counted_bits = [], 0
         for factor, member_bits in zip(factors, self._match_members(distinct_approvers, factors), strict=True):
             bits = member_bits if factor.self_authorization else member_bits & ~requester_bits
+            if factor.require_passkey:
+                bits &= passkey_bits
             counts.append(bits.bit_count())
             counted_bits |= bits
         return Tally(

@@ -25,6 +25,7 @@ class RequiredFactor(msgspec.Struct, frozen=True):
     group_ids: tuple[str, ...]
     self_authorization: bool
     namespace: str
+    require_passkey: bool = False
 
 
 class Participant(msgspec.Struct, frozen=True):
@@ -35,6 +36,8 @@ class Participant(msgspec.Struct, frozen=True):
     namespace: str
     time: float
     reason: str = ""
+    has_used_passkey: bool = False
+    """Whether an approver confirmed this approval with a passkey."""
 
 
 class PendingRequest(msgspec.Struct, frozen=True):
@@ -92,6 +95,7 @@ def list_factors(decision: Decision, entry: TokenEntry) -> tuple[RequiredFactor,
             factor.group_ids,
             factor.self_authorization,
             namespace_id,
+            factor.require_passkey,
         )
         for group, namespace_id in zip(decision.control_groups, namespace_ids, strict=True)
         for factor in group.factors

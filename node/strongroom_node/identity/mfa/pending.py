@@ -11,6 +11,8 @@ import msgspec
 from strongroom_node.identity.keys import is_id
 from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.store import MFAStore
+from strongroom_node.sdk.crypto.totp import TOTP
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_storage.crypto.entropy import random_uuid
@@ -36,6 +38,8 @@ class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
     expire_time: float = msgspec.field(name="ends")
     record_indexes: dict[str, int] = msgspec.field(name="changes", default_factory=dict)
     entity_generation: int = 0
+    new_secrets: dict[str, TOTP] = {}
+    """The TOTP secrets of a self-enrollment, by method ID. The entity gets one only if the login passes with it."""
 
     @property
     def entity_id(self) -> str:
@@ -108,6 +112,16 @@ class PendingLogins:
     def get(self, login_id: str) -> PendingLogin | None:
         """Return a pending login, or None if it is unknown or has expired."""
         return self._decode_if_unexpired(self._view.get(records.LOGIN_PREFIX + login_id)) if is_id(login_id) else None
+
+    async def add_new_secret(self, login_id: str, method_id: str, secret: TOTP) -> None:
+        """Attach a TOTP secret to a pending login, in place of an earlier one. Raises BadRequest if it is gone."""
+        with self._view.transaction() as tx:
+            pending = self._decode_if_unexpired(tx.get(records.LOGIN_PREFIX + login_id))
+            if pending is None:
+                raise BadRequest("invalid request ID")
+            pending = msgspec.structs.replace(pending, new_secrets={**pending.new_secrets, method_id: secret})
+            tx.put(records.LOGIN_PREFIX + login_id, _encode(pending))
+        await tx.commit()
 
     async def consume(self, login_id: str) -> PendingLogin | None:
         """Remove and return an unexpired pending login. Only the first of several callers receives it."""

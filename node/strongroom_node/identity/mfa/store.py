@@ -5,7 +5,7 @@ from typing import Final, TypeVar
 
 from strongroom_node.identity.keys import encode_name, is_id
 from strongroom_node.identity.mfa import records
-from strongroom_node.identity.mfa.records import Enforcement, MFAMethod
+from strongroom_node.identity.mfa.records import Enforcement, MFAMethod, WebAuthnSettings
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_uuid
@@ -16,6 +16,9 @@ T = TypeVar("T")
 
 _DELETE_BATCH_SIZE: Final = 5000
 """Number of secrets that one transaction deletes when their method is deleted."""
+
+_WEBAUTHN_FORMAT: Final = 5
+"""The storage format that introduced passkeys. An older node cannot decode such a method, so its logins would fail."""
 
 
 class MFAStore:
@@ -33,6 +36,11 @@ class MFAStore:
         return (
             self.view.get_cached(records.METHOD_PREFIX + method_id, records.decode_method) if is_id(method_id) else None
         )
+
+    def find_method(self, name: str) -> MFAMethod | None:
+        """Return the method with this ID or name, or None."""
+        named_methods = (method for method in self.list_methods() if name and method.name == name)
+        return self.get_method(name) or next(named_methods, None)
 
     def list_methods(self) -> list[MFAMethod]:
         """Return all methods, sorted by ID."""
@@ -54,6 +62,8 @@ class MFAStore:
                 or existing.type != records.get_method_type(settings)
             ):
                 raise BadRequest("MFA method name is already in use")
+            if isinstance(settings, WebAuthnSettings):
+                self._check_webauthn_settings(tx, settings, existing)
             updated = MFAMethod(
                 id=random_uuid() if existing is None else existing.id,
                 name=name or ("" if existing is None else existing.name),
@@ -62,6 +72,15 @@ class MFAStore:
             tx.put(records.METHOD_PREFIX + updated.id, records.encode(updated))
         await tx.commit()
         return updated.id
+
+    def _check_webauthn_settings(self, tx: Transaction, settings: WebAuthnSettings, existing: MFAMethod | None) -> None:
+        if not self.view.is_format_readable(_WEBAUTHN_FORMAT):
+            raise BadRequest(self.view.explain_format_wait("an MFA method of type webauthn", _WEBAUTHN_FORMAT))
+        if existing and isinstance(existing.settings, WebAuthnSettings) and existing.settings.rp_id != settings.rp_id:
+            raise BadRequest("rp_id cannot be changed, because passkeys are bound to it; create another method")
+        for method_id in settings.enrollment_method_ids:
+            if self._read_method(tx, method_id) is None or (existing is not None and existing.id == method_id):
+                raise BadRequest(f'enrollment_method_ids: "{method_id[:64]}" is not the ID of another MFA method')
 
     async def delete_method(self, method_id: str, method_type: str) -> None:
         """Delete a method with all its secrets. Raise BadRequest if an enforcement still uses the method."""
@@ -76,7 +95,7 @@ class MFAStore:
                 self._require_unused(tx, method_id)
                 has_more = any(
                     tx.delete_tree(prefix + method_id, _DELETE_BATCH_SIZE) == _DELETE_BATCH_SIZE
-                    for prefix in (records.SECRET_PREFIX, records.ATTEMPTS_PREFIX)
+                    for prefix in records.ENTITY_PREFIXES
                 )
                 if not has_more:
                     tx.delete(records.METHOD_PREFIX + method_id)
@@ -132,11 +151,11 @@ class MFAStore:
     # --- secrets -------------------------------------------------------------------------------------
 
     def has_secret(self, method_id: str, entity_id: str) -> bool:
-        """Return whether an entity has a secret for a TOTP method."""
+        """Return whether an entity has a TOTP secret or a passkey for a method."""
         return self.view.get(f"{records.SECRET_PREFIX}{method_id}/{entity_id}") is not None
 
     def list_enrolled(self, method_id: str, after: str, limit: int) -> list[str]:
-        """Return one page of the IDs of the entities that have a secret for a TOTP method."""
+        """Return one page of the IDs of the entities that have a TOTP secret or a passkey for a method."""
         return self.view.list_page(f"{records.SECRET_PREFIX}{method_id}/", after, limit)
 
     async def add_secret(self, method_id: str, entity_id: str, secret: TOTP) -> bool:
@@ -153,17 +172,17 @@ class MFAStore:
     async def destroy_secret(self, method_id: str, entity_id: str) -> None:
         """Delete an entity's secret and failed attempts for a method."""
         with self.view.transaction() as tx:
-            _delete_secret_and_attempts(tx, method_id, entity_id)
+            _delete_entity_records(tx, method_id, entity_id)
         await tx.commit()
 
     def delete_for_entity(self, tx: Transaction, entity_id: str) -> None:
         """Delete all secrets and failed attempts of an entity that is being deleted, in the caller's transaction."""
         mfa_tx = tx.for_view(self.view)
         for method_id in mfa_tx.list_page(records.METHOD_PREFIX):
-            _delete_secret_and_attempts(mfa_tx, method_id, entity_id)
+            _delete_entity_records(mfa_tx, method_id, entity_id)
 
     def merge_entities(self, tx: Transaction, target_id: str, source_id: str, *, keep_target_secrets: bool) -> None:
-        """Move the source entity's secrets to the target entity, in the caller's transaction.
+        """Move the source entity's secrets and passkeys to the target entity, in the caller's transaction.
 
         If both entities have a secret for the same method, keep the target's secret if `keep_target_secrets` is set,
         and raise BadRequest otherwise.
@@ -182,14 +201,14 @@ class MFAStore:
                     record = mfa_tx.get(f"{prefix}{method_id}/{source_id}")
                     if record is not None:
                         mfa_tx.put(f"{prefix}{method_id}/{target_id}", record)
-            _delete_secret_and_attempts(mfa_tx, method_id, source_id)
+            _delete_entity_records(mfa_tx, method_id, source_id)
 
     def _iter_records(self, prefix: str, decode: Callable[[bytes], T]) -> Iterator[T]:
         stored = (self.view.get_cached(prefix + key, decode) for key in self.view.list_page(prefix))
         return (record for record in stored if record is not None)
 
 
-def _delete_secret_and_attempts(tx: Transaction, method_id: str, entity_id: str) -> None:
-    for prefix in (records.SECRET_PREFIX, records.ATTEMPTS_PREFIX):
+def _delete_entity_records(tx: Transaction, method_id: str, entity_id: str) -> None:
+    for prefix in records.ENTITY_PREFIXES:
         if tx.get(f"{prefix}{method_id}/{entity_id}") is not None:
             tx.delete(f"{prefix}{method_id}/{entity_id}")

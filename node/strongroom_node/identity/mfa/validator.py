@@ -1,14 +1,17 @@
 """Decide whether a login requires MFA, and validate the second factors of logins and other requests."""
 
 import math
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
 from typing import Final
 
 from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.backoff import compute_remaining_backoff
 from strongroom_node.identity.mfa.factors import Factors, get_passcode
-from strongroom_node.identity.mfa.records import Enforcement, MFAAttempts, MFAMethod, TOTPSettings
+from strongroom_node.identity.mfa.passkeys.challenges import ChallengeScope
+from strongroom_node.identity.mfa.passkeys.store import EntityPasskeys
+from strongroom_node.identity.mfa.records import Enforcement, MFAAttempts, MFAMethod, TOTPSettings, WebAuthnSettings
+from strongroom_node.identity.mfa.self_enrollment import may_self_enroll
 from strongroom_node.identity.mfa.services import load_validator
 from strongroom_node.identity.mfa.services.service import (
     PUSH_APPROVAL_TIMEOUT_SECONDS,
@@ -18,6 +21,7 @@ from strongroom_node.identity.mfa.services.service import (
 )
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.policy.template import IdentityContext, render_template
+from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import PermissionDenied, format_multierror
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.web import WebRequestFailed
@@ -33,6 +37,10 @@ class LoginUser:
 
     identity: IdentityContext
     address: str
+    challenge_scope: ChallengeScope | None = None
+    """What a passkey's challenge must have been issued for; None where a client cannot obtain a challenge."""
+    new_secrets: Mapping[str, TOTP] = field(default_factory=dict, repr=False)
+    """See `PendingLogin.new_secrets`."""
 
 
 def match_enforcements(
@@ -59,27 +67,31 @@ class MFAValidator:
         self._store = store
         self._environment = environment
 
-    def describe_requirement(self, enforcements: Collection[Enforcement]) -> dict[str, object]:
+    def describe_requirement(self, enforcements: Collection[Enforcement], entity_id: str) -> dict[str, object]:
         """Describe the enforcements for a login response. Each one is satisfied by any one of its methods."""
-        return {enforcement.name: {"any": self._describe_methods(enforcement)} for enforcement in enforcements}
+        return {
+            enforcement.name: {"any": self._describe_methods(enforcement, entity_id)} for enforcement in enforcements
+        }
 
-    def _describe_methods(self, enforcement: Enforcement) -> list[dict[str, object]]:
+    def _describe_methods(self, enforcement: Enforcement, entity_id: str) -> list[dict[str, object]]:
         methods = (self._store.get_method(method_id) for method_id in dict.fromkeys(enforcement.mfa_method_ids))
         return [
-            {"type": method.type, "id": method.id, "uses_passcode": method.uses_passcode, "name": method.name}
+            method.summarize()
+            | ({"self_enrollment_enabled": True} if may_self_enroll(self._store, method, entity_id) else {})
             for method in methods
             if method is not None
         ]
 
-    async def validate(self, enforcements: Collection[Enforcement], user: LoginUser, factors: Factors) -> None:
+    async def validate(self, enforcements: Collection[Enforcement], user: LoginUser, factors: Factors) -> set[str]:
         """Validate one method of each enforcement. A method that is in several enforcements is validated once.
 
-        Raises PermissionDenied with the reasons for the failure.
+        Returns the IDs of the validated methods. Raises PermissionDenied with the reasons for the failure.
         """
         validated_method_ids: set[str] = set()
         for enforcement in enforcements:
             if validated_method_ids.isdisjoint(enforcement.mfa_method_ids):
                 validated_method_ids.add(await self._satisfy_enforcement(enforcement, user, factors))
+        return validated_method_ids
 
     async def validate_all(self, names: Iterable[str], user: LoginUser, factors: Factors) -> None:
         """Validate every method, given by name or ID. Raises PermissionDenied with the reason.
@@ -88,7 +100,7 @@ class MFAValidator:
         """
         methods = {method.id: method for method in map(self._require_method, names)}
         if missing := [method for method in methods.values() if _find_passcodes(method, factors) is None]:
-            hints = (f"{method.name or method.id}{':PASSCODE' if method.uses_passcode else ''}" for method in missing)
+            hints = map(_format_header_hint, missing)
             raise PermissionDenied(
                 f"permission denied: this path requires MFA; send {','.join(hints)} in X-Vault-MFA, or with -mfa"
             )
@@ -100,8 +112,7 @@ class MFAValidator:
                 raise PermissionDenied(f'permission denied: MFA method "{name}" failed: {error}') from None
 
     def _require_method(self, name: str) -> MFAMethod:
-        named_methods = (method for method in self._store.list_methods() if method.name == name)
-        method = self._store.get_method(name) or next(named_methods, None)
+        method = self._store.find_method(name)
         if method is None:
             raise PermissionDenied(f'permission denied: this path requires MFA method "{name}", which does not exist')
         return method
@@ -130,7 +141,12 @@ class MFAValidator:
     async def _validate_factor(self, method: MFAMethod, user: LoginUser, passcode: str) -> None:
         """Validate one second factor. Raise FactorRejected, or WebRequestFailed if the service fails."""
         if isinstance(method.settings, TOTPSettings):
-            await check_passcode(self._store, method, method.settings, user.identity.id, passcode)
+            new_secret = user.new_secrets.get(method.id)
+            await check_passcode(self._store, method, method.settings, user.identity.id, passcode, new_secret)
+        elif isinstance(method.settings, WebAuthnSettings):
+            if user.challenge_scope is None or not passcode:
+                raise FactorRejected("a passkey needs an assertion for a challenge from sys/mfa/webauthn/challenge")
+            await EntityPasskeys(self._store, method, user.identity.id).verify(passcode, user.challenge_scope)
         else:
             await self._validate_with_service(method, user, passcode)
 
@@ -165,15 +181,20 @@ class MFAValidator:
 
 
 async def check_passcode(
-    store: MFAStore, method: MFAMethod, settings: TOTPSettings, entity_id: str, passcode: str
+    store: MFAStore,
+    method: MFAMethod,
+    settings: TOTPSettings,
+    entity_id: str,
+    passcode: str,
+    new_secret: TOTP | None = None,
 ) -> None:
     """Validate a TOTP passcode. Accept it only once, and reject older ones afterward (RFC 6238, section 5.2).
 
-    Raises FactorRejected.
+    `new_secret` applies if the entity has no secret yet. Raises FactorRejected.
     """
     path, now = f"{method.id}/{entity_id}", store.now()
     with store.view.transaction() as tx:
-        secret = tx.get_cached(records.SECRET_PREFIX + path, records.decode_secret)
+        secret = tx.get_cached(records.SECRET_PREFIX + path, records.decode_secret) or new_secret
         attempts = tx.get_cached(records.ATTEMPTS_PREFIX + path, records.decode_attempts) or MFAAttempts()
         if secret is None:
             raise FactorRejected(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
@@ -198,6 +219,12 @@ def render_username(method: MFAMethod, identity: IdentityContext) -> str:
     if not username:
         raise FactorRejected("no value could be found for one of the template directives")
     return username
+
+
+def _format_header_hint(method: MFAMethod) -> str:
+    if isinstance(method.settings, WebAuthnSettings):
+        return f"{method.name or method.id}:ASSERTION"
+    return f"{method.name or method.id}{':PASSCODE' if method.uses_passcode else ''}"
 
 
 def _find_passcodes(method: MFAMethod, factors: Factors) -> tuple[str, ...] | None:

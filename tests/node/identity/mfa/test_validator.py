@@ -72,7 +72,7 @@ async def test_exactly_one_concurrent_use_of_a_passcode_succeeds(validator, user
     method, app = phone
     attempts = [validator.validate([build_enforcement(method)], user, {method: (app.passcode(),)}) for _ in range(5)]
     results = await asyncio.gather(*attempts, return_exceptions=True)
-    assert results.count(None) == 1
+    assert results.count({method}) == 1
 
 
 async def test_failed_passcodes_trigger_a_growing_backoff(validator, user, phone, clock):

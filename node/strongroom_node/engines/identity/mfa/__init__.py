@@ -1,5 +1,5 @@
-"""Paths of login MFA: methods, login enforcements and TOTP secrets."""
+"""Paths of login MFA: methods, login enforcements, TOTP secrets and passkeys."""
 
-from strongroom_node.engines.identity.mfa import enforcements, methods, secrets
+from strongroom_node.engines.identity.mfa import enforcements, methods, passkeys, secrets
 
-PATHS = (*secrets.PATHS, *methods.PATHS, *enforcements.PATHS)
+PATHS = (*secrets.PATHS, *passkeys.PATHS, *methods.PATHS, *enforcements.PATHS)

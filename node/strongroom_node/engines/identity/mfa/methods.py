@@ -10,8 +10,9 @@ from strongroom_node.engines.identity.mfa.settings import FIELDS, PARSERS
 from strongroom_node.identity.mfa.records import MFAMethod
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.names._equivalents import Equivalent, declare_alias
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 
 
@@ -61,13 +62,17 @@ async def _delete_method(method_type: str, engine: IdentityEngine, request: Requ
     return None
 
 
-_TITLES: Final = {"totp": "TOTP", "duo": "Duo", "okta": "Okta", "pingid": "PingID"}
+_TITLES: Final = {"totp": "TOTP", "duo": "Duo", "okta": "Okta", "pingid": "PingID", "webauthn": "Passkey"}
 _METHOD_ID_FIELDS: Final = {"method_id": Text("ID of the method.")}
 
 
 def _declare_method_paths(method_type: str) -> tuple[Path, ...]:
     def bind_type(handler: Callable[..., Any]) -> Callable[..., Any]:
         return partial(handler, method_type)
+
+    def declare_reach(path: str, *operations: Operation) -> tuple[Equivalent, ...] | None:
+        """Apply the restrictions on managing TOTP methods to the one type that Vault lacks."""
+        return declare_alias(path, *operations) if method_type == "webauthn" else None
 
     return (
         Path(
@@ -77,6 +82,7 @@ def _declare_method_paths(method_type: str) -> tuple[Path, ...]:
             list=bind_type(_list_methods),
             help=f"Create or list MFA methods of type {method_type}.",
             response_fields=_METHOD_ID_FIELDS,
+            reaches=declare_reach("mfa/method/totp", Operation.UPDATE),
             title=f"Add {_TITLES[method_type]}",
         ),
         Path(
@@ -87,6 +93,7 @@ def _declare_method_paths(method_type: str) -> tuple[Path, ...]:
             delete=bind_type(_delete_method),
             response_fields=responses.MFA_METHOD,
             help=f"Read, update or delete an MFA method of type {method_type}.",
+            reaches=declare_reach("mfa/method/totp/{method_id}", Operation.READ, Operation.UPDATE, Operation.DELETE),
             title=f"{_TITLES[method_type]} method",
         ),
     )

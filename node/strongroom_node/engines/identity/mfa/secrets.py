@@ -3,13 +3,15 @@
 from typing import Final, cast
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.identity.mfa.records import MFAMethod, TOTPSettings
+from strongroom_node.identity.mfa.pending import PendingLogins
+from strongroom_node.identity.mfa.records import MFAMethod, TOTPSettings, WebAuthnSettings
+from strongroom_node.identity.mfa.self_enrollment import may_self_enroll
 from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.identity.mfa.validator import check_passcode
 from strongroom_node.identity.records import Entity
 from strongroom_node.sdk.crypto.qr import QRCapacityExceeded, render_png
 from strongroom_node.sdk.crypto.totp import TOTP
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Field, Text
 from strongroom_node.sdk.names._equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.encoding import encode_base64
@@ -20,15 +22,39 @@ from strongroom_storage.crypto.entropy import random_bytes
 
 
 async def generate_for_caller(engine: IdentityEngine, request: Request) -> Response:
-    """Generate a TOTP secret for the caller's own entity."""
+    """Generate a TOTP secret for the caller's own entity, unless it has a passkey, which a passcode could bypass."""
     method = _require_totp_method(engine, request)
-    return await _generate_secret(engine, method, _require_caller_entity(engine, request))
+    entity, mfa = _require_caller_entity(engine, request), engine.store.mfa
+    for other in mfa.list_methods():
+        if isinstance(other.settings, WebAuthnSettings) and mfa.has_secret(other.id, entity.id):
+            raise PermissionDenied(
+                "permission denied: the entity has a passkey, so only an administrator can enroll it in TOTP"
+            )
+    return await _generate_secret(engine, method, entity)
+
+
+async def self_enroll(engine: IdentityEngine, request: Request) -> Response:
+    """Generate a TOTP secret for a pending login. The entity gets it only if that login then passes with it."""
+    mfa, login_id = engine.store.mfa, request.get("mfa_request_id", "")
+    pending_logins = PendingLogins(mfa)
+    pending = pending_logins.get(login_id)
+    if pending is None:
+        raise BadRequest("invalid request ID")
+    method = _require_totp_method(engine, request, "mfa_method_id")
+    entity, settings = require_entity(engine, pending.entity_id), cast("TOTPSettings", method.settings)
+    if not may_self_enroll(mfa, method, entity.id):
+        raise PermissionDenied(
+            "permission denied: self-enrollment is disabled for this method, or would bypass another second factor"
+        )
+    secret, response = await _create_secret(engine, settings, entity)
+    await pending_logins.add_new_secret(login_id, method.id, secret)
+    return response
 
 
 async def generate_for_entity(engine: IdentityEngine, request: Request) -> Response:
     """Generate a TOTP secret for any entity."""
     method = _require_totp_method(engine, request)
-    return await _generate_secret(engine, method, _require_entity(engine, request.get("entity_id", "")))
+    return await _generate_secret(engine, method, require_entity(engine, request.get("entity_id", "")))
 
 
 async def _generate_secret(engine: IdentityEngine, method: MFAMethod, entity: Entity) -> Response:
@@ -36,6 +62,12 @@ async def _generate_secret(engine: IdentityEngine, method: MFAMethod, entity: En
     settings, mfa = method.settings, engine.store.mfa
     if mfa.has_secret(method.id, entity.id) or not isinstance(settings, TOTPSettings):
         return _build_secret_exists_response(method)
+    secret, response = await _create_secret(engine, settings, entity)
+    return response if await mfa.add_secret(method.id, entity.id, secret) else _build_secret_exists_response(method)
+
+
+async def _create_secret(engine: IdentityEngine, settings: TOTPSettings, entity: Entity) -> tuple[TOTP, Response]:
+    """Return a new secret, and the response that has its URL and QR code."""
     secret = TOTP(
         secret=random_bytes(settings.key_size),
         period=settings.period,
@@ -49,9 +81,7 @@ async def _generate_secret(engine: IdentityEngine, method: MFAMethod, entity: En
             barcode = await engine.system.run_blocking(render_png, url, settings.qr_size)
         except QRCapacityExceeded as error:
             raise BadRequest(f"{error}: change qr_size of the MFA method, or set it to 0 for no QR code") from None
-    if not await mfa.add_secret(method.id, entity.id, secret):
-        return _build_secret_exists_response(method)
-    return Response(data={"barcode": encode_base64(barcode), "url": url})
+    return secret, Response(data={"barcode": encode_base64(barcode), "url": url})
 
 
 def _build_secret_exists_response(method: MFAMethod) -> Response:
@@ -61,7 +91,7 @@ def _build_secret_exists_response(method: MFAMethod) -> Response:
 async def destroy(engine: IdentityEngine, request: Request) -> Response | None:
     """Delete an entity's TOTP secret, so that a new one can be generated."""
     method = _require_totp_method(engine, request)
-    await engine.store.mfa.destroy_secret(method.id, _require_entity(engine, request.get("entity_id", "")).id)
+    await engine.store.mfa.destroy_secret(method.id, require_entity(engine, request.get("entity_id", "")).id)
     return None
 
 
@@ -73,7 +103,7 @@ async def verify_for_caller(engine: IdentityEngine, request: Request) -> Respons
 
 async def verify_for_entity(engine: IdentityEngine, request: Request) -> Response | None:
     """Check a passcode of any entity."""
-    await _verify_passcode(engine, request, _require_entity(engine, request.get("entity_id", "")))
+    await _verify_passcode(engine, request, require_entity(engine, request.get("entity_id", "")))
     return None
 
 
@@ -106,11 +136,11 @@ async def list_enrolled(engine: IdentityEngine, request: Request) -> Response | 
 def _require_caller_entity(engine: IdentityEngine, request: Request) -> Entity:
     if request.auth is None or not request.auth.entity_id:
         raise BadRequest("missing entityID")
-    return _require_entity(engine, request.auth.entity_id)
+    return require_entity(engine, request.auth.entity_id)
 
 
-def _require_totp_method(engine: IdentityEngine, request: Request) -> MFAMethod:
-    method_id = request.get("method_id", "")
+def _require_totp_method(engine: IdentityEngine, request: Request, field_name: str = "method_id") -> MFAMethod:
+    method_id = request.get(field_name, "")
     if not method_id:
         raise BadRequest("missing method ID")
     method = engine.store.mfa.get_method(method_id)
@@ -121,7 +151,8 @@ def _require_totp_method(engine: IdentityEngine, request: Request) -> MFAMethod:
     return method
 
 
-def _require_entity(engine: IdentityEngine, entity_id: str) -> Entity:
+def require_entity(engine: IdentityEngine, entity_id: str) -> Entity:
+    """Return the entity with this ID. Raises BadRequest."""
     entity = engine.store.get_entity(entity_id)
     if entity is None:
         raise BadRequest("invalid entity ID" if entity_id else "missing entity ID")
@@ -145,6 +176,19 @@ PATHS = (
         help="Generate the caller's own TOTP secret.",
         title="Enroll in TOTP",
         ui_shown_if=({"token.entity_id": True},),
+        shown_once=True,
+    ),
+    Path(
+        "mfa/method/totp/self-enroll",
+        fields={
+            "mfa_request_id": Text("MFA request ID from the login response.", required=True),
+            "mfa_method_id": Text("ID of the TOTP method.", required=True),
+        },
+        update=self_enroll,
+        unauthenticated=True,
+        reaches=Reach.OWN_OBJECTS,
+        help="Generate a TOTP secret during a login. It is stored when sys/mfa/validate accepts its passcode.",
+        ui_hidden=True,
         shown_once=True,
     ),
     Path(

@@ -4,12 +4,13 @@ import re
 from collections.abc import Callable
 from typing import Any, Final
 
+from strongroom_node.engines.identity.mfa import webauthn_settings
 from strongroom_node.identity.mfa.records import DuoSettings, MethodSettings, OktaSettings, PingIDSettings, TOTPSettings
 from strongroom_node.policy.template import TemplateInvalid, check_template
 from strongroom_node.sdk.crypto.qr import PIXELS_MAX
 from strongroom_node.sdk.crypto.totp import ALGORITHMS, SECRET_BYTES_MAX
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text
+from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64, decode_base64url
 from strongroom_node.sdk.request import Request
 
@@ -57,6 +58,7 @@ def parse_totp_settings(request: Request) -> MethodSettings:
         digits=request.get("digits"),
         skew=request.get("skew"),
         max_validation_attempts=attempts,
+        enable_self_enrollment=request.get("enable_self_enrollment", False),
     )
 
 
@@ -171,7 +173,9 @@ FIELDS: Final[dict[str, dict[str, Field]]] = {
             "Maximum number of consecutive failed validation attempts before a backoff applies.",
             default=_ATTEMPTS_DEFAULT,
         ),
-        "enable_self_enrollment": Ignored("self-enrollment is a feature of Vault Enterprise; use admin-generate."),
+        "enable_self_enrollment": Bool(
+            "Whether a person who has no second factor yet may enroll during a login, with the first factor alone."
+        ),
     },
     "duo": {
         **_NAME,
@@ -192,6 +196,7 @@ FIELDS: Final[dict[str, dict[str, Field]]] = {
         "production": Bool("Replaced by base_url; false selects oktapreview.com.", default=True, deprecated=True),
     },
     "pingid": {**_NAME, **_USERNAME, "settings_file_base64": Text("PingID's settings file, in base64.", secret=True)},
+    "webauthn": {**_NAME, **webauthn_settings.FIELDS},
 }
 
 PARSERS: Final[dict[str, Callable[[Request], Any]]] = {
@@ -199,4 +204,5 @@ PARSERS: Final[dict[str, Callable[[Request], Any]]] = {
     "duo": parse_duo_settings,
     "okta": parse_okta_settings,
     "pingid": parse_pingid_settings,
+    "webauthn": webauthn_settings.parse_webauthn_settings,
 }

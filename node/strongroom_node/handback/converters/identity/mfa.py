@@ -22,6 +22,7 @@ from strongroom_node.identity.mfa.records import (
     OktaSettings,
     PingIDSettings,
     TOTPSettings,
+    WebAuthnSettings,
 )
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.sdk.parsing.encoding import encode_base64
@@ -30,7 +31,10 @@ from strongroom_node.takeover.errors import Obsolete, Omitted
 
 _METHOD: Final = Layout(MFAMethod, custom="id name settings")
 _TOTP: Final = Layout(
-    TOTPSettings, copied="issuer period key_size qr_size digits skew max_validation_attempts", custom="algorithm"
+    TOTPSettings,
+    copied="issuer period key_size qr_size digits skew max_validation_attempts",
+    custom="algorithm",
+    changed={"enable_self_enrollment": "people can no longer enroll themselves during a login"},
 )
 _DUO: Final = Layout(
     DuoSettings, copied="secret_key integration_key api_hostname push_info use_passcode", custom="username_format"
@@ -40,6 +44,13 @@ _PINGID: Final = Layout(
     PingIDSettings,
     copied="token org_alias idp_url admin_url authenticator_url use_signature",
     custom="key username_format",
+)
+_WEBAUTHN: Final = Layout(
+    WebAuthnSettings,
+    unsupported=dict.fromkeys(
+        ("rp_id", "rp_name", "allowed_origins", "challenge_key", "enrollment_method_ids"),
+        "the target has no passkeys, so the method's passkeys and invitations are lost",
+    ),
 )
 _ENFORCEMENT: Final = Layout(
     Enforcement,
@@ -113,11 +124,19 @@ def convert_enforcements(namespace: HandbackNamespace, methods: dict[str, MFAMet
             method_ids = tuple(filter(methods.__contains__, enforcement.mfa_method_ids))
             if not method_ids:
                 item.report_change("none of its methods returns, so the logins that it applies to fail")
+            if _accepts_passkeys(namespace, enforcement):
+                remedy = "only its other methods remain" if method_ids else "add another method to allow logins"
+                item.omit_restriction("passkeys", f"the target cannot require a passkey; {remedy}")
             if enforcement.auth_method_types and has_descendants:
                 item.report_change("its auth_method_types also apply in the namespaces below")
             if enforcement.id in ancestor_ids:  # a takeover's copy, which would replace the original in OpenBao's index
                 enforcement = replace(enforcement, id=_derive_id(namespace, enforcement.id))
             _put_enforcement(namespace, replace(enforcement, mfa_method_ids=method_ids))
+
+
+def _accepts_passkeys(namespace: HandbackNamespace, enforcement: Enforcement) -> bool:
+    methods = map(open_identity_store(namespace).mfa.get_method, enforcement.mfa_method_ids)
+    return any(method is not None and isinstance(method.settings, WebAuthnSettings) for method in methods)
 
 
 def block_logins(namespace: HandbackNamespace, kind: str, identity_id: str, reason: str) -> None:
@@ -187,9 +206,9 @@ def convert_seeds(
 
 
 def discard_unused_records(namespace: HandbackNamespace) -> None:
-    """Discard pending logins, attempts, and the seeds of deleted entities and of methods that are already reported."""
+    """Discard pending logins, attempts, and the secrets of deleted entities and of methods that are reported."""
     attempts = namespace.scan(f"mfa/{records.ATTEMPTS_PREFIX}")
     if any(records.decode_attempts(record.peek()).failures for record in attempts):
         namespace.report_change("identity/mfa/method/", "the counts of failed attempts start at zero")
-    prefixes = (records.SECRET_PREFIX, records.ATTEMPTS_PREFIX, records.LOGIN_PREFIX, records.LOGIN_EXPIRY_PREFIX)
+    prefixes = (*records.ENTITY_PREFIXES, records.LOGIN_PREFIX, records.LOGIN_EXPIRY_PREFIX)
     namespace.discard(*(f"mfa/{prefix}" for prefix in prefixes))

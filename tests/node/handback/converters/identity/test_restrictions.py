@@ -92,3 +92,20 @@ async def test_takeovers_copy_of_an_enforcement_does_not_replace_the_original(no
     enforcements = list_messages(returned, "enforcement")
     assert len({enforcement.text(8) for enforcement in enforcements}) == 2
     assert {enforcement.texts(3) for enforcement in enforcements} == {(method_id,)}
+
+
+async def test_handback_needs_consent_to_drop_passkeys_and_lets_no_login_through(node, tmp_path):
+    passkey_id = await create(node, "mfa/method/webauthn", rp_id="a.test", allowed_origins="https://a.test")
+    totp_id = await create(node, "mfa/method/totp", issuer="x", enable_self_enrollment=True)
+    entity_id = await create(node, "entity")
+    await node.request("update", "identity/mfa/method/webauthn/admin-invite", method_id=passkey_id, entity_id=entity_id)
+    for name, method_ids in {"only": [passkey_id], "either": [passkey_id, totp_id], "other": [totp_id]}.items():
+        fields = {"mfa_method_ids": method_ids, "auth_method_types": ["userpass"]}
+        await node.request("update", f"identity/mfa/login-enforcement/{name}", **fields)
+    returned = await hand_back_node(node, tmp_path)
+    enforcements = {f"identity/mfa/login-enforcement/{name}/passkeys" for name in ("only", "either")}
+    assert returned.omitted.keys() == {f"identity/mfa/method/{passkey_id}", *enforcements}
+    assert "enroll themselves" in returned.changed[f"identity/mfa/method/{totp_id}"]
+    methods = {message.text(1): message.texts(3) for message in list_messages(returned, "enforcement")}
+    assert methods["either"] == (totp_id,)
+    assert methods["only"] not in {(), (totp_id,), (passkey_id,)}

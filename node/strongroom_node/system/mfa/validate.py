@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _PAYLOAD_CHARACTERS_MAX: Final = 8192
 
 
-class _MFAPayload(Map):
+class MFAPayload(Map):
     """A map field for unauthenticated input. If it is sent as a string, its length is checked before decoding."""
 
     __slots__ = ()
@@ -41,8 +41,8 @@ PATHS = allow_in_namespaces(
         "mfa/validate",
         fields={
             "mfa_request_id": Text("MFA request ID from the login response.", required=True),
-            "mfa_payload": _MFAPayload(
-                "Maps an MFA method's ID or name to a list with its passcode, or an empty list if it needs none.",
+            "mfa_payload": MFAPayload(
+                "Maps an MFA method's ID or name to a list with its passcode or passkey assertion; empty for a push.",
                 required=True,
             ),
         },

@@ -1,0 +1,1 @@
+"""Passkeys (WebAuthn): challenges, the browser's options, verification, and each entity's stored passkeys."""

@@ -1,0 +1,106 @@
+"""WebAuthn methods, and what happens to passkeys when their entity or method is merged or deleted."""
+
+import pytest
+from support.harness.usage import rule
+from support.samples.passkeys import METHODS, ORIGIN, RP_ID
+
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+
+
+async def test_method_normalizes_its_origins_and_never_returns_its_key(node, party):
+    await party.write_method(allowed_origins=f"HTTPS://{RP_ID}:443/,https://a.{RP_ID}:8200,https://{RP_ID}")
+    assert (await node.request("read", f"{METHODS}/{party.method_id}")).data == {
+        "id": party.method_id,
+        "name": "passkey",
+        "type": "webauthn",
+        "namespace_id": "root",
+        "namespace_path": "",
+        "rp_id": RP_ID,
+        "rp_name": RP_ID,
+        "allowed_origins": [f"https://{RP_ID}", f"https://a.{RP_ID}:8200"],
+        "enrollment_method_ids": [],
+    }
+    assert await party.write_method("local", rp_id="localhost", allowed_origins="http://localhost:8200")
+
+
+async def test_invalid_method_is_rejected(party):
+    for fields, message in (
+        ({"rp_id": ""}, "rp_id must be a domain name"),
+        ({"rp_id": "127.0.0.1"}, "rp_id must be a domain name"),
+        ({"rp_id": ORIGIN}, "rp_id must be a domain name"),
+        ({"rp_id": "example.test"}, "rp_id cannot be changed"),
+        ({"allowed_origins": []}, "at least one origin"),
+        ({"allowed_origins": [f"https://*.{RP_ID}"]}, "not of the form"),
+        ({"allowed_origins": [f"{ORIGIN}/ui"]}, "not of the form"),
+        ({"allowed_origins": [f"https://{RP_ID}:65536"]}, "not of the form"),
+        ({"allowed_origins": [f"http://{RP_ID}"]}, "must use https"),
+        ({"allowed_origins": [f"https://x{RP_ID}"]}, "neither rp_id nor below it"),
+        ({"enrollment_method_ids": ["x"]}, "not the ID of another MFA method"),
+        ({"enrollment_method_ids": [party.method_id]}, "not the ID of another MFA method"),
+    ):
+        with pytest.raises(BadRequest, match=message):
+            await party.write_method(**fields)
+
+
+async def test_paths_of_one_method_type_reject_a_method_of_another(party, ann):
+    totp_id = (await party.root("identity/mfa/method/totp", issuer="x"))["method_id"]
+    with pytest.raises(BadRequest, match="of type webauthn"):
+        await ann.administer("admin-destroy", method_id=totp_id)
+    with pytest.raises(BadRequest, match="not of type webauthn"):
+        await ann.challenge("create", method_id=totp_id)
+    with pytest.raises(BadRequest, match="not of type TOTP"):
+        await party.root("identity/mfa/method/totp/admin-destroy", method_id=party.method_id, entity_id=ann.entity_id)
+
+
+async def test_passkeys_wait_until_every_node_supports_them(node, party, monkeypatch):
+    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 5)
+    with pytest.raises(BadRequest, match="type webauthn requires storage format 5"):
+        await party.write_method("new")
+    group = 'control_group { require_passkey = true factor "a" { identity { group_names = ["a"] approvals = 1 } } }'
+    with pytest.raises(BadRequest, match="require_passkey requires storage format 5"):
+        await node.policy("p", rule("x", "read", extra=group))
+    await node.policy("p", rule("x", "read", extra=group.replace("true", "false")))
+
+
+async def test_denial_of_totp_administration_also_applies_to_passkeys(node, party, ann):
+    await node.policy("broad", rule("identity/mfa/*", "update"))
+    await node.policy("limits", rule("identity/mfa/method/totp/admin-*", "deny"))
+    fields = {"method_id": party.method_id, "entity_id": ann.entity_id}
+    for action in ("admin-invite", "admin-revoke-invitation", "admin-destroy"):
+        for token in (ann.token, await node.token("broad", "limits")):
+            assert isinstance(await node.expect_error("update", f"{METHODS}/{action}", token, fields), PermissionDenied)
+        await node.request("update", f"{METHODS}/{action}", await node.token("broad"), fields)
+
+
+@pytest.mark.parametrize("deleted", ["entity", "method"])
+async def test_deletion_leaves_no_passkey_invitation_or_challenge(node, party, ann, deleted):
+    await ann.invite()
+    paths = {"entity": f"identity/entity/id/{ann.entity_id}", "method": f"{METHODS}/{party.method_id}"}
+    await node.request("delete", paths[deleted])
+    assert [key for key in node.core.components.identity.mfa.view.walk() if ann.entity_id in key] == []
+
+
+async def merge(party, source, **fields):
+    target_id = (await party.root("identity/entity"))["id"]
+    await party.root("identity/entity/merge", from_entity_ids=[source.entity_id], to_entity_id=target_id, **fields)
+    return target_id
+
+
+async def test_merge_moves_passkeys_and_drops_the_invitation(party, ann):
+    await ann.invite()
+    ann.entity_id = await merge(party, ann)
+    await party.enforce()
+    assert (await ann.log_in()).entity_id == ann.entity_id
+    assert (await ann.read_as_administrator())["invitation_expire_time"] is None
+    await ann.call("rename", passkey_id=ann.passkey_id, name="with the old token")
+
+
+async def test_merge_of_two_entities_with_passkeys_needs_force_and_keeps_the_targets(party, ann, bob):
+    await bob.enroll_by_invitation(name="target's")
+    aliases = (await party.node.request("read", f"identity/entity/id/{bob.entity_id}")).data["aliases"]
+    await party.node.request("delete", f"identity/entity-alias/id/{aliases[0]['id']}")
+    fields = {"from_entity_ids": [ann.entity_id], "to_entity_id": bob.entity_id}
+    with pytest.raises(BadRequest, match="both entities have a secret"):
+        await party.root("identity/entity/merge", **fields)
+    await party.root("identity/entity/merge", force=True, **fields)
+    assert await bob.list_names() == ["target's"]
