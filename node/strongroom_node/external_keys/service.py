@@ -120,6 +120,12 @@ class ExternalKeyService:
         if (cached := self._backends.pop(name, None)) is not None:
             self._close_tasks.spawn(f"close {PREFIX}{name}", cached[1].close())
 
+    def close_stale_backends(self) -> None:
+        """Discard the clients, with their credentials, of configurations that another process changed or deleted."""
+        for name, ((index, _), _) in list(self._backends.items()):
+            if self.view.get_modify_index(CONFIGS.prefix + name) != index:
+                self.close_backend(name)
+
     def close_backends(self) -> None:
         """Discard all clients, and with them their credentials."""
         for name in list(self._backends):

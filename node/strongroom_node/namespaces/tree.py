@@ -159,6 +159,7 @@ class NamespaceTree:
                 self.evict(namespace_id)
             elif runtime is not None:
                 runtime.components.router.sweep()
+                runtime.components.external_keys.close_stale_backends()
             yield
 
     def close_engines(self) -> None:

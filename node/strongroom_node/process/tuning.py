@@ -4,6 +4,8 @@ import gc
 import sys
 from typing import Final
 
+from strongroom_node.process.heap import release_free_pages
+
 GC_THRESHOLDS: Final = (20_000, 20, 50)
 """The arguments of `gc.set_threshold`, far above Python's default of 700, because requests create almost no cycles.
 
@@ -24,3 +26,4 @@ def tune_interpreter() -> None:
     gc.freeze()  # no `gc.collect()` first, because it would delay the first requests and free very little memory
     gc.set_threshold(*GC_THRESHOLDS)
     gc.enable()  # the `server` command disabled it before importing the server
+    release_free_pages()  # opening Raft storage leaves about 12 MiB

@@ -10,6 +10,8 @@ from support.harness.namespaces import create_namespaces
 from support.suites.external_key_suite import generate_key
 
 from strongroom_node.engines.transit import batch
+from strongroom_node.external_keys.records import CONFIGS
+from strongroom_node.runtime.cache_sweeper import CacheSweeper
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable
 from strongroom_node.sdk.external_keys import ExternalKeyReplaced
 
@@ -155,3 +157,16 @@ async def test_restore_is_rejected_with_a_bad_reference_or_while_an_older_node_i
     assert "invalid external key" in str(await node.expect_error("update", "app/restore/x", backup=modified))
     monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
     assert "storage format 4" in str(await node.expect_error("update", "app/restore/x", backup=backup))
+
+
+async def test_sweep_closes_the_client_of_a_configuration_that_another_process_deleted(node, hsm):
+    await create(node, hsm, generate_key("p256"))
+    service = node.core.components.external_keys
+    sweeper = CacheSweeper(node.core.namespaces)
+    await sweeper.sweep()
+    (name,) = service._backends
+    with service.view.transaction() as tx:
+        tx.delete(CONFIGS.prefix + name)
+    await tx.commit()
+    await sweeper.sweep()
+    assert not service._backends

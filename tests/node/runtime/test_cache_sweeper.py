@@ -122,6 +122,16 @@ async def test_deleted_issuer_is_not_retained_by_ocsp_responses(node):
     assert not engine.ocsp_cache
 
 
+async def test_abandoned_lookup_table_of_a_scan_is_evicted_by_the_second_sweep(node):
+    scans = node.core.components.router.find("sys/").engine.scans
+    scans.cache_lookup_table("cursor", {"a": "b"})
+    await node.sweeper.sweep()
+    assert scans.pop_lookup_table("cursor")
+    scans.cache_lookup_table("cursor", {"a": "b"})
+    await sweep_twice(node.sweeper)
+    assert scans.pop_lookup_table("cursor") is None
+
+
 async def test_sealed_node_is_swept(node):
     await node.request("update", "sys/policies/acl/a", policy='path "a-private-name" {}' + READ_ALL)
     await node.request("read", "sys/mounts", token=await create_token(node, "a"))
