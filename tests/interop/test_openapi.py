@@ -60,7 +60,7 @@ MISSING_OPERATIONS = {
     "seal wrapping": r"\w+ /sys/sealwrap/rewrap",
     "licenses": r"get /sys/(replication/dr/secondary/)?license/status",
     "client counts": r"\w+ /sys/(internal/counters/(activity.*|config|requests)|billing/overview|reporting/scan)",
-    "activation flags": r"post /sys/activation-flags/(activation-test|enable-scim|force-identity-deduplication)/activate",
+    "activation flags": r"post /sys/activation-flags/(activation-test|force-identity-deduplication)/activate",
     "OAuth resource server": r"\w+ /sys/(config|activation-flags)/oauth-resource-server.*",
     "custom messages": r"get /sys/internal/ui/(un)?authenticated-messages",
     "`sys/mfa/method`": r"\w+ /sys/mfa/method.*",

@@ -208,7 +208,12 @@ def _register_identity_engine(
     list_auth_types = partial(plugins.list_names, "auth")
     plugins.register(
         declare_identity_engine(
-            identity, mounts.get_by_accessor, list_auth_types, tokens.lookup_access_grant, offboarding
+            identity,
+            mounts.get_by_accessor,
+            list_auth_types,
+            tokens.lookup_access_grant,
+            offboarding,
+            services.policies,
         )
     )
     return offboarding

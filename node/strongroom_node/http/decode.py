@@ -14,6 +14,7 @@ from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.wire.head import RequestHead, RequestOptions
 from strongroom_node.namespaces.names import normalize_namespace_path
+from strongroom_node.sdk.internal import _scim
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.path import VERBS
 from strongroom_node.sdk.request import LISTS, Operation, Request, is_object
@@ -137,7 +138,7 @@ def build_request(
     operation = _WRITE_OPERATIONS.get(method)
     if operation is not None:
         if method == "PATCH":
-            _require_merge_patch_type(headers.get("Content-Type", ""))
+            _require_patch_type(headers.get("Content-Type", ""), path)
         if path.endswith("/"):
             raise HTTPLayerError(400, "cannot write to a path ending in '/'")
         data = {}
@@ -194,8 +195,10 @@ def _resolve_operation(method: str, fields: dict[str, Any]) -> Operation:
     return Operation.READ
 
 
-def _require_merge_patch_type(content_type: str) -> None:
-    if content_type.split(";", 1)[0].strip().lower() != _MERGE_PATCH:
+def _require_patch_type(content_type: str, path: str) -> None:
+    """Require a merge patch, except for SCIM, which has its own patch format. A namespace may precede its path."""
+    media_type = content_type.split(";", 1)[0].strip().lower()
+    if media_type != _MERGE_PATCH and f"/{_scim.BASE_PATH}" not in f"/{path}":
         raise HTTPLayerError(415, f"PATCH requires Content-Type of {_MERGE_PATCH}, provided {content_type[:100]}")
 
 

@@ -18,7 +18,7 @@ from strongroom_node.ha.cluster import KINDS_FOR_ALL_MEMBERS
 from strongroom_node.ha.forwarder import KIND_FIELD, REDIRECT_FIELD, TERM_FIELD, RequestForwarder
 from strongroom_node.ha.wire import ForwardedMessageInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
-from strongroom_node.http.error_response import build_exception_response
+from strongroom_node.http.error_response import build_exception_response, build_request_error_response
 from strongroom_node.http.response import encode_response
 from strongroom_node.runtime import event_recording, usage_service
 from strongroom_node.runtime.cluster_backend import PeerHandlers
@@ -115,7 +115,7 @@ class PeerRequestHandler:
         except RedirectToActive:
             raise
         except (RequestError, StorageError) as error:
-            return build_exception_response(error, request.id, has_effect=request.has_effect)
+            return build_request_error_response(error, request)
 
     async def _handle_internal_message(self, peers: PeerHandlers, forwarded: ForwardedRequest) -> EncodedResponse:
         match forwarded.header.get(KIND_FIELD):

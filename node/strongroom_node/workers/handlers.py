@@ -13,7 +13,7 @@ from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut
 from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD, REDIRECT_FIELD
 from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
-from strongroom_node.http.error_response import build_exception_response
+from strongroom_node.http.error_response import build_exception_response, build_request_error_response
 from strongroom_node.http.response import encode_response
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.wire.head import RequestHead
@@ -109,7 +109,7 @@ class WorkerHandlers:
         except RedirectToActive:
             raise
         except (RequestError, StorageError) as error:
-            response = build_exception_response(error, request.id, has_effect=request.has_effect)
+            response = build_request_error_response(error, request)
         return pack_response(response, request.index)
 
     async def _handle_local_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:

@@ -43,7 +43,8 @@ async def test_read_and_list_responses_match_the_format_of_vault_and_hide_creden
         await node.request("read", "sys/sync/associations/destinations", mount="kv", secret_name="app")
     ).data == by_path
     assert (await node.request("update", "sys/activation-flags/secrets-sync/activate")).data["activated"] == [
-        "secrets-sync"
+        "enable-scim",
+        "secrets-sync",
     ]
     metrics = node.core.components.metrics
     assert metrics.counter("secrets_sync.deliveries", destination_type="azure-kv", status="SYNCED").value == 1

@@ -2,12 +2,13 @@
 
 from collections.abc import Callable, Collection
 
-from strongroom_node.engines.identity import entity, entity_alias, group, group_alias, lookup, merge, mfa
+from strongroom_node.engines.identity import entity, entity_alias, group, group_alias, lookup, merge, mfa, scim
 from strongroom_node.engines.identity.engine import FindVaultGrant, IdentityEngine
 from strongroom_node.engines.identity.oidc import PATHS as OIDC_PATHS
 from strongroom_node.engines.identity.oidc import run_periodic_cleanup, run_periodic_work
 from strongroom_node.identity.offboarding import Offboarder
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.mount import Mount
 
@@ -20,6 +21,7 @@ PATHS = (
     *group_alias.PATHS,
     *lookup.PATHS,
     *mfa.PATHS,
+    *scim.PATHS,
 )
 
 
@@ -29,6 +31,7 @@ def declare_identity_engine(
     auth_types: Callable[[], Collection[str]],
     find_vault_grant: FindVaultGrant = lambda _token: None,
     offboarder: Offboarder | None = None,
+    policies: PolicyStore | None = None,
 ) -> EngineType:
     """Declare the `identity/` engine on top of a node's identity store.
 
@@ -38,8 +41,11 @@ def declare_identity_engine(
     return EngineType(
         name="identity",
         summary="Manages the entities, aliases and groups that identify callers.",
-        create=lambda context: IdentityEngine(context, store, find_mount, auth_types, find_vault_grant, offboarder),
+        create=lambda context: IdentityEngine(
+            context, store, find_mount, auth_types, find_vault_grant, offboarder, policies
+        ),
         paths=PATHS,
+        tasks=scim.TASKS,
         periodic=run_periodic_work,
         periodic_during_takeover_hold=run_periodic_cleanup,
         built_in_mount_only=True,

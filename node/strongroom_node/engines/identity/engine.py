@@ -7,6 +7,7 @@ from strongroom_node.identity.keys import encode_name, lowercase_name, unpack_pa
 from strongroom_node.identity.offboarding import Offboarder
 from strongroom_node.identity.records import Alias, Entity, Group
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, Internal
@@ -45,6 +46,7 @@ class IdentityEngine(Engine):
         auth_types: Callable[[], Collection[str]],
         find_vault_grant: FindVaultGrant,
         offboarder: Offboarder | None,
+        policies: PolicyStore | None,
     ) -> None:
         """Keep the store and the callbacks that query mounts and tokens."""
         super().__init__(context)
@@ -53,6 +55,14 @@ class IdentityEngine(Engine):
         self.auth_types = auth_types
         self.find_vault_grant = find_vault_grant
         self._offboarder = offboarder
+        self._policies = policies
+
+    @property
+    def policies(self) -> PolicyStore:
+        """Return the namespace's policies, to find the names that they refer to."""
+        if self._policies is None:
+            raise Internal("the identity engine runs without a policy store")
+        return self._policies
 
     def start_offboarding(self, tx: Transaction, entity: Entity) -> Entity:
         """Disable an entity and invalidate its tokens for good. Return the entity as stored. Raises BadRequest.

@@ -15,7 +15,7 @@ from strongroom_node.engines.identity.engine import (
     parse_record_changes,
     summarize_alias,
 )
-from strongroom_node.identity import entities, keys
+from strongroom_node.identity import entities, keys, scim
 from strongroom_node.identity.records import Entity
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
@@ -47,6 +47,7 @@ def describe_entity(engine: IdentityEngine, entity: Entity) -> dict[str, Any]:
         "name": entity.name,
         "namespace_id": engine.system.namespace.id,
         "policies": describe_policies(entity),
+        **scim.describe_owner(engine.store.view, "user", entity.id),
     }
 
 
@@ -77,7 +78,9 @@ async def _write_entity(
     with engine.store.view.transaction() as tx:
         before = find(tx)
         base = before or entities.build_entity(tx, now, changes.get("name", ""))
-        entities.put(tx, before, msgspec.structs.replace(base, **changes, updated=now))
+        after = msgspec.structs.replace(base, **changes, updated=now)
+        scim.check_entity_change(tx, before, after)
+        entities.put(tx, before, after)
     await tx.commit()
     return None if before is not None else Response(data={"aliases": None, "id": base.id, "name": base.name})
 
@@ -139,6 +142,7 @@ async def _delete_entities(engine: IdentityEngine, ids: list[str]) -> None:
         for entity_id in ids:
             entity = entities.get(tx, entity_id)
             if entity is not None:
+                scim.check_entity_change(tx, entity, None)
                 entities.delete(tx, entity)
                 engine.store.mfa.delete_for_entity(tx, entity_id)
     await tx.commit()
@@ -163,7 +167,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 
 _FIELDS: Final[dict[str, Field]] = {
     "external_id": Ignored("external identifiers are a feature of Vault Enterprise; use metadata."),
-    "scim_client_id": Ignored("SCIM is a feature of Vault Enterprise."),
+    "scim_client_id": Ignored("a SCIM client manages only the entities that it created."),
     "name": Text("Name of the entity.", common=True),
     "metadata": KeyValue("Metadata of the entity, also available to policy templates."),
     "policies": StringList(

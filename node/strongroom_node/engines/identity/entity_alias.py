@@ -11,7 +11,7 @@ from strongroom_node.engines.identity.engine import (
     validate_metadata,
     validate_name,
 )
-from strongroom_node.identity import entities, keys
+from strongroom_node.identity import entities, keys, scim
 from strongroom_node.identity.records import Alias, Entity
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
@@ -65,8 +65,9 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
         if request.has("custom_metadata"):
             changes["custom_metadata"] = validate_metadata(request.fields["custom_metadata"]) or {}
         if current_owner is not None and current_owner.id != target.id:
-            entities.remove_alias(tx, current_owner, alias.id, now)
-        entities.put_alias(tx, target, msgspec.structs.replace(alias, **changes), now)
+            scim.check_entity_change(tx, current_owner, entities.remove_alias(tx, current_owner, alias.id, now))
+        updated_target = entities.put_alias(tx, target, msgspec.structs.replace(alias, **changes), now)
+        scim.check_entity_change(tx, target, updated_target)
     await tx.commit()
     return Response(data={"canonical_id": target.id, "id": alias.id})
 
@@ -100,7 +101,7 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
         owner_id = tx.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
         entity = None if owner_id is None else entities.get(tx, owner_id.decode())
         if entity is not None:
-            entities.remove_alias(tx, entity, alias_id, engine.store.now())
+            scim.check_entity_change(tx, entity, entities.remove_alias(tx, entity, alias_id, engine.store.now()))
     await tx.commit()
     return None
 

@@ -15,7 +15,7 @@ from strongroom_node.engines.identity.engine import (
     parse_record_changes,
     summarize_alias,
 )
-from strongroom_node.identity import groups, keys
+from strongroom_node.identity import groups, keys, scim
 from strongroom_node.identity.records import Group
 from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
@@ -71,6 +71,7 @@ def describe_group(engine: IdentityEngine, group: Group) -> dict[str, Any]:
         "parent_group_ids": groups.list_parents(view, group.id) or None,
         "policies": None if group.policies is None else describe_policies(group),
         "type": group.type,
+        **scim.describe_owner(view, "group", group.id),
     }
 
 
@@ -117,7 +118,8 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
         before = find(tx)
         group_type = _resolve_group_type(request, before)
         base = before or groups.build_group(tx, now, changes.get("name", ""), group_type)
-        groups.put(tx, before, msgspec.structs.replace(base, **changes, updated=now))
+        after = msgspec.structs.replace(base, **changes, updated=now)
+        groups.put(tx, before, after)
         if group_type == "internal":
             _set_member_groups(engine, tx, request, base.id)
         if request.has("member_entity_ids"):
@@ -125,6 +127,9 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
             if member_changes and group_type == "external":  # an empty list would remove the members added at login
                 raise BadRequest(_EXTERNAL_MEMBERS_ERROR)
             groups.change_members(tx, base.id, member_changes[:_MEMBERSHIP_BATCH_SIZE], engine.store.ancestors)
+        scim.check_group_change(
+            tx, before, after, changes_members=bool(member_changes or request.get("member_group_ids"))
+        )
         written_index = _require_group(tx, base.id).modify_index
     await tx.commit()
     for start in range(_MEMBERSHIP_BATCH_SIZE, len(member_changes), _MEMBERSHIP_BATCH_SIZE):
@@ -210,6 +215,7 @@ async def _delete_group(engine: IdentityEngine, group_id: str) -> None:
     while has_more:
         with engine.store.view.transaction() as tx:
             group = groups.get(tx, group_id)
+            scim.check_group_change(tx, group, None)
             has_more = group is not None and groups.remove_members_batch(tx, group_id, _REMOVAL_BATCH_SIZE)
             if group is not None and not has_more:
                 groups.delete(tx, group)
@@ -240,7 +246,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 
 
 _FIELDS: Final[dict[str, Field]] = {
-    "scim_client_id": Ignored("SCIM is a feature of Vault Enterprise."),
+    "scim_client_id": Ignored("a SCIM client manages only the groups that it created."),
     "name": Text("Name of the group.", common=True),
     "type": Text(
         "Type of the group: internal or external. Cannot be changed.", options=("internal", "external"), common=True

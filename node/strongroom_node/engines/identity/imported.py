@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine, normalize_policies, validate_metadata, validate_name
-from strongroom_node.identity import entities, groups, keys
+from strongroom_node.identity import entities, groups, keys, scim
 from strongroom_node.identity.records import Alias, Entity, Group
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.transaction import Transaction
@@ -101,7 +101,9 @@ async def put_entity(engine: IdentityEngine, fields: dict[str, Any]) -> None:
         base = before or Entity(id=entity_id, name="", created=now, is_imported=True)
         aliases = _build_aliases(engine, tx, fields, keys.ALIAS, base.get_alias)
         disabled = fields.get("disabled", False)
-        entities.put(tx, before, msgspec.structs.replace(base, **changes, aliases=aliases, disabled=disabled))
+        after = msgspec.structs.replace(base, **changes, aliases=aliases, disabled=disabled)
+        scim.check_entity_change(tx, before, after)
+        entities.put(tx, before, after)
     await tx.commit()
 
 
@@ -120,5 +122,7 @@ async def put_group(engine: IdentityEngine, fields: dict[str, Any]) -> None:
         aliases = _build_aliases(engine, tx, fields, keys.GROUP_ALIAS, lambda _accessor: None)
         if len(aliases) > (group_type == "external"):
             raise BadRequest("an external group can have at most one alias, and an internal group cannot have any")
-        groups.put(tx, before, msgspec.structs.replace(base, **changes, alias=aliases[0] if aliases else None))
+        after = msgspec.structs.replace(base, **changes, alias=aliases[0] if aliases else None)
+        scim.check_group_change(tx, before, after)
+        groups.put(tx, before, after)
     await tx.commit()

@@ -1,7 +1,7 @@
 """Merge entities that represent the same person or application."""
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.identity import entities
+from strongroom_node.identity import entities, scim
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, StringList, Text
 from strongroom_node.sdk.path import Path
@@ -33,6 +33,8 @@ async def merge(engine: IdentityEngine, request: Request) -> Response | None:
                 raise BadRequest("an entity to merge from is disabled: enable or delete it first")
             sources.append(source)
             engine.store.mfa.merge_entities(tx, target_id, source_id, keep_target_secrets=request.get("force", False))
+        for entity in (target, *sources):
+            scim.check_entity_change(tx, entity, None)
         entities.merge(tx, target, sources, alias_ids_to_keep, engine.store.now())
     await tx.commit()
     return None

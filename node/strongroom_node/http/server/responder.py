@@ -14,7 +14,7 @@ from strongroom_node.http import local
 from strongroom_node.http.clean_path import build_clean_redirect, redirect_empty_segments
 from strongroom_node.http.cors import CORSDecision, evaluate_cors
 from strongroom_node.http.decode import build_request, split_target
-from strongroom_node.http.error_response import build_exception_response
+from strongroom_node.http.error_response import build_exception_response, build_request_error_response
 from strongroom_node.http.errors import DotSegmentError, HTTPLayerError
 from strongroom_node.http.forwarded_for import resolve_client_address
 from strongroom_node.http.prefer import apply_preferences
@@ -197,7 +197,7 @@ class Responder(ABC):
                 return await start_stream(response.stream, response.headers)
             encoded_response = encode_response(request.id, response)
         except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
-            return build_exception_response(error, request.id, target, has_effect=request.has_effect)
+            return build_request_error_response(error, request, target)
         if request.index:
             return encoded_response.with_headers({INDEX_HEADER: format_index_header(self._cluster_id(), request.index)})
         return encoded_response

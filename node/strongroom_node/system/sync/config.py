@@ -66,11 +66,11 @@ async def _change_config(store: SyncStore, changes: dict[str, object]) -> SyncCo
 
 
 async def read_activation_flags(_engine: "SystemEngine", _request: Request) -> Response:
-    """Report secret sync as activated, which it always is.
+    """Report SCIM and secret sync as activated, which they always are.
 
     Nothing is stored, because in Vault the flag only records that the operator accepts the feature's license costs.
     """
-    return Response(data={"activated": ["secrets-sync"], "unactivated": []})
+    return Response(data={"activated": ["enable-scim", "secrets-sync"], "unactivated": []})
 
 
 PATHS: Final = (
@@ -101,5 +101,13 @@ PATHS: Final = (
         in_namespaces=True,
         reaches=Reach.OWN_OBJECTS,
         help="Activate secret sync. This has no effect, because sync is always activated.",
+    ),
+    Path(
+        "activation-flags/enable-scim/activate",
+        update=read_activation_flags,
+        response_fields=_ACTIVATION_FLAG_FIELDS,
+        in_namespaces=True,
+        reaches=Reach.OWN_OBJECTS,
+        help="Activate SCIM. This has no effect, because SCIM is always activated.",
     ),
 )

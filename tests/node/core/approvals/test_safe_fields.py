@@ -30,7 +30,7 @@ HIDDEN_FIELDS = {
     "aws": "access_key external_id iam_tags session_tags",
     "cubbyhole": "after limit",
     "database": "connection_url",
-    "identity": "code_challenge custom_metadata integration_key metadata nonce push_info state",
+    "identity": "code_challenge custom_metadata filter integration_key metadata nonce push_info state",
     "kubernetes": "extra_annotations extra_labels",
     "kv": "custom_metadata",
     "pki": "extensions pem_bundle revoked_certs",

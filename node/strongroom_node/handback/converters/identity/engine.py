@@ -6,12 +6,21 @@ from strongroom_node.engines.identity.imported import ImportedAlias
 from strongroom_node.engines.identity.oidc.records import Grant, OIDCRecord
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
 from strongroom_node.handback.converters.identity import entities, groups, mfa, oidc
-from strongroom_node.identity import keys
+from strongroom_node.identity import keys, scim
 from strongroom_node.identity.mfa.pending import PendingLogin
 from strongroom_node.identity.mfa.records import MFAAttempts
 from strongroom_node.identity.offboarding import Offboarding
 
-NOT_RETURNED: Final = (Grant, ImportedAlias, MFAAttempts, Offboarding, OIDCRecord, PendingLogin)
+NOT_RETURNED: Final = (
+    Grant,
+    ImportedAlias,
+    MFAAttempts,
+    Offboarding,
+    OIDCRecord,
+    PendingLogin,
+    scim.SCIMClient,
+    scim.SCIMResource,
+)
 
 _INDEXES: Final = (
     *(keys.ENTITY_NAME, keys.ENTITY_MERGED, keys.ENTITY_GROUP, keys.ENTITY_MEMBERSHIP_MARKER, keys.ALIAS),
@@ -29,6 +38,10 @@ def convert(mount: HandbackMount) -> None:
     oidc.convert_oidc(mount)
     mfa.discard_unused_records(mount.namespace)
     mount.discard(*_INDEXES)
+    for record in mount.scan(scim.CLIENT):
+        reason = "its users and groups return as ordinary ones, and the identity provider no longer deactivates them"
+        mount.omit(scim.CLIENT + record.name, reason, record)
+    mount.discard(scim.PREFIX)
     mount.discard(keys.ENTITY_OFFBOARDED)  # no token returns, and the entity stays disabled
 
 

@@ -1,6 +1,8 @@
 """Identity returns in a form that rejects the logins whose restrictions the target cannot hold."""
 
 from support.handback.result import hand_back_node
+from support.harness.clients.scim import register_provider
+from support.harness.edge import edge
 
 from strongroom_node.identity.mfa import records
 from strongroom_node.namespaces.store import NamespaceStore
@@ -109,3 +111,14 @@ async def test_handback_needs_consent_to_drop_passkeys_and_lets_no_login_through
     methods = {message.text(1): message.texts(3) for message in list_messages(returned, "enforcement")}
     assert methods["either"] == (totp_id,)
     assert methods["only"] not in {(), (totp_id,), (passkey_id,)}
+
+
+async def test_scim_client_is_reported_and_its_users_return_in_their_state(node, tmp_path):
+    async with edge(node.core) as server:
+        okta = await register_provider(node, server)
+        user_ids = [await okta.create_user("ann", externalId="a"), await okta.create_user("bob", active=False)]
+        await okta.create_group("team", *user_ids)
+    returned = await hand_back_node(node, tmp_path)
+    assert [path for path in returned.omitted if "identity" in path] == ["identity/scim/client/okta"]
+    entities = unpack_buckets(returned, "packer/buckets/")
+    assert [entities[user_id].boolean(11) for user_id in user_ids] == [False, True]

@@ -1,0 +1,102 @@
+"""Map a client's groups to internal identity groups."""
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+import msgspec
+
+from strongroom_node.engines.identity.engine import IdentityEngine
+from strongroom_node.engines.identity.scim.messages import Change
+from strongroom_node.identity import groups, keys, scim
+from strongroom_node.identity.groups import MemberChange, RecordReader
+from strongroom_node.identity.scim import SCIMClient, SCIMResource
+from strongroom_node.policy.parse import PolicyInvalid, parse_policy
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.internal._scim import SCIMConflict, SCIMInvalid
+from strongroom_storage.transaction import Transaction
+
+MEMBERSHIP_BATCH_SIZE: Final = 1000
+"""Number of memberships that one transaction changes, as in `identity/group`. Changes up to this size are atomic."""
+
+_GROUP_NAME_MARKER: Final = re.compile(r"group_names|groups\.names", re.IGNORECASE)
+_TEMPLATE_GROUP_NAME: Final = re.compile(r"identity\.groups\.names\.([^.]*)\.")
+
+
+def put_group(engine: IdentityEngine, tx: Transaction, client: SCIMClient, group_id: str, change: Change) -> str:
+    """Update a group that the client manages, or create one if `group_id` is empty. Return the group's ID.
+
+    The group's own record is written only for a new name, because that invalidates every cached entity.
+    """
+    now = engine.store.now()
+    before = groups.get(tx, group_id)
+    group = before or groups.build_group(tx, now, change.name, "internal")
+    if before is None or before.name != change.name:
+        holder = groups.get_by_name(tx, change.name)
+        if holder is not None and holder.id != group.id:
+            raise SCIMConflict("displayName is already the name of another group")
+        groups.put(tx, before, msgspec.structs.replace(group, name=change.name, updated=now))
+    scim.put_resource(tx, client, "group", group.id, SCIMResource(attributes=change.attributes, updated=now))
+    return group.id
+
+
+def list_member_changes(tx: Transaction, group_id: str, change: Change) -> list[MemberChange]:
+    """Return the memberships to change. The current members are read only if the request replaces all of them."""
+    if not change.replaces_members:
+        return list(change.members.items())
+    member_ids = (entity_id for entity_id, is_member in change.members.items() if is_member)
+    return groups.compute_member_changes(tx, group_id, member_ids)
+
+
+def require_own_user(source: RecordReader, client: SCIMClient, entity_id: str) -> None:
+    """Raise SCIMInvalid unless the client manages this entity. The error does not reveal whether the entity exists."""
+    owner = scim.get_owner(source, "user", entity_id)
+    if owner is None or owner.id != client.id:
+        raise SCIMInvalid("invalidValue", "a member must be the ID of a user of this client", entity_id[:64])
+
+
+def change_members(tx: Transaction, client: SCIMClient, group_id: str, changes: Iterable[MemberChange]) -> None:
+    """Add users of the client to its group, and remove members. Removing one that is absent has no effect."""
+    for entity_id, is_added in changes:
+        is_member = keys.is_id(entity_id) and tx.get(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}") is not None
+        if is_added:
+            require_own_user(tx, client, entity_id)
+        if is_added != is_member:
+            groups.change_members(tx, group_id, [(entity_id, is_added)])
+
+
+def delete_group_batch(tx: Transaction, client: SCIMClient, group_id: str) -> bool:
+    """Remove some members of a group that the client manages, or delete it and return True if few are left."""
+    if groups.remove_members_batch(tx, group_id, MEMBERSHIP_BATCH_SIZE):
+        return False
+    group = groups.get(tx, group_id)
+    if group is not None:
+        groups.delete(tx, group)
+    scim.delete_resource(tx, client, "group", group_id)
+    return True
+
+
+async def reject_name_used_by_policy(engine: IdentityEngine, name: str) -> None:
+    """Raise SCIMConflict if a policy refers to a group by this name.
+
+    By taking the name, the client would choose who approves a control group, or for whom a templated rule applies.
+    """
+    async for policy_name in iter_time_sliced(engine.policies.list_names()):
+        stored = engine.policies.read(policy_name)
+        if stored is None or not _GROUP_NAME_MARKER.search(stored.text):
+            continue
+        if await engine.system.run_blocking(_refers_to_group, stored.text, name):
+            raise SCIMConflict("displayName is reserved, because a policy refers to a group by that name")
+
+
+def _refers_to_group(policy_text: str, name: str) -> bool:
+    try:
+        rules = parse_policy("", policy_text).rules
+    except PolicyInvalid:
+        return keys.lowercase_name(name) in keys.lowercase_name(policy_text)
+    names: list[str] = []
+    for rule in rules:
+        names += _TEMPLATE_GROUP_NAME.findall(rule.path)
+        for factor in rule.control_group.factors if rule.control_group else ():
+            names += factor.group_names
+    return keys.encode_name(name) in map(keys.encode_name, names)

@@ -1,0 +1,216 @@
+"""The handlers of `Users` and `Groups`."""
+
+import importlib
+from collections.abc import Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import msgspec
+
+from strongroom_node.engines.identity.engine import IdentityEngine
+from strongroom_node.engines.identity.scim import groups, users
+from strongroom_node.engines.identity.scim.documents import Directory, build_location
+from strongroom_node.engines.identity.scim.messages import PAGE_SIZE_MAX, Change, Document
+from strongroom_node.identity import entities, scim
+from strongroom_node.identity import groups as identity_groups
+from strongroom_node.identity.groups import RecordReader
+from strongroom_node.identity.scim import Kind, SCIMClient
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.errors import NotFound, PermissionDenied, Unavailable
+from strongroom_node.sdk.internal._scim import MEDIA_TYPE
+from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.response import EncodedResponse, Response
+from strongroom_storage.transaction import Transaction
+
+if TYPE_CHECKING:
+    from strongroom_node.engines.identity.scim.parser import Projection
+
+T = TypeVar("T")
+
+_WRITE_ATTEMPTS_MAX: Final = 10
+"""How often a patch is applied again because another request changed the resource in the meantime."""
+
+
+async def call_parser(engine: IdentityEngine, call: Callable[[Any], T]) -> T:
+    """Pass the module `parser` to a function, in a thread. The first call imports the module there."""
+    return await engine.system.run_blocking(lambda: call(importlib.import_module(f"{__package__}.parser")))
+
+
+def build_response(document: Document, status: int = 200, headers: dict[str, str] | None = None) -> Response:
+    """Return a SCIM response, which has no envelope."""
+    return Response(raw=EncodedResponse(status, msgspec.json.encode(document), MEDIA_TYPE), headers=headers or {})
+
+
+def build_list_response(documents: list[Document], total: int, start_index: int = 1) -> Response:
+    """Return a page of resources."""
+    return build_response(
+        {
+            "schemas": ["urn:ietf:params:scim:api:messages:2.0:ListResponse"],
+            "totalResults": total,
+            "startIndex": start_index,
+            "itemsPerPage": len(documents),
+            "Resources": documents,
+        }
+    )
+
+
+def require_client(source: RecordReader, request: Request) -> SCIMClient:
+    """Return the client whose principal is the caller's entity. Raises PermissionDenied, even for a root token."""
+    client = scim.get_client_by_principal(source, "" if request.auth is None else request.auth.entity_id)
+    if client is None or client.deletion:
+        raise PermissionDenied("the token's entity is not the access_grant_principal of a SCIM client")
+    return client
+
+
+def _require_same_client(tx: Transaction, request: Request, client: SCIMClient) -> None:
+    """Check again in a transaction that the caller acts for the client, which may have been deleted since."""
+    if require_client(tx, request).id != client.id:
+        raise PermissionDenied
+
+
+def _require_state(tx: Transaction, client: SCIMClient, kind: Kind, resource_id: str) -> Change:
+    """Return the name and attributes of a resource. Raise NotFound unless the client manages it."""
+    resource = scim.get_resource(tx, client, kind, resource_id)
+    record = entities.get(tx, resource_id) if kind == "user" else identity_groups.get(tx, resource_id)
+    if resource is None or record is None:
+        raise _build_not_found_error(kind)
+    return Change(record.name, resource.attributes)
+
+
+def _build_not_found_error(kind: Kind) -> NotFound:
+    return NotFound(f"this SCIM client has no {kind} with that ID")
+
+
+async def _parse_projection(engine: IdentityEngine, request: Request, kind: Kind) -> "Projection | None":
+    included = request.query.get("attributes", "")
+    excluded = request.query.get("excludedAttributes", "")
+    if not included and not excluded:
+        return None
+    projection: Projection = await call_parser(engine, lambda parser: parser.parse_projection(kind, included, excluded))
+    return projection
+
+
+async def _render(directory: Directory, resource_id: str, projection: "Projection | None") -> Document:
+    documents = await directory.render([resource_id], projection)
+    if not documents:
+        raise _build_not_found_error(directory.kind)
+    return documents[0]
+
+
+async def read_resource(kind: Kind, engine: IdentityEngine, request: Request) -> Response:
+    """Read a user or group."""
+    directory = Directory(engine, require_client(engine.store.view, request), kind)
+    projection = await _parse_projection(engine, request, kind)
+    return build_response(await _render(directory, request.fields["id"], projection))
+
+
+async def query_resources(kind: Kind, engine: IdentityEngine, request: Request) -> Response:
+    """Return a page of the users or groups that match a filter, in the order of their IDs."""
+    directory = Directory(engine, require_client(engine.store.view, request), kind)
+    projection = await _parse_projection(engine, request, kind)
+    offset = max(request.get("startIndex"), 1) - 1
+    count = min(max(request.get("count"), 0), PAGE_SIZE_MAX)
+    if request.has("filter"):
+        query_filter = await call_parser(engine, lambda parser: parser.parse_filter(kind, request.fields["filter"]))
+        matching_ids = await directory.search(query_filter)
+        page_ids, total = matching_ids[offset : offset + count], len(matching_ids)
+    else:
+        page_ids, total = await directory.list_page(offset, count)
+    return build_list_response(await directory.render(page_ids, projection), total, offset + 1)
+
+
+async def write_resource(kind: Kind, engine: IdentityEngine, request: Request) -> Response | None:
+    """Create, replace or patch a user or group.
+
+    A patched group is returned only if the request selects attributes, because its members could be many.
+    """
+    directory = Directory(engine, require_client(engine.store.view, request), kind)
+    projection = await _parse_projection(engine, request, kind)
+    for _ in range(_WRITE_ATTEMPTS_MAX):
+        resource_id = await _try_write(directory, request)
+        if resource_id:
+            break
+    else:
+        raise Unavailable(f"other requests keep changing this {kind}; try again")
+    if kind == "group" and request.operation is Operation.PATCH and projection is None:
+        return None
+    document = await _render(directory, resource_id, projection)
+    location = build_location(engine, f"{kind.title()}s/{resource_id}")
+    return build_response(document, 200 if request.fields.get("id") else 201, {"Location": location})
+
+
+async def _try_write(directory: Directory, request: Request) -> str:
+    """Write a resource and return its ID. Return "" if it changed while the request was parsed in a thread."""
+    engine, client, kind = directory.engine, directory.client, directory.kind
+    resource_id = request.fields.get("id", "")
+    with engine.store.view.transaction() as tx:
+        state = _require_state(tx, client, kind, resource_id) if resource_id else None
+    change = await _parse_change(engine, request, kind, state)
+    request.stores_input = change.active is False  # a namespace that is at its `max_bytes` must still offboard
+    if kind == "group":
+        await _precheck_group(directory, state, change)
+    with engine.store.view.transaction() as tx:
+        _require_same_client(tx, request, client)
+        if resource_id and _require_state(tx, client, kind, resource_id) != state:
+            return ""
+        put = users.put_user if kind == "user" else groups.put_group
+        resource_id = put(engine, tx, client, resource_id, change)
+        member_changes = groups.list_member_changes(tx, resource_id, change)
+        groups.change_members(tx, client, resource_id, member_changes[: groups.MEMBERSHIP_BATCH_SIZE])
+    await tx.commit()
+    for start in range(groups.MEMBERSHIP_BATCH_SIZE, len(member_changes), groups.MEMBERSHIP_BATCH_SIZE):
+        with engine.store.view.transaction() as tx:
+            _require_same_client(tx, request, client)
+            _require_state(tx, client, kind, resource_id)
+            groups.change_members(tx, client, resource_id, member_changes[start : start + groups.MEMBERSHIP_BATCH_SIZE])
+        await tx.commit()
+    if change.active is False:
+        await _await_offboarding(engine, resource_id)
+    return resource_id
+
+
+async def _await_offboarding(engine: IdentityEngine, entity_id: str) -> None:
+    if not await engine.finish_offboarding(entity_id):
+        raise Unavailable("the user is disabled, but some of its tokens are still being revoked; try again")
+
+
+async def _parse_change(engine: IdentityEngine, request: Request, kind: Kind, state: Change | None) -> Change:
+    change: Change
+    if state is not None and request.operation is Operation.PATCH:
+        name, attributes = state.name, state.attributes
+        change = await call_parser(engine, lambda parser: parser.apply_patch(kind, name, attributes, request.data))
+        return change
+    change = await call_parser(engine, lambda parser: parser.parse_resource(kind, request.data))
+    # Responses show `active` even if the request omits it. The entity stays enabled or disabled then.
+    return replace(change, attributes={"active": True, **change.attributes}) if kind == "user" else change
+
+
+async def _precheck_group(directory: Directory, state: Change | None, change: Change) -> None:
+    """Check a new name, and the members of a change that needs several transactions, before anything is written."""
+    engine = directory.engine
+    if state is None or state.name != change.name:
+        await groups.reject_name_used_by_policy(engine, change.name)
+    if len(change.members) > groups.MEMBERSHIP_BATCH_SIZE or change.replaces_members:
+        async for entity_id, is_member in iter_time_sliced(change.members.items()):
+            if is_member:
+                groups.require_own_user(engine.store.view, directory.client, entity_id)
+
+
+async def delete_resource(kind: Kind, engine: IdentityEngine, request: Request) -> None:
+    """Offboard a user, or delete a group."""
+    resource_id = request.fields["id"]
+    with engine.store.view.transaction() as tx:
+        is_deactivated = scim.is_deactivated_by(tx, require_client(tx, request), resource_id)
+    if is_deactivated:  # a client that retries takes the 404 for an acknowledgement
+        await _await_offboarding(engine, resource_id)
+    is_deleted = False
+    while not is_deleted:
+        with engine.store.view.transaction() as tx:
+            client = require_client(tx, request)
+            _require_state(tx, client, kind, resource_id)
+            if kind == "user":
+                users.delete_user(engine, tx, client, resource_id)
+            is_deleted = kind == "user" or groups.delete_group_batch(tx, client, resource_id)
+        await tx.commit()
+    if kind == "user":
+        await _await_offboarding(engine, resource_id)

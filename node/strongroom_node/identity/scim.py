@@ -1,0 +1,201 @@
+"""The records of SCIM clients, and which entities and groups each client manages. See ADR 0089.
+
+Keys under `identity/scim/`, where `<kind>` is `user` or `group`:
+
+client/<name>                               `SCIMClient`
+principal/<entity>                          name of the client that the entity acts for
+resource/<kind>/<client ID>/<id>            `SCIMResource`
+owner/<kind>/<id>                           name of the client that manages the entity or group
+external-id/<kind>/<client ID>/<hash>/<id>  the resources that have an `externalId`
+deactivated/<entity>                        ID of the client that disabled the entity, and the offboarding's generation
+"""
+
+from hashlib import sha256
+from typing import Any, Final, Literal
+from unicodedata import normalize
+
+import msgspec
+
+from strongroom_node.identity import keys, offboarding
+from strongroom_node.identity.groups import RecordReader
+from strongroom_node.identity.records import Entity, Group, encode
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.transaction import Transaction
+
+Kind = Literal["user", "group"]
+
+PREFIX: Final = "scim/"
+CLIENT: Final = "scim/client/"
+_PRINCIPAL: Final = "scim/principal/"
+_DEACTIVATED: Final = "scim/deactivated/"
+
+
+class SCIMClient(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """An identity provider that provisions users and groups with the tokens of the entity `principal`."""
+
+    id: str
+    name: str
+    principal: str
+    alias_mount_accessor: str = ""
+    deletion: Literal["", "delete", "unlink"] = ""
+    """What happens to the resources of a client that is being deleted."""
+
+
+class SCIMResource(msgspec.Struct, frozen=True, kw_only=True):
+    """The attributes of a user or group that its entity or group does not hold. No access depends on them."""
+
+    attributes: dict[str, Any]
+    updated: int
+
+
+_decode_client: Final = msgspec.msgpack.Decoder(SCIMClient).decode
+_decode_resource: Final = msgspec.msgpack.Decoder(SCIMResource).decode
+
+
+def get_client(source: RecordReader, name: str) -> SCIMClient | None:
+    """Return the client with this name, or None."""
+    return source.get_cached(CLIENT + keys.encode_name(name), _decode_client)
+
+
+def get_client_by_principal(source: RecordReader, entity_id: str) -> SCIMClient | None:
+    """Return the client that an entity acts for, or None."""
+    return _follow_client_name(source, _PRINCIPAL, entity_id)
+
+
+def get_owner(source: RecordReader, kind: Kind, resource_id: str) -> SCIMClient | None:
+    """Return the client that manages an entity or group, or None."""
+    return _follow_client_name(source, _build_owner_prefix(kind), resource_id)
+
+
+def _follow_client_name(source: RecordReader, prefix: str, record_id: str) -> SCIMClient | None:
+    name = source.get(prefix + record_id) if keys.is_id(record_id) else None
+    return None if name is None else get_client(source, name.decode())
+
+
+def put_client(tx: Transaction, before: SCIMClient | None, after: SCIMClient) -> None:
+    """Write a client and the index of its principal."""
+    if before is not None:
+        tx.delete(_PRINCIPAL + before.principal)
+    tx.put(_PRINCIPAL + after.principal, after.name.encode())
+    tx.put(CLIENT + keys.encode_name(after.name), encode(after))
+
+
+def delete_client(tx: Transaction, client: SCIMClient) -> None:
+    """Delete a client that has no resources."""
+    tx.delete(_PRINCIPAL + client.principal)
+    tx.delete(CLIENT + keys.encode_name(client.name))
+
+
+def build_resource_prefix(client: SCIMClient, kind: Kind) -> str:
+    """Return the prefix that lists the IDs of a client's users or groups."""
+    return f"scim/resource/{kind}/{client.id}/"
+
+
+def build_external_id_prefix(client: SCIMClient, kind: Kind, external_id: str) -> str:
+    """Return the prefix that lists the IDs of a client's users or groups with this `externalId`."""
+    digest = sha256(normalize("NFC", external_id).encode("utf-8", "surrogatepass")).hexdigest()
+    return f"scim/external-id/{kind}/{client.id}/{digest}/"
+
+
+def _build_owner_prefix(kind: Kind) -> str:
+    return f"scim/owner/{kind}/"
+
+
+def get_resource(source: RecordReader, client: SCIMClient, kind: Kind, resource_id: str) -> SCIMResource | None:
+    """Return a resource if this client manages it, and otherwise None."""
+    packed = source.get(build_resource_prefix(client, kind) + resource_id) if keys.is_id(resource_id) else None
+    return None if packed is None else _decode_resource(packed)
+
+
+def put_resource(tx: Transaction, client: SCIMClient, kind: Kind, resource_id: str, resource: SCIMResource) -> None:
+    """Write a resource and its indexes, so that the client manages the entity or group with this ID."""
+    delete_resource(tx, client, kind, resource_id)
+    tx.put(build_resource_prefix(client, kind) + resource_id, encode(resource))
+    tx.put(_build_owner_prefix(kind) + resource_id, client.name.encode())
+    if external_id := resource.attributes.get("externalId"):
+        tx.put(build_external_id_prefix(client, kind, external_id) + resource_id, keys.PRESENT)
+
+
+def delete_resource(tx: Transaction, client: SCIMClient, kind: Kind, resource_id: str) -> None:
+    """End a client's management of an entity or group, which itself remains."""
+    resource = get_resource(tx, client, kind, resource_id)
+    if resource is None:
+        return
+    tx.delete(build_resource_prefix(client, kind) + resource_id)
+    tx.delete(_build_owner_prefix(kind) + resource_id)
+    if external_id := resource.attributes.get("externalId"):
+        tx.delete(build_external_id_prefix(client, kind, external_id) + resource_id)
+
+
+def record_deactivation(tx: Transaction, client: SCIMClient, entity_id: str) -> None:
+    """Record that a client has just offboarded an entity that was enabled."""
+    tx.put(_DEACTIVATED + entity_id, _describe_deactivation(tx, client, entity_id))
+
+
+def is_deactivated_by(tx: Transaction, client: SCIMClient, entity_id: str) -> bool:
+    """Return whether this client disabled an entity and nobody has offboarded it since, so that it may undo that."""
+    marker = tx.get(_DEACTIVATED + entity_id) if keys.is_id(entity_id) else None
+    return marker == _describe_deactivation(tx, client, entity_id)
+
+
+def _describe_deactivation(tx: Transaction, client: SCIMClient, entity_id: str) -> bytes:
+    latest = offboarding.get(tx, entity_id)
+    return f"{client.id}/{0 if latest is None else latest.generation}".encode()
+
+
+def clear_deactivation(tx: Transaction, entity_id: str) -> None:
+    """Record that no client may enable an entity again, or reuse its name."""
+    if tx.get(_DEACTIVATED + entity_id) is not None:
+        tx.delete(_DEACTIVATED + entity_id)
+
+
+def describe_owner(source: RecordReader, kind: Kind, resource_id: str) -> dict[str, str]:
+    """Return the field `scim_client_id` of a managed entity or group, and no field for any other."""
+    owner = get_owner(source, kind, resource_id)
+    return {} if owner is None else {"scim_client_id": owner.id}
+
+
+def check_entity_change(tx: Transaction, before: Entity | None, after: Entity | None) -> None:
+    """Raise BadRequest if an administrator's change affects what a client manages. `after` is None for a deletion.
+
+    An administrator may always disable an entity. Once an entity is enabled or deleted, its deactivation is cleared.
+    """
+    if before is None:
+        return
+    owner = get_owner(tx, "user", before.id)
+    if owner is None:
+        if after is None or not after.disabled:
+            clear_deactivation(tx, before.id)
+        return
+    if after is None:
+        raise _build_managed_error(owner, "delete or merge the entity")
+    if after.name != before.name:
+        raise _build_managed_error(owner, "rename the entity")
+    if _identify_alias(after, owner) != _identify_alias(before, owner):
+        raise _build_managed_error(owner, "change the entity's alias on its auth method")
+    if not after.disabled and is_deactivated_by(tx, owner, before.id):
+        raise _build_managed_error(owner, "enable the entity, because it deactivated the user")
+
+
+def _identify_alias(entity: Entity, client: SCIMClient) -> tuple[str, str] | None:
+    alias = entity.get_alias(client.alias_mount_accessor)
+    return None if alias is None else (alias.id, alias.name)
+
+
+def check_group_change(
+    tx: Transaction, before: Group | None, after: Group | None, *, changes_members: bool = False
+) -> None:
+    """Raise BadRequest if an administrator's change affects what a client manages. `after` is None for a deletion."""
+    owner = None if before is None else get_owner(tx, "group", before.id)
+    if before is None or owner is None:
+        return
+    if after is None:
+        raise _build_managed_error(owner, "delete the group")
+    if after.name != before.name:
+        raise _build_managed_error(owner, "rename the group")
+    if changes_members:
+        raise _build_managed_error(owner, "change the group's members")
+
+
+def _build_managed_error(owner: SCIMClient, action: str) -> BadRequest:
+    return BadRequest(f'only the SCIM client "{owner.name}" may {action}: make the change in the identity provider')

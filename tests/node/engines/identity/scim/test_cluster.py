@@ -1,0 +1,79 @@
+"""SCIM on real servers: `scim2-tester` over TLS, standbys, a failover and a secondary site."""
+
+import ssl
+
+import httpx2
+import pytest
+from scim2_client.engines.httpx2 import SyncSCIMClient
+from scim2_tester import Status, check_server
+from support.harness.clients.scim import register_cluster_client
+from support.harness.clusters.cluster import Cluster
+from support.harness.clusters.sites import DR, running_sites
+from support.harness.clusters.tls_cluster import running_tls_cluster
+from support.harness.inline_auth import sign_jwt
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
+
+USERS = "identity/scim/v2/Users"
+HEADERS = {"Content-Type": "application/scim+json"}
+
+
+def build_patch(*, active):
+    return {"Operations": [{"op": "replace", "value": {"active": active}}]}
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with running_tls_cluster(tmp_path_factory.mktemp("scim")) as cluster:
+        cluster.wait(lambda: cluster.format() >= 5, "the format is raised")
+        yield cluster
+
+
+def test_scim2_tester_reports_no_error_through_a_standby_in_a_namespace(cluster):
+    cluster.root(cluster.leader(), "PUT", "sys/namespaces/team")
+    token = register_cluster_client(cluster, "team/")
+    with httpx2.Client(
+        base_url=f"https://localhost:{cluster.get_tls_port(cluster.standbys()[0])}/v1/team/identity/scim/v2",
+        headers={"Authorization": f"Bearer {token}"},
+        verify=ssl.create_default_context(cafile=cluster.ca_file),
+        trust_env=False,
+        timeout=60,
+    ) as http_client:
+        results = check_server(SyncSCIMClient(http_client), seed=1)
+    others = [(each.status.name, each.title, each.reason) for each in results if each.status is not Status.SUCCESS]
+    assert [each for each in others if not (each[0] == "SKIPPED" and "/.search" in each[2])] == []
+    assert len(results) > 100
+
+
+def test_deactivated_user_has_no_valid_token_on_any_node_even_after_a_failover_and_reactivation(cluster):
+    token = register_cluster_client(cluster)
+    leader, standby = cluster.leader(), cluster.standbys()[0]
+    path = f"{USERS}/{standby.request('POST', USERS, {'userName': 'ann'}, token, HEADERS).body['id']}"
+    user_token = leader.request("PUT", "auth/jwt/login", {"jwt": sign_jwt("ann")}).body["auth"]["client_token"]
+
+    def list_statuses():
+        return {node.request("GET", "auth/token/lookup-self", token=user_token).status for node in cluster}
+
+    assert list_statuses() == {200}
+    assert standby.request("PATCH", path, build_patch(active=False), token, HEADERS).status == 200
+    assert list_statuses() == {403}
+    cluster.activate(standby)
+    assert leader.request("PATCH", path, build_patch(active=True), token, HEADERS).body["active"] is True
+    assert list_statuses() == {403}
+    assert leader.request("POST", USERS, {"userName": "Ann"}, token, HEADERS).body["scimType"] == "uniqueness"
+
+
+def test_secondary_site_serves_reads_redirects_writes_and_provisions_after_its_promotion(tmp_path):
+    east, west = Cluster(tmp_path / "east", 1), Cluster(tmp_path / "west", 1)
+    with running_sites(east, west) as sites:
+        token = register_cluster_client(east)
+        path = f"{USERS}/{east.leader().request('POST', USERS, {'userName': 'ann'}, token, HEADERS).body['id']}"
+        sites.link()
+        sites.succeed(west, DR + "secondary/config", {"serve_reads": True})
+        node = west.running()[0]
+        west.wait(lambda: west.health(node) == 473, "the secondary serves reads")
+        assert node.request("GET", path, token=token).body["userName"] == "ann"
+        assert node.request("PATCH", path, build_patch(active=False), token, HEADERS).status == 307
+        sites.switch_over(east, west)
+        sites.wait_for_state(west, "running")
+        assert node.request("PATCH", path, build_patch(active=False), token, HEADERS).body["active"] is False
