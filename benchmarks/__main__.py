@@ -29,6 +29,7 @@ PROGRAMS = {
     "scale": "benchmarks.macro.scale",
     "move": "benchmarks.macro.move",
     "namespaces": "benchmarks.macro.namespaces",
+    "scim": "benchmarks.macro.scim",
     "search": "benchmarks.macro.search",
     "sync": "benchmarks.macro.sync",
     "usage": "benchmarks.macro.usage",
