@@ -184,7 +184,7 @@ class ServerConfig:
     administrative_namespace_path: str = setting(values.read_string, "")
     license_path: str = setting(values.read_string, "")
     memory_limit: int = setting(_parse_memory_limit, 0)
-    """The memory for which the node sizes its caches and workers, if that is less than its cgroup or machine has."""
+    """Size caches and workers for less memory than the cgroup or machine has."""
     workers: int = setting(_parse_workers, -1)
     """The number of additional processes that serve reads. `auto` starts one for each core after the first, up to
     seven, and none on two cores."""

@@ -104,8 +104,8 @@ DECLARED: Final = (
         ("result", _SNAPSHOT_CONFIG_LABEL),
     ),
     MetricDeclaration("barrier.estimated_encryptions", "counter", "Encryptions under the active key term", ("term",)),
-    MetricDeclaration("cache.limit_bytes", "gauge", "Memory budget for the caches of all processes of the node"),
-    MetricDeclaration("cache.size_bytes", "gauge", "Estimated memory of those caches"),
+    MetricDeclaration("cache.limit_bytes", "gauge", "Memory budget of the node's caches"),
+    MetricDeclaration("cache.size_bytes", "gauge", "Estimated memory of the node's caches"),
     MetricDeclaration(
         "connections.change",
         "summary",
