@@ -6,6 +6,10 @@ ACME := .cache/acme-clients
 full-approvals: $(READY) ## Unwrap approved requests concurrently on three nodes while the active node is killed
 	@$(BIN)/pytest $(ARGS) -m slow tests/faults/test_approvals.py
 
+.PHONY: full-offboarding
+full-offboarding: $(READY) ## Offboard people on three nodes with TLS and workers, and kill the active node during a revocation
+	@$(BIN)/pytest $(ARGS) -m slow tests/faults/test_offboarding.py
+
 .PHONY: full-acme
 full-acme: $(READY) ## Build certbot, lego, acme-client and instant-acme, and try them (needs Go, Node.js and Rust)
 	@mkdir -p $(ACME)/node

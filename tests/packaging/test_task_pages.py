@@ -80,7 +80,10 @@ def test_leaked_secret_is_replaced_and_the_token_revoked(tmp_path):
 
 def test_person_who_left_loses_their_tokens(tmp_path):
     page = read_page("troubleshooting/person-left")
-    check = Step('strongroom read -field=disabled "identity/entity/id/$entity"\n', "true")
+    check = Step(
+        "strongroom identity offboard -mount=userpass -dry-run ann\n",
+        "... Revoke 0 tokens ... Secrets to rotate: ... secret/data/shop/db ...",
+    )
     run_on_dev_server([STORE_SECRET, LOG_IN_ANN, *page, check, REQUIRE_REVOKED_TOKEN], tmp_path)
 
 

@@ -173,3 +173,22 @@ def test_wizard_and_its_rollback_use_the_original_namespace_after_a_namespace_sw
     assert first.read("sys/policies/acl/orders") is None
     assert second.read("sys/policies/acl/orders")["policy"] == "# of another team"
     tab.go("")
+
+
+def test_offboarding_shows_the_plan_revokes_the_token_and_lists_the_secret_to_rotate(tab, api):
+    name = unique("Leaver")
+    api.write(f"secret/data/{name}", data={"password": "hunter2"})
+    entity, token = create_person(api, name, f'path "secret/data/{name}" {{ capabilities = ["read"] }}')
+    person_api = API(api.address, token)
+    assert person_api.read(f"secret/data/{name}")
+    tab.go(f"identity/entity/id/{entity}")
+    tab.click("Offboard")
+    dialog = tab.page.get_by_role("dialog")
+    expect(dialog).to_contain_text("revokes 1 token, 0 child tokens")
+    dialog.get_by_label("to confirm").fill(name)
+    dialog.get_by_role("button", name="Offboard").click()
+    expect(dialog.get_by_role("table", name="Secrets to rotate")).to_contain_text(f"secret/data/{name}")
+    assert person_api.send("GET", "auth/token/lookup-self")[0] == 403
+    tab.click("Close")
+    tab.click("What to rotate")
+    expect(dialog).to_contain_text("What this report cannot see")

@@ -42,6 +42,8 @@ class SearchQuery(msgspec.Struct, frozen=True):
     limit: int
     position: tuple[int, int] | None = None
     """The file's inode number and the offset before which to continue; None starts at the end of the file."""
+    entity_ids: tuple[str, ...] = ()
+    """If set, only records that mention one of these IDs are searched. The caller checks `Access.entity_id`."""
 
 
 class Access(msgspec.Struct, frozen=True):
@@ -154,7 +156,9 @@ def _search_file(file: int, prefix: bytes, query: SearchQuery) -> SearchResult:
         return SearchResult(error="the file is not a regular file")
     if inode != status.st_ino or not 0 <= end <= status.st_size:
         return SearchResult(error="the file was rotated during the search")
-    needles = {needle for path in query.paths for needle in _build_needles(path)}
+    needles = {entity_id.encode() for entity_id in query.entity_ids} or {
+        needle for path in query.paths for needle in _build_needles(path)
+    }
     accesses: list[Access] = []
     searched_from = ""
     for offset, block in _read_blocks_backwards(file, end):

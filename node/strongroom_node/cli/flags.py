@@ -11,7 +11,7 @@ Kind = Literal["string", "bool", "*bool", "int", "uint", "duration", "strings", 
 """The type of a flag. `*bool` is an optional boolean, as in Vault's help; `strings` and `key=value` are repeatable."""
 Completion = Literal[
     "", "files", "paths", "policies", "namespaces", "engines", "engine-types", "auth-methods", "auth-paths",
-    "auth-types", "audit-devices", "audit-types", "plugins", "plugin-types",
+    "auth-types", "audit-devices", "audit-types", "plugins", "plugin-types", "entities",
 ]  # fmt: skip
 """What the shell completes for an argument or a flag's value. `auth-paths` are auth methods with the prefix `auth/`."""
 BOOLEAN_KINDS: Final = frozenset({"bool", "*bool"})

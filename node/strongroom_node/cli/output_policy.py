@@ -49,6 +49,8 @@ SUDO_PATHS: Final = (
     "sys/leases/revoke-owner/{}",
     "sys/leases/revoke-force/{*}",
     "sys/leases/revoke-prefix/{*}",
+    "sys/offboard/{}",
+    "sys/offboard/{}/status",
     "sys/plugins/catalog/{}",
     "sys/plugins/catalog/{}/{}",
     "sys/plugins/reload/backend",

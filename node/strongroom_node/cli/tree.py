@@ -58,6 +58,11 @@ _KV_METADATA = CommandGroup(
         "put": _create_leaf("kv_metadata:PUT", "Sets or updates key settings"),
     },
 )
+_IDENTITY = CommandGroup(
+    "Interact with entities",
+    "Manages the entities that represent people and applications.",
+    {"offboard": _create_leaf("offboard:OFFBOARD", "Disables a person and revokes what they hold")},
+)
 _KV = CommandGroup(
     "Interact with key-value storage",
     "Works with keys and values in both versions of the KV engine, and detects the version of each path.",
@@ -314,6 +319,7 @@ COMMANDS: Final[dict[str, CommandNode]] = {
     "debug": _create_leaf("debug:DEBUG", "Collect debugging information from a server"),
     "deploy-files": _create_leaf("deploy_files:DEPLOY_FILES", "Write the deployment files and runbooks"),
     "events": _EVENTS,
+    "identity": _IDENTITY,
     "kv": _KV,
     "lease": _LEASE,
     "monitor": _create_leaf("monitor:MONITOR", "Stream the log messages of a server"),

@@ -81,3 +81,16 @@ def begin(tx: Transaction, entity: Entity, now: float, excluded_namespace_ids: C
     disabled_entity = msgspec.structs.replace(entity, disabled=True, updated=seconds_to_micros(now))
     entities.put(tx, entity, disabled_entity)
     return disabled_entity
+
+
+def restore(tx: Transaction, entity_id: str, lost: Offboarding) -> bool:
+    """Store a lost offboarding as pending, and disable the entity. Return False if its generation was reached."""
+    current = get(tx, entity_id)
+    if current is not None and current.generation >= lost.generation:
+        return False
+    put(tx, entity_id, msgspec.structs.replace(lost, is_pending=True))
+    target_id = (tx.get(keys.ENTITY_MERGED + entity_id) or b"").decode()
+    if (entity := entities.get(tx, target_id or entity_id)) is not None:
+        # The target of a merge stays as it is. It is written only to invalidate its cached generations.
+        entities.put(tx, entity, msgspec.structs.replace(entity, disabled=entity.disabled or not target_id))
+    return True

@@ -35,6 +35,8 @@ async def replay_lost_revocations(tree: NamespaceTree, report: LossReport) -> Lo
         if lineage is not None and not lineage.is_tainted:
             with tree.keep_open(namespace_id) as runtime:
                 await _repeat_denials(runtime.components, revocations)
+                for entity_id, record in revocations.offboardings:
+                    await runtime.components.offboarding.repeat(entity_id, record)
                 await _revoke_tokens(runtime.components, revocations)
                 await _revoke_issuers_and_certificates(runtime.components, revocations)
                 unrevoked += await _revoke_leases(runtime.components, revocations)

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from strongroom_cluster.shipping.local_keys import SITE_PREFIX
 from strongroom_node.core.approvals.records import Participant
+from strongroom_node.identity.offboarding import Offboarding
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import VALUE_BYTES_MAX
@@ -69,6 +70,8 @@ class LostRevocations(msgspec.Struct, array_like=True):
     """
     certificates: list[LostCertificateRevocation] = []
     issuers: list[LostIssuerRevocation] = []
+    offboardings: list[tuple[str, Offboarding]] = []
+    """The ID and the record of each entity that was offboarded. Its batch tokens are in no other list."""
 
 
 class UnrevokedLease(msgspec.Struct, frozen=True, array_like=True):

@@ -18,6 +18,8 @@ from strongroom_cluster.shipping.local_keys import is_replicated_key, merge_repl
 from strongroom_cluster.shipping.timelines import Position
 from strongroom_node.core.approvals.records import decode_pending
 from strongroom_node.core.approvals.store import build_record_key, parse_index_key, parse_record_key
+from strongroom_node.identity.keys import ENTITY_OFFBOARDED
+from strongroom_node.identity.offboarding import decode_offboarding
 from strongroom_node.lease_index.index import DUE_IMMEDIATELY, parse_due_key
 from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.namespaces.tree import NamespaceTree
@@ -41,6 +43,7 @@ T = TypeVar("T")
 _READ_BYTES_MAX: Final = 256 << 10
 _CERTIFICATE_REVOCATION_KEY: Final = re.compile(r"logical/([^/]+)/revoked/([^/]+)")
 _ISSUER_KEY: Final = re.compile(r"logical/([^/]+)/issuer/([^/]+)")
+_OFFBOARDING_PREFIX: Final = "identity/" + ENTITY_OFFBOARDED
 _SLICE_KEYS: Final = 500
 """Keys processed between yields to the event loop. Like one read of the log, a slice takes a few milliseconds."""
 
@@ -207,6 +210,13 @@ class _RevocationCollector:
             self._add_engine_record(full_key, is_deleted=is_deleted)
         else:
             self._add_denial(namespace_id, parse_record_key(key))
+            self._add_offboarding(full_key)
+
+    def _add_offboarding(self, full_key: bytes) -> None:
+        namespace_id, key = split_namespace(full_key.decode())
+        if key.startswith(_OFFBOARDING_PREFIX) and (stored := self._barrier.read(full_key)) is not None:
+            entity_id = key.removeprefix(_OFFBOARDING_PREFIX)
+            self._revocations[namespace_id].offboardings.append((entity_id, decode_offboarding(stored)))
 
     def _add_engine_record(self, full_key: bytes, *, is_deleted: bool) -> None:
         if not is_deleted:

@@ -73,6 +73,7 @@ PATHS: tuple[Path, ...] = (
     *external_keys.PATHS,
     *leases.PATHS,
     *lease_owners.PATHS,
+    *offboarding.PATHS,
     *wrapping.PATHS,
     *shares.PATHS,
     *control_groups.PATHS,

@@ -191,7 +191,7 @@ async def test_locked_descendant_namespace_sends_no_events(node):
         assert await subscriber.receive_path() == "secret/data/app"
 
 
-@pytest.mark.parametrize("cause", ["revoked", "expired", "entity disabled", "policy"])
+@pytest.mark.parametrize("cause", ["revoked", "expired", "entity disabled", "offboarded", "policy"])
 async def test_subscription_closes_when_its_token_loses_access(node, monkeypatch, cause):
     await node.request("update", "auth/token/roles/app", allowed_entity_aliases="app", allowed_policies="admin")
     await node.policy("admin", format_policy())
@@ -207,6 +207,8 @@ async def test_subscription_closes_when_its_token_loses_access(node, monkeypatch
             await node.request("update", "auth/token/revoke", token=token)
         elif cause == "expired":
             node.time += 3601
+        elif cause == "offboarded":
+            await node.request("update", f"sys/offboard/{auth.entity_id}")
         elif cause == "entity disabled":
             await node.request("update", f"identity/entity/id/{auth.entity_id}", disabled=True)
         else:

@@ -33,7 +33,7 @@ SUDO = """
     import/secret/{path+}:update import/transit-key/{path+}:update import:read leases/lookup/{prefix+}:list
     leases/lookup:list leases/owners/{owner}:read leases/owners:list leases/revoke-force/{prefix+}:update
     leases/revoke-owner/{owner}:update leases/revoke-prefix/{prefix+}:update leases:read
-    plugins/catalog/{name}:update
+    offboard/{entity_id}/status:read offboard/{entity_id}:read,update plugins/catalog/{name}:update
     plugins/catalog/{type}/{name}:read,update,delete plugins/catalog/{type}:list plugins/reload/backend:update
     policies/holders/{name+}:read policies/try:update raw/{path+}:read,update,delete,list raw:read,list remount:update
     replication/dr/primary/demote:update replication/dr/primary/disable:update replication/dr/primary/enable:update

@@ -16,7 +16,7 @@ _TOKEN_REVOCATION: Final = re.compile(r"/auth/token/revoke(-self|-accessor|-orph
 _LEASE_REVOCATION: Final = re.compile(r"/sys/(?:leases/)?revoke(-prefix|-force)?(?:/(.+))?$")
 _UNMOUNT: Final = re.compile(r"/sys/(?:mounts/|(?=auth/))(.+)$")
 _REMOUNT: Final = re.compile(r"/sys/remount$")
-_OWNER_REVOCATION: Final = re.compile(r"/sys/leases/revoke-owner/")
+_OWNER_REVOCATION: Final = re.compile(r"/sys/(?:leases/revoke-owner|offboard)/")
 
 
 @dataclass(frozen=True, slots=True)

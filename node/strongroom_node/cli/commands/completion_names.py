@@ -1,4 +1,4 @@
-"""The names that shell completion offers for mounts, policies, plugins and namespaces."""
+"""The names that shell completion offers for mounts, policies, plugins, entities and namespaces."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -26,6 +26,11 @@ _TYPES: Final[Mapping[Completion, tuple[str, ...]]] = {
     "engine-types": ENGINE_TYPES,
     "plugin-types": PLUGIN_TYPES,
 }
+_LIST_PATHS: Final[Mapping[Completion, str]] = {
+    "entities": "identity/entity/name",
+    "namespaces": "sys/namespaces",
+    "policies": "sys/policies/acl",
+}
 
 
 def list_names(context: Context, completion: Completion) -> list[str]:
@@ -43,8 +48,7 @@ def _fetch_names(context: Context, completion: Completion) -> list[str]:
         catalog = context.call("", "GET", "sys/plugins/catalog").data()
         types = [name for name in PLUGIN_TYPES if name in context.arguments] or PLUGIN_TYPES
         return [name for plugin_type in types for name in _extract_names(catalog.get(plugin_type))]
-    if completion in {"policies", "namespaces"}:
-        path = "sys/policies/acl" if completion == "policies" else "sys/namespaces"
+    if (path := _LIST_PATHS.get(completion)) is not None:
         return _extract_names(context.call("", "GET", path, query={"list": "true"}).data().get("keys"))
     mounts = context.call("", "GET", "sys/internal/ui/mounts").data()
     names = _extract_names(mounts.get("secret" if completion == "engines" else "auth"))

@@ -203,7 +203,8 @@ _NAMES_BY_TYPE: Final = {
         options.hmac_accessor options.log_raw options.version overlap partial passthrough_request_headers path
         path_prefix paths pgp_key pgp_keys plugin plugin_name plugin_version policies policy prefix primary_api_addr
         problems project_id purge queue_capacity rate rate_limit_exempt_paths recovered_with recovery_seconds
-        recovery_unseal region replication_locations require_verification retain role role_arn rules schedule scope
+        recovery_unseal region replication_locations report require_verification retain role role_arn rules schedule
+        scope
         seal_wrap secondary_api_addr seconds secret_name secret_name_template secret_shares secret_threshold serve_reads
         server_id server_stabilization_time sha256 sha_256 since skip_nodes skip_seals source storage_type sync
         tags_to_remove tenant_id to token_type trim_request_trailing_slashes ttl type url_lease_id

@@ -12,6 +12,7 @@ from typing import Protocol, TypeVar
 
 from strongroom_node.core.approvals.records import Participant, PendingRequest
 from strongroom_node.core.approvals.step import ApprovalStep
+from strongroom_node.core.shares import Share
 from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.expiration.leases import LeaseStore
@@ -97,7 +98,7 @@ class Holdings:
     batch_leases: list[Lease] = field(default_factory=list)
     """The leases of the person's batch tokens, which have no parent whose revocation would include them."""
     wrapping_tokens: list[TokenEntry] = field(default_factory=list)
-    shares: list[TokenEntry] = field(default_factory=list)
+    shares: list[tuple[TokenEntry, Share]] = field(default_factory=list)
     requests: list[PendingRequest] = field(default_factory=list)
     approved_requests: list[PendingRequest] = field(default_factory=list)
     """The open requests of others that the person has approved."""
@@ -112,7 +113,7 @@ async def find_holdings(stores: NamespaceStores, person: Person) -> Holdings:
             holdings.batch_leases.append(lease)
     async for sender in iter_time_sliced((*person.entity_ids, *person.token_keys)):
         shares = stores.wrapping.list_shares(sender)
-        holdings.shares += [entry for entry, share in shares if share.shared_at <= person.until]
+        holdings.shares += [(entry, share) for entry, share in shares if share.shared_at <= person.until]
     store = stores.approvals.store
     async for key in iter_time_sliced(store.list_keys()):
         if (pending := store.find_by_key(key)) is None:

@@ -54,6 +54,14 @@ class OffboardingService:
         self._schedule(tx, entity.id, Task(at=now + TASK_DELAY_SECONDS))
         return offboarding.begin(tx.for_view(self._identity.view), entity, now, excluded_namespace_ids)
 
+    async def repeat(self, entity_id: str, lost: Offboarding) -> None:
+        """Repeat an offboarding that a failover or a recovery has lost, unless this cluster has it already."""
+        with self._identity.view.transaction() as tx:
+            if offboarding.restore(tx, entity_id, replace(lost, time=self._now())):
+                self._schedule(tx, entity_id, Task(at=self._now() + TASK_DELAY_SECONDS))
+        await tx.commit()
+        await self.finish(entity_id)
+
     async def finish(self, entity_id: str) -> bool:
         """Run a pending revocation for up to `RESPONSE_WAIT_SECONDS`. Return whether it is complete."""
         if self._is_pending(entity_id):
@@ -100,7 +108,9 @@ class OffboardingService:
 
 async def _withdraw(stores: NamespaceStores, person: Person, holdings: Holdings) -> None:
     """Remove everything but the person's own tokens, whose revocation includes their descendants and leases."""
-    await stores.tokens.revoke(*(entry.key for entry in (*holdings.wrapping_tokens, *holdings.shares)))
+    await stores.tokens.revoke(
+        *(entry.key for entry in holdings.wrapping_tokens), *(entry.key for entry, _ in holdings.shares)
+    )
     approvals = stores.approvals
     for key in [pending.key for pending in holdings.requests]:
         with approvals.store.view.transaction() as tx:

@@ -43,11 +43,11 @@ _Positions = dict[str, tuple[int, int]]
 """The content of a cursor: for each node whose search is incomplete, the position in its audit log file."""
 
 
-async def find_entries(engine: "SystemEngine", request: Request) -> Response:
-    """Search the audit logs of all nodes, and merge the results."""
+async def find_entries(engine: "SystemEngine", request: Request, entity_ids: tuple[str, ...] = ()) -> Response:
+    """Search the audit logs of all nodes, and merge the results. `entity_ids` selects the requests of entities."""
     core, query = engine.core, _parse_query(engine, request)
     audit_filter = AuditFilter(engine, request, query.paths)
-    query = msgspec.structs.replace(query, paths=await audit_filter.select_patterns())
+    query = msgspec.structs.replace(query, paths=await audit_filter.select_patterns(), entity_ids=entity_ids)
     own_id, peers = core.cluster.node_id, core.cluster.list_peers()
     positions = _decode_cursor(request.get("after")) if request.get("after") else dict.fromkeys([own_id, *peers])
 

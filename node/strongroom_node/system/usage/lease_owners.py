@@ -64,6 +64,32 @@ _LOOKUP_PREFIX: Final = "sys/leases/lookup/"
 _REVOKE_PREFIXES: Final = ("sys/leases/revoke/", "sys/leases/revoke-prefix/", "sys/revoke/", "sys/revoke-prefix/")
 
 
+class LeaseFilter:
+    """Decides which leases a caller's policies exclude from a listing, or from a revocation."""
+
+    def __init__(self, authorizer: Authorizer, *, is_revocation: bool = False) -> None:
+        """Set up the filter for one request."""
+        self._authorizer = authorizer
+        self._paths = PathFilter(authorizer)
+        self._prefixes = (_LOOKUP_PREFIX, *_REVOKE_PREFIXES) if is_revocation else (_LOOKUP_PREFIX,)
+
+    def is_denied(self, lease_id: str, path: str) -> bool:
+        """Return whether the caller's policies deny the path that issued a lease, or its lookup or revocation.
+
+        A lookup or revocation that requires MFA or a control group ("conditional") also counts as denied.
+        """
+        if self._authorizer.is_root:
+            return False
+        suffixes = (lease_id, get_folder(lease_id))
+        return self._paths.is_denied(path) or any(
+            self._is_denied_or_conditional(prefix + suffix) for prefix in self._prefixes for suffix in suffixes
+        )
+
+    def _is_denied_or_conditional(self, path: str) -> bool:
+        operation = Operation.LIST if path.endswith("/") else Operation.UPDATE
+        return self._authorizer.is_denied(operation, path) or self._authorizer.has_conditions(operation, path)
+
+
 class _LeaseScan:
     """The scan of one request. It skips and counts the leases that the caller's policies explicitly deny."""
 
@@ -72,8 +98,8 @@ class _LeaseScan:
     ) -> None:
         """Start after the request's cursor. Raises BadRequest."""
         self._hidden_count = self._scanned_count = 0
-        self._engine, self._authorizer, self._paths = engine, authorizer, PathFilter(authorizer)
-        self._prefixes = (_LOOKUP_PREFIX, *_REVOKE_PREFIXES) if is_revocation else (_LOOKUP_PREFIX,)
+        self._engine = engine
+        self._filter = LeaseFilter(authorizer, is_revocation=is_revocation)
         self._owner_id: str = request.fields.get("owner", "")
         self._key = engine.components.tokens.derive_key(KEY_PURPOSE)
         self._associated_data = msgspec.json.encode([request.token, "leases", self._owner_id])
@@ -110,29 +136,13 @@ class _LeaseScan:
             yield
             lease = read_owned_lease(leases, tokens, lease_id, mount_paths)
             if lease is not None and (not self._owner_id or lease.owner.id == self._owner_id):
-                if self._is_denied(lease):
+                if self._filter.is_denied(lease.id, lease.path):
                     self._hidden_count += 1
                 elif not visit(lease):
                     self._is_page_full = True
                     return
             self._after = lease_id
             self._scanned_count += 1
-
-    def _is_denied(self, lease: OwnedLease) -> bool:
-        """Return whether the caller's policies deny the path that issued a lease, or its lookup or revocation.
-
-        A lookup or revocation that requires MFA or a control group ("conditional") also counts as denied.
-        """
-        if self._authorizer.is_root:
-            return False
-        suffixes = (lease.id, get_folder(lease.id))
-        return self._paths.is_denied(lease.path) or any(
-            self._is_denied_or_conditional(prefix + suffix) for prefix in self._prefixes for suffix in suffixes
-        )
-
-    def _is_denied_or_conditional(self, path: str) -> bool:
-        operation = Operation.LIST if path.endswith("/") else Operation.UPDATE
-        return self._authorizer.is_denied(operation, path) or self._authorizer.has_conditions(operation, path)
 
 
 async def _start_scan(engine: "SystemEngine", request: Request, *, is_revocation: bool = False) -> _LeaseScan:

@@ -67,6 +67,7 @@ async def list_hits(proxy):
         (("DELETE", "sys/auth/a"), set()),
         (("PUT", "sys/remount", {"from": "db/", "to": "other/"}), {"parent", "child"}),
         (("PUT", "sys/leases/revoke-owner/e1"), set()),
+        (("PUT", "sys/offboard/e1"), set()),
         (("PUT", "/agent/v1/cache-clear", {"type": "all"}), set()),
         (("PUT", "/agent/v1/cache-clear", {"type": "request_path", "value": "/v1/db"}), {"parent", "child"}),
         (("PUT", "/agent/v1/cache-clear", {"type": "token_accessor", "value": "child-a"}), {"parent", "lease"}),

@@ -1,6 +1,6 @@
 import pytest
 from support.harness.node import running_node
-from support.harness.people import People
+from support.samples.people import People
 
 
 @pytest.fixture

@@ -173,3 +173,33 @@ async def test_offboarding_waits_for_older_nodes(people, monkeypatch):
     with pytest.raises(BadRequest, match="until then, disable the entity"):
         await people.start(people.ann)
     assert await people.is_valid(people.ann.client_token)
+
+
+async def test_lost_offboarding_is_repeated_only_once(people):
+    repeat = people.node.core.components.offboarding.repeat
+    lost = offboarding.Offboarding(generation=1, time=0.0)
+    link = await people.share(people.ann.client_token)
+    await repeat(people.ann.entity_id, lost)
+    assert not people.is_stored(link)
+    assert not await people.is_valid((await people.log_in("ann")).client_token)
+    await people.enable(people.ann)
+    token = (await people.log_in("ann")).client_token
+    await repeat(people.ann.entity_id, lost)
+    assert await people.is_valid(token)
+
+
+async def test_lost_offboarding_of_a_merged_entity_invalidates_only_its_own_tokens(people):
+    token = (await people.log_in("ann", type="batch")).client_token
+    target = (await people.write("identity/entity", name="target")).data["id"]
+    await people.write("identity/entity/merge", to_entity_id=target, from_entity_ids=[people.ann.entity_id])
+    target_token = (await people.log_in("ann")).client_token
+    assert await people.is_valid(token)
+    lost = offboarding.Offboarding(generation=1, time=0.0)
+    await people.node.core.components.offboarding.repeat(people.ann.entity_id, lost)
+    assert [await people.is_valid(token), await people.is_valid(target_token)] == [False, True]
+
+
+async def test_revocation_stays_pending_if_the_entity_is_offboarded_again_meanwhile(people, monkeypatch):
+    engine = await people.start(people.ann)
+    monkeypatch.setattr(people.node.core.components.tokens, "revoke", lambda *_keys: people.start(people.ann))
+    assert not await engine.finish_offboarding(people.ann.entity_id)

@@ -7,6 +7,7 @@ import { Empty, Page, Section } from "../../components/page.js";
 import { Reference, References } from "../../components/picker.js";
 import { Value } from "../../components/record.js";
 import { startScan } from "../../components/scan.js";
+import { reportErrors } from "../../components/status.js";
 import { Properties, Table } from "../../components/table.js";
 import { GROUPS, POLICIES } from "../../references.js";
 import { h } from "../../render.js";
@@ -15,6 +16,7 @@ import { REVOKE_OWNER } from "../leases.js";
 import { openPersonMFA } from "../mfa/person.js";
 import { AllOperations, UnreadableGroups } from "./common.js";
 import { ENTITY, findUserPath, formatLogin, formatName, GROUP, readGroups } from "./directory.js";
+import { OFFBOARD, offboardPerson, showReport } from "./offboard.js";
 import {
 	deletePerson,
 	editPerson,
@@ -38,6 +40,7 @@ export async function openPerson({ path, signal }) {
 			OWNERS,
 			`${REVOKE_OWNER}id`,
 			EXPLAIN,
+			OFFBOARD + entity.id,
 			...userPaths.flatMap((user) => [user, `${user}/password`]),
 		]),
 		readGroups(entity.group_ids, "parent_group_ids"),
@@ -48,6 +51,8 @@ export async function openPerson({ path, signal }) {
 	);
 	const tokens = hasEndpoint(`${OWNERS}{owner}`) && can(OWNERS, "list", "sudo") && scanTokens(entity, signal);
 	const canDelete = [path, ...userPaths].every((target) => can(target, "delete"));
+	const canOffboard = (...needs) =>
+		hasEndpoint(`${OFFBOARD}{entity_id}`) && can(OFFBOARD + entity.id, "read", "sudo", ...needs);
 	const Explain = () =>
 		can(EXPLAIN, "update", "sudo") &&
 		Button({ kind: "quiet", icon: "help", href: link(EXPLAIN, { entity: entity.id }) }, "Check a request");
@@ -67,6 +72,10 @@ export async function openPerson({ path, signal }) {
 						Button({ icon: "edit", onclick: () => editPerson(entity, membership) }, "Edit"),
 						Button({ onclick: () => toggleDisabled(entity) }, entity.disabled ? "Enable" : "Disable"),
 					],
+					entity.disabled && canOffboard() && Button({ onclick: () => showReport(entity) }, "What to rotate"),
+					canOffboard("update") &&
+						can(path, "update") &&
+						Button({ kind: "danger", onclick: reportErrors(() => offboardPerson(entity)) }, "Offboard"),
 					canDelete && Button({ kind: "danger", icon: "trash", onclick: () => deletePerson(entity) }, "Delete"),
 				],
 			},

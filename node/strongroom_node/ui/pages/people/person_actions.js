@@ -95,7 +95,7 @@ export async function toggleDisabled(entity) {
 	const isDone = await confirmAction({
 		title: `${action} ${formatName(entity)}?`,
 		text: entity.disabled
-			? "They can log in again, and their unexpired tokens work again."
+			? "They can log in again, and their unexpired tokens work again, unless they were offboarded."
 			: `They cannot log in, and all their tokens are rejected until you enable them again. Their leased secrets, such as database users, work until you revoke them under Live tokens.${describeSelf(entity)}`,
 		action,
 		kind: entity.disabled ? "primary" : "danger",

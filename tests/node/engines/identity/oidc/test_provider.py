@@ -289,3 +289,13 @@ async def test_code_is_consumed_by_an_exchange_with_a_wrong_verifier(app):
 async def test_redirect_uri_must_match_a_registered_one_completely(app):
     for uri in (f"{CALLBACK}/x", f"{CALLBACK}?x=1", CALLBACK[:-1], CALLBACK.replace("example", "example:8443")):
         assert await app.code(redirect_uri=uri) == "invalid_redirect_uri"
+
+
+async def test_code_and_access_token_from_before_an_offboarding_stay_invalid_when_the_entity_is_enabled(app):
+    code = await app.code()
+    access_token = (await app.tokens(await app.code()))[1]["access_token"]
+    node, entity_id = app.harness.node, app.harness.ann_id
+    await node.request("update", f"sys/offboard/{entity_id}")
+    await node.request("update", f"identity/entity/id/{entity_id}", disabled=False)
+    assert (await app.tokens(code))[1]["error"] == "access_denied"
+    assert (await app.claims(access_token))[1]["error"] == "access_denied"

@@ -147,3 +147,10 @@ async def test_rsa_signs_off_the_event_loop(harness, monkeypatch):
     )
     await harness.read("token/r", harness.ann)
     assert [work.__name__ for work in ran] == [keyring.LoadedNamedKey.sign.__name__]
+
+
+async def test_token_from_before_an_offboarding_stays_inactive_when_the_entity_is_enabled(role):
+    text = await generate_token(role)
+    await role.node.request("update", f"sys/offboard/{role.ann_id}")
+    await role.node.request("update", f"identity/entity/id/{role.ann_id}", disabled=False)
+    assert not await is_active(role, text)

@@ -106,3 +106,20 @@ async def test_oidc_access_token_works_only_at_the_userinfo_of_its_provider(tmp_
         assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token), PermissionDenied)
         node.time = START + HOUR
         assert (await read_userinfo("one", token)).status == 401
+
+
+async def test_offboarding_invalidates_the_source_vaults_tokens_during_the_hold(tmp_path):
+    storage = SourceStorage()
+    entity_id = "0c34f097-6313-9597-3b22-91e34072ad28"
+    later = int(START) + 600  # the source's clock is ahead
+    parent = put_token(storage, entity_id=entity_id, creation_time=later)
+    tokens = [parent, put_token(storage, parent=parent), build_batch_token(storage, {9: later, 14: entity_id})]
+    async with taken_over(storage, tmp_path, hold=True) as node:
+        root = await node.core.components.tokens.create_root()
+        await node.request("update", f"sys/import/entity/{entity_id}", root, name="ann")
+        for token in tokens:
+            assert await node.request("read", "auth/token/lookup-self", token)
+        assert (await node.request("update", f"sys/offboard/{entity_id}", root)).data["state"] == "complete"
+        await node.request("update", f"identity/entity/id/{entity_id}", root, disabled=False)
+        for token in tokens:
+            assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token), PermissionDenied)

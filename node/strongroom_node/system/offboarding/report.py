@@ -1,0 +1,195 @@
+"""The report of an offboarding: the static secrets to rotate, and the credentials that outlive the person.
+
+Usage counters cover the person's namespace for 30 days. The audit log also covers its descendants and earlier times.
+"""
+
+import time
+from contextlib import suppress
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from strongroom_node.core.denied_objects import locate_secret
+from strongroom_node.core.offboarding.holdings import Person
+from strongroom_node.engines.kv.catalog import has_secret, read_secret_metadata
+from strongroom_node.policy.visibility import Visibility
+from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
+from strongroom_node.sdk.request import Request
+from strongroom_node.system.audit.find import ENTRIES_MAX, find_entries
+from strongroom_node.system.offboarding.access import AUDIT_SEARCH_PARAMETERS, Access
+from strongroom_node.system.offboarding.exposure import STATIC_SECRET, classify_request, reveals_value
+from strongroom_node.system.offboarding.plan import Plan
+from strongroom_node.system.usage.query import UsageQuery, format_time, iter_cooperatively
+from strongroom_node.usage.rollup import RETENTION_SECONDS
+from strongroom_node.usage.totals import PathKind
+
+if TYPE_CHECKING:
+    from strongroom_node.system.engine import SystemEngine
+
+AUDIT_SEARCH_SECONDS: Final = 10.0
+"""How long the report keeps searching the audit log. With the scans of the plan, it stays below clients' timeouts."""
+
+ROWS_MAX: Final = 5000
+"""Rows of each list. The most recent ones are kept."""
+
+_ALWAYS_UNSEEN: Final = (
+    "A secret counts as changed once it has a newer version, even if some of its keys kept their values.",
+    "Secrets that were moved or removed since, and requests by tokens without the entity, are not listed.",
+    "The person's entities in other auth methods or namespaces, and any unseal or recovery keys, are not covered.",
+)
+
+
+class Report:
+    """Collects one person's requests, and derives the report from them. Paths start at the request's namespace."""
+
+    def __init__(self, engine: "SystemEngine", request: Request, home: Access, person: Person) -> None:
+        self._engine = engine
+        self._request = request
+        self._home = home
+        self._person = person
+        self._last_times: dict[tuple[str, str], int] = {}
+        """The Unix time of the last request, by path and operation. It has only paths that the caller may see."""
+        self._limitations: list[str] = []
+        self._secrets: dict[str, dict[str, Any]] = {}
+        self._credentials: dict[str, dict[str, Any]] = {}
+
+    async def build(self, plan: Plan) -> dict[str, Any]:
+        """Return the report's fields of the response."""
+        await self._load_usage()
+        await self._load_audit_log()
+        await self._classify_requests()
+        if not (plan.is_traced and plan.counts):
+            self._limitations.append(
+                "Listing the tokens that the person created needs sys/leases/owners and sys/audit-find."
+            )
+        if not self._home.authorizer.is_root:
+            self._limitations.append("Paths and namespaces that your token may not see are omitted, and not counted.")
+        token_paths = {row["path"] for row in plan.surviving_tokens}
+        credentials = [row for path, row in self._credentials.items() if path not in token_paths]
+        return {
+            "secrets_to_rotate": self._select_latest(list(self._secrets.values()), "secrets"),
+            "surviving_credentials": self._select_latest([*plan.surviving_tokens, *credentials], "credentials"),
+            "limitations": [*self._limitations, *_ALWAYS_UNSEEN],
+        }
+
+    def _select_latest(self, rows: list[dict[str, Any]], noun: str) -> list[dict[str, Any]]:
+        if len(rows) > ROWS_MAX:
+            self._limitations.append(f"Only the latest {ROWS_MAX} of {len(rows)} {noun} are listed.")
+        latest_rows = sorted(rows, key=lambda row: row["last_time"], reverse=True)[:ROWS_MAX]
+        return sorted(latest_rows, key=lambda row: row["path"])
+
+    def _add_request(self, path: str, operation: str, last_time: int) -> None:
+        self._last_times[path, operation] = max(last_time, self._last_times.get((path, operation), 0))
+
+    async def _load_usage(self) -> None:
+        if not self._home.may_see_usage():
+            self._limitations.append("The usage counters were not searched: your token may not use sys/who.")
+            return
+        query = UsageQuery(self._engine, self._home.authorizer)
+        try:
+            await query.start(RETENTION_SECONDS)
+        except BadRequest as error:
+            self._limitations.append(f"The usage counters were not searched: {error}.")
+            return
+        self._limitations += ["The usage counters cover 30 days, and no child namespace.", *query.warnings]
+        counters = await query.load(lambda key: key.is_allowed and key.caller.entity_id in self._person.entity_ids)
+        has_overflow = False
+        async for key, total in iter_cooperatively(self._engine, counters.items()):
+            if not query.is_visible(key):
+                continue
+            if key.kind is PathKind.EXACT:
+                self._add_request(key.path, key.operation, total.last_time)
+            has_overflow |= key.kind is PathKind.OVERFLOW
+        if has_overflow:
+            self._limitations.append("The usage counters reached a limit, and lack the paths of some requests.")
+
+    async def _load_audit_log(self) -> None:
+        if not self._home.may_search_audit_log():
+            self._limitations.append(
+                "The audit log was not searched: that needs sys/audit-find, in the root namespace."
+            )
+            return
+        deadline = time.monotonic() + AUDIT_SEARCH_SECONDS
+        nodes: dict[str, dict[str, Any]] = {}
+        cursor = ""
+        while True:
+            fields = {**AUDIT_SEARCH_PARAMETERS, "limit": ENTRIES_MAX, "after": cursor}
+            search = msgspec.structs.replace(self._request, fields=fields)
+            try:
+                page = (await find_entries(self._engine, search, tuple(self._person.entity_ids))).data or {}
+            except (BadRequest, PermissionDenied) as error:
+                self._limitations.append(f"The audit log was not searched: {error}.")
+                return
+            for entry in page["entries"]:
+                if entry["entity_id"] in self._person.entity_ids and entry["allowed"] and not entry["error"]:
+                    self._add_request(
+                        entry["path"], entry["operation"], int(datetime.fromisoformat(entry["time"]).timestamp())
+                    )
+            nodes |= {node["node_id"]: node for node in page["nodes"]}
+            cursor = page["next"]
+            if not cursor or time.monotonic() >= deadline:
+                break
+        if cursor:
+            self._limitations.append("The audit search reached its time limit; sys/audit-find can search further back.")
+        for node_id, node in sorted(nodes.items()):
+            outcome = (
+                f"was not searched: {node['error']}"
+                if node["error"]
+                else f"was searched back to {node['searched_from'] or 'its start'}"
+            )
+            self._limitations.append(
+                f"The current audit file of {f'node {node_id}' if node_id else 'this node'} {outcome}."
+            )
+
+    async def _classify_requests(self) -> None:
+        descendants = self._home.components.descendants
+        requests_by_namespace: dict[str, list[tuple[str, str, str, int]]] = {}
+        by_time = sorted(self._last_times.items(), key=lambda item: item[1])  # a later request replaces an earlier one
+        async for (path, operation), last_time in iter_cooperatively(self._engine, by_time):
+            namespace_id, relative_path = descendants.locate(path)
+            requests_by_namespace.setdefault(namespace_id, []).append((path, relative_path, operation, last_time))
+        for namespace_id, requests in requests_by_namespace.items():
+            with suppress(NotFound), descendants.keep_open(namespace_id) as components:
+                access = await Access.load(components, self._request)
+                async for each in iter_cooperatively(self._engine, requests):
+                    self._classify_request(access, *each)
+
+    def _classify_request(self, access: Access, path: str, relative_path: str, operation: str, last_time: int) -> None:
+        route = access.authorizer.find_route(relative_path)
+        if route is None:
+            return
+        mount = route.mount
+        row = {"path": path, "last_time": format_time(last_time)}
+        if access.components.usage.resolve_secret(relative_path) is not None:
+            written_at = _find_write_time(access, mount, relative_path)
+            if reveals_value(operation) and written_at is not None and written_at <= last_time:
+                self._secrets[path] = {**row, "updated_time": format_time(written_at)}
+            return
+        mount_type = f"auth:{mount.type}" if mount.is_auth else mount.type
+        kind = classify_request(mount_type, operation, relative_path.removeprefix(mount.path))
+        if kind == STATIC_SECRET:
+            self._secrets[path] = {**row, "updated_time": None}
+        elif kind:
+            self._credentials[path] = {"kind": kind, **row, "lease_id": None, "expire_time": None}
+
+
+def _find_write_time(access: Access, mount: Mount, path: str) -> int | None:
+    """Return when a KV secret got its current value, in Unix seconds; 0 if that is unknown, or None if it is gone.
+
+    The time is unknown in KV version 1, and to a caller that may not read the metadata. Omitting a changed or missing
+    secret would reveal the same metadata.
+    """
+    secret_filter, name = locate_secret(access.authorizer, mount, path)
+    if access.is_locked() or secret_filter.check_requested_secret(name) is not Visibility.METADATA:
+        return 0
+    view = access.components.scope.view(mount.storage_prefix)
+    if not has_secret(view, name):
+        return None
+    secret = read_secret_metadata(view, name)
+    version = None if secret is None else secret.get_version(secret.current_version)
+    if version is None:
+        return 0
+    return (version.created if version.origin is None else version.origin[1]) // MICROSECONDS  # an undo restores data

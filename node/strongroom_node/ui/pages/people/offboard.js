@@ -1,0 +1,103 @@
+// Offboarding a person: the plan, its confirmation, and the report of what to rotate.
+
+import { read, write } from "../../api.js";
+import { Muted, Notice } from "../../components/basics.js";
+import { confirmAction, openDialog } from "../../components/dialog.js";
+import { Failure, Placeholder, Section, Time } from "../../components/page.js";
+import { announce } from "../../components/status.js";
+import { Table } from "../../components/table.js";
+import { pluralize } from "../../format.js";
+import { h, redraw } from "../../render.js";
+import { reload } from "../../router.js";
+import { formatName } from "./directory.js";
+
+export const OFFBOARD = "sys/offboard/";
+const POLL_MILLISECONDS = 1000;
+
+const REVOKED = { tokens: "token", child_tokens: "child token", leases: "leased secret" };
+const WITHDRAWN = {
+	shares: "share",
+	wrapped_responses: "wrapped response",
+	requests: "open request",
+	approvals: "approval",
+};
+
+/** Format the plan's counts. A count is null if the caller may not see it. */
+const formatCounts = (counts, nouns) =>
+	Object.entries(nouns)
+		.map(([kind, noun]) => (counts[kind] === null ? `any ${noun}s` : pluralize(counts[kind], noun)))
+		.join(", ");
+
+export async function offboardPerson(entity) {
+	const path = OFFBOARD + entity.id;
+	const plan = await read(path, { report: false });
+	if (!plan) return reload(); // the entity was deleted
+	let warnings = [];
+	const isDone = await confirmAction({
+		title: `Offboard ${formatName(entity)}?`,
+		text: [
+			plan.is_self && h("strong", null, "This is you: your session ends, and you cannot log in again. "),
+			`This disables the entity, and revokes ${formatCounts(plan.holdings, REVOKED)} and all batch tokens.`,
+			` It withdraws ${formatCounts(plan.holdings, WITHDRAWN)}.`,
+		],
+		action: "Offboard",
+		name: entity.name,
+		async run() {
+			const response = await write(path, { force: plan.is_self });
+			warnings = response.warnings ?? [];
+			let { state } = response.data;
+			while (state === "revoking" && !plan.is_self) {
+				await new Promise((resolve) => setTimeout(resolve, POLL_MILLISECONDS));
+				({ state } = await read(`${path}/status`));
+			}
+		},
+	});
+	if (!isDone) return;
+	if (!plan.is_self) await showReport(entity, warnings);
+	reload();
+	announce(`Offboarded ${entity.name}.`);
+}
+
+/** Open the report, which changes nothing. Resolves when its dialog is closed. */
+export function showReport(entity, warnings = []) {
+	const state = { report: null, error: null };
+	read(OFFBOARD + entity.id)
+		.then(
+			(report) => Object.assign(state, { report }),
+			(error) => Object.assign(state, { error }),
+		)
+		.then(redraw);
+	return openDialog(`What ${formatName(entity)} may still know`, () =>
+		h(
+			"div",
+			{ class: "stack" },
+			warnings.map((warning) => Notice("warning", warning)),
+			state.error ? Failure(state.error) : state.report ? Report(state.report) : Placeholder(),
+		),
+	);
+}
+
+function Report({ secrets_to_rotate: secrets, surviving_credentials: credentials, limitations }) {
+	const Rows = (title, rows, columns) =>
+		Section({ title }, rows.length ? Table({ label: title, rows, columns }) : Muted("None found"));
+	return [
+		Rows("Secrets to rotate", secrets, [
+			{ title: "Path", cell: (row) => row.path },
+			{ title: "Last access", cell: (row) => Time(row.last_time) },
+			{ title: "Last changed", cell: (row) => (row.updated_time ? Time(row.updated_time) : Muted("Unknown")) },
+		]),
+		Rows("Credentials that may outlive them", credentials, [
+			{ title: "Path or lease ID", cell: (row) => row.lease_id || row.path },
+			{ title: "Kind", cell: (row) => row.kind },
+			{ title: "Created", cell: (row) => Time(row.last_time) },
+		]),
+		Section(
+			{ title: "What this report cannot see" },
+			h(
+				"ul",
+				null,
+				limitations.map((text) => h("li", null, text)),
+			),
+		),
+	];
+}

@@ -1,0 +1,135 @@
+"""The report lists what to rotate, and reveals nothing that the caller could not learn from other tools."""
+
+import time
+
+import pytest
+from support.harness.audit import run_audited_node, wait_for_entries
+from support.harness.kv_tools import create_token
+from support.samples.people import People
+
+from strongroom_node.system.offboarding import report
+from strongroom_node.system.offboarding.exposure import STATIC_SECRET, classify_request
+
+BASE = {"sys/offboard/*": "read sudo", "identity/entity/*": "read"}
+WHO = {**BASE, "sys/who": "update sudo"}
+AUDIT = {**BASE, "sys/audit-find": "update sudo"}
+
+
+async def read_report(people, rules=None):
+    token = "root" if rules is None else await create_token(people.node, rules)
+    return (await people.node.request("read", f"sys/offboard/{people.ann.entity_id}", token)).data
+
+
+async def list_secrets(people, rules=None):
+    return [row["path"] for row in (await read_report(people, rules))["secrets_to_rotate"]]
+
+
+async def read_then_rotate(people, prefix=""):
+    """Let Ann read `kv/db` and `kv/rotated`, which then changes. Only Bob reads `kv/bob`."""
+    for name in ("rotated", "bob"):
+        await people.write(f"{prefix}kv/data/{name}", data={"a": "old"})
+    for name, auth in (("db", people.ann), ("rotated", people.ann), ("bob", people.bob)):
+        await people.node.request("read", f"{prefix}kv/data/{name}", auth.client_token)
+    await people.node.core.components.usage.process_counters.flush_all_nodes()
+    people.node.time += 600
+    await people.write(f"{prefix}kv/data/rotated", data={"a": "new"})
+
+
+async def test_report_lists_the_secrets_that_the_person_knows_and_that_have_not_changed(people):
+    node = people.node
+    await people.write("sys/mounts/old", type="kv")
+    await people.write("old/key", a="b")
+    await people.write("kv/data/listed", data={"a": "b"})
+    await people.write("kv/data/written", people.ann.client_token, data={"a": "b"})
+    await node.request("read", "old/key", people.ann.client_token)
+    await node.request("read", "kv/metadata/listed", people.ann.client_token)
+    await node.request("delete", "kv/data/listed", people.ann.client_token)
+    await node.expect_error("read", "kv/data/missing", people.ann.client_token)
+    await node.expect_error("read", "kv/data/listed", (await people.log_in("ann", policies=["default"])).client_token)
+    await read_then_rotate(people)
+    rows = (await read_report(people))["secrets_to_rotate"]
+    assert {row["path"]: bool(row["updated_time"]) for row in rows} == {
+        "kv/data/db": True,
+        "kv/data/written": True,
+        "old/key": False,
+    }
+
+
+async def test_report_lists_secret_ids_and_says_that_there_is_no_audit_device(people):
+    await people.write("sys/auth/approle", type="approle")
+    await people.write("auth/approle/role/web")
+    await people.write("auth/approle/role/web/secret-id", people.ann.client_token)
+    data = await read_report(people)
+    assert [(row["kind"], row["path"]) for row in data["surviving_credentials"]] == [
+        ("secret ID", "auth/approle/role/web/secret-id")
+    ]
+    assert "no audit device writes to a file" in " ".join(data["limitations"])
+    assert "cover 30 days" in " ".join(data["limitations"])
+
+
+@pytest.mark.parametrize(
+    ("rules", "paths"),
+    [
+        (BASE | {"kv/*": "read list"}, []),
+        (WHO, []),
+        (WHO | {"kv/*": "read list"}, ["kv/data/db"]),
+        (WHO | {"kv/*": "read list", "kv/data/db": "deny"}, []),
+        (WHO | {"kv/metadata/*": "list"}, ["kv/data/db", "kv/data/rotated"]),  # an omission would reveal the change
+    ],
+)
+async def test_usage_counters_show_only_the_paths_and_metadata_that_the_caller_may_see(people, rules, paths):
+    await read_then_rotate(people)
+    assert await list_secrets(people, rules) == paths
+
+
+async def test_report_says_that_usage_is_not_tracked(people):
+    people.node.core.components.usage.process_counters.is_enabled = False
+    assert "disable_usage_tracking" in " ".join((await read_report(people))["limitations"])
+
+
+async def test_long_lists_keep_the_latest_rows_and_say_so(people, monkeypatch):
+    monkeypatch.setattr(report, "ROWS_MAX", 1)
+    await read_then_rotate(people)
+    await people.node.request("read", "kv/data/bob", people.ann.client_token)
+    data = await read_report(people)
+    assert [row["path"] for row in data["secrets_to_rotate"]] == ["kv/data/bob"]
+    assert "Only the latest 1 of 2 secrets are listed." in data["limitations"]
+
+
+async def test_audit_log_adds_the_reads_in_child_namespaces_for_those_who_may_search_it(tmp_path, monkeypatch):
+    monkeypatch.setattr(report, "ENTRIES_MAX", 2)
+    async with run_audited_node(tmp_path) as node:
+        node.time = time.time() - 1  # audit records have the real time
+        people = await People(node).set_up()
+        await read_then_rotate(people, "team/")
+        await node.expect_error(
+            "read", "team/kv/data/bob", (await people.log_in("ann", policies=["default"])).client_token
+        )
+        await people.write(f"team/kv/data/{people.ann.entity_id}", people.bob.client_token, data={"a": "b"})
+        await wait_for_entries(node, tmp_path)
+        readable = {"team/kv/*": "read list"}
+        assert await list_secrets(people) == await list_secrets(people, AUDIT | readable) == ["team/kv/data/db"]
+        assert await list_secrets(people, WHO | readable) == []
+        assert await list_secrets(people, AUDIT) == ["team/kv/data/db", "team/kv/data/rotated"]
+        assert await list_secrets(people, AUDIT | readable | {"team/kv/data/db": "deny"}) == []
+        await people.write("sys/namespaces/api-lock/lock/team")
+        assert await list_secrets(people, AUDIT | readable) == ["team/kv/data/db", "team/kv/data/rotated"]
+
+
+@pytest.mark.parametrize(
+    ("mount_type", "operation", "path", "kind"),
+    [
+        ("database", "read", "static-creds/app", STATIC_SECRET),
+        ("database", "read", "creds/app", ""),
+        ("transit", "read", "export/encryption-key/k", STATIC_SECRET),
+        ("transit", "read", "export/public-key/k", ""),
+        ("transit", "update", "sign/k", ""),
+        ("pki", "update", "issuer/default/issue/web", "certificate"),
+        ("pki", "update", "intermediate/generate/exported", "CA key"),
+        ("ssh", "update", "sign/ops", "SSH certificate"),
+        ("auth:approle", "list", "role/web/secret-id", ""),
+        ("auth:approle", "update", "role/web/secret-id/lookup", ""),
+    ],
+)
+def test_request_is_classified_by_what_it_leaves_with_the_caller(mount_type, operation, path, kind):
+    assert classify_request(mount_type, operation, path) == kind
