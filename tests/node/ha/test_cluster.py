@@ -6,6 +6,7 @@ import time
 
 import pytest
 from support.fakes.authenticator import Authenticator
+from support.fakes.passkey import SoftwarePasskey
 from support.harness.clusters.cluster import CONFIGURATION, PATIENT, SHAMIR, Cluster, running_cluster
 from support.servers.server import free_port
 
@@ -159,6 +160,31 @@ def test_step_up_passcode_is_accepted_once_across_all_nodes(shared):
         node.request("GET", "sys/mounts", token=auth["client_token"], headers=headers) for node in (*standbys, leader)
     ]
     assert [response.status for response in responses] == [200, 403, 403]
+
+
+def test_passkey_challenge_of_one_standby_is_accepted_once_across_all_nodes(shared):
+    first, second = shared.standbys()
+    policy = 'path "sys/mounts" { capabilities = ["read"]\n mfa_methods = ["passkey"] }'
+    shared.root(first, "POST", "sys/policies/acl/passkey", {"policy": policy})
+    shared.root(
+        first, "POST", "auth/token/roles/passkey", {"allowed_entity_aliases": "kim", "allowed_policies": "passkey"}
+    )
+    auth = shared.root(first, "POST", "auth/token/create/passkey", {"entity_alias": "kim"}).body["auth"]
+    settings = {"method_name": "passkey", "rp_id": "a.test", "allowed_origins": "https://a.test"}
+    method = shared.root(first, "POST", "identity/mfa/method/webauthn", settings).data
+    invitee = {**method, "entity_id": auth["entity_id"]}
+    invitation = shared.root(first, "POST", "identity/mfa/method/webauthn/admin-invite", invitee).data["invitation"]
+    passkey = SoftwarePasskey("https://a.test", is_synced=True)
+
+    def call(node, action, **fields):
+        return node.request("POST", f"sys/mfa/webauthn/{action}", {**method, **fields}, token=auth["client_token"]).data
+
+    credential = passkey.create(call(first, "challenge", purpose="create")["options"])
+    call(second, "enroll", credential=credential, name="phone", invitation=invitation)
+    options = call(first, "challenge", purpose="request", operation="read", path="sys/mounts")["options"]
+    sent = {"token": auth["client_token"], "headers": {"X-Vault-MFA": f"passkey:{passkey.get(options)}"}}
+    statuses = [node.request("GET", "sys/mounts", **sent).status for node in (second, first, shared.leader())]
+    assert statuses == [200, 403, 403]
 
 
 def test_wrapping_and_cubbyholes_work_through_any_node(shared: Cluster) -> None:
