@@ -150,11 +150,18 @@ _ROLE = next(case for case in _COMPARED if case.path == "auth/jwt/role/$name")
 
 _SYNC = {"secret_name_template": "app-{{.MountAccessor}}-{{.SecretPath}}-{{.SecretKey}}"}
 
+_PASSKEY = {"rp_id": "a.test", "allowed_origins": ["https://a.test", "https://b.a.test"]}
 LOCAL_CASES = (
     *(case for case in _COMPARED if not _ELSEWHERE.match(case.path)),
     replace(_ROLE, path="auth/oidc/role/$name"),
     Case("ssh/issuer/$issuer", setup=(_SSH_CA,)),
     Case("ssh/config/issuers", {"default": "$issuer"}, setup=(_SSH_CA,)),
+    Case(
+        "identity/mfa/method/webauthn/$method",
+        _PASSKEY,
+        {"method_name": "New-$name"},
+        (Step("identity/mfa/method/webauthn", _PASSKEY, {"method": "method_id"}),),
+    ),
     Case("sys/sync/config"),
     Case("sys/quotas/namespace/$name", {"max_leases": 5}, setup=(Step("sys/namespaces/$name"),)),
     Case(

@@ -3,6 +3,8 @@
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, TypeVar
 
+from msgspec.structs import replace
+
 from strongroom_node.identity.keys import encode_name, is_id
 from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.records import Enforcement, MFAMethod, WebAuthnSettings
@@ -63,7 +65,7 @@ class MFAStore:
             ):
                 raise BadRequest("MFA method name is already in use")
             if isinstance(settings, WebAuthnSettings):
-                self._check_webauthn_settings(tx, settings, existing)
+                settings = self._prepare_webauthn_settings(tx, settings, existing)
             updated = MFAMethod(
                 id=random_uuid() if existing is None else existing.id,
                 name=name or ("" if existing is None else existing.name),
@@ -73,14 +75,20 @@ class MFAStore:
         await tx.commit()
         return updated.id
 
-    def _check_webauthn_settings(self, tx: Transaction, settings: WebAuthnSettings, existing: MFAMethod | None) -> None:
+    def _prepare_webauthn_settings(
+        self, tx: Transaction, settings: WebAuthnSettings, existing: MFAMethod | None
+    ) -> WebAuthnSettings:
+        """Check new settings. An update keeps the stored key, so that it interrupts no login."""
         if not self.view.is_format_readable(_WEBAUTHN_FORMAT):
             raise BadRequest(self.view.explain_format_wait("an MFA method of type webauthn", _WEBAUTHN_FORMAT))
-        if existing and isinstance(existing.settings, WebAuthnSettings) and existing.settings.rp_id != settings.rp_id:
-            raise BadRequest("rp_id cannot be changed, because passkeys are bound to it; create another method")
+        if existing is not None and isinstance(existing.settings, WebAuthnSettings):
+            if existing.settings.rp_id != settings.rp_id:
+                raise BadRequest("rp_id cannot be changed, because passkeys are bound to it; create another method")
+            settings = replace(settings, challenge_key=existing.settings.challenge_key)
         for method_id in settings.enrollment_method_ids:
             if self._read_method(tx, method_id) is None or (existing is not None and existing.id == method_id):
                 raise BadRequest(f'enrollment_method_ids: "{method_id[:64]}" is not the ID of another MFA method')
+        return settings
 
     async def delete_method(self, method_id: str, method_type: str) -> None:
         """Delete a method with all its secrets. Raise BadRequest if an enforcement still uses the method."""

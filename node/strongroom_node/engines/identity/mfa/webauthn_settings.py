@@ -42,7 +42,7 @@ FIELDS: Final[dict[str, Field]] = {
 
 
 def parse_webauthn_settings(request: Request) -> WebAuthnSettings:
-    """Parse WebAuthn settings. Raises BadRequest. Their new key invalidates the challenges of earlier settings."""
+    """Parse WebAuthn settings, and generate the key that a new method needs. Raises BadRequest."""
     rp_id = request.get("rp_id", "").lower()
     if not re.fullmatch(_DOMAIN, rp_id):
         raise BadRequest("rp_id must be a domain name without a scheme or port; browsers reject an IP address")

@@ -4,6 +4,7 @@ import pytest
 from support.harness.usage import rule
 from support.samples.passkeys import METHODS, ORIGIN, RP_ID
 
+from strongroom_node.identity.mfa.passkeys.store import EntityPasskeys, Proof
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 
 
@@ -104,3 +105,13 @@ async def test_merge_of_two_entities_with_passkeys_needs_force_and_keeps_the_tar
         await party.root("identity/entity/merge", **fields)
     await party.root("identity/entity/merge", force=True, **fields)
     assert await bob.list_names() == ["target's"]
+
+
+async def test_method_that_is_deleted_during_a_request_gets_no_passkey_or_invitation(node, party, bob):
+    mfa = node.core.components.identity.mfa
+    passkeys = EntityPasskeys(mfa, mfa.get_method(party.method_id), bob.entity_id)
+    await node.request("delete", f"{METHODS}/{party.method_id}")
+    with pytest.raises(BadRequest, match="has been deleted"):
+        await passkeys.invite(node.time + 60)
+    with pytest.raises(BadRequest, match="has been deleted"):
+        await passkeys.enroll("", "laptop", "", Proof(has_other_factor=True))

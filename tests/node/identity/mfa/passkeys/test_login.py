@@ -73,8 +73,10 @@ async def test_passkey_of_another_person_is_rejected(party, ann, bob):
 async def test_assertion_for_another_login_purpose_or_method_is_rejected(party, ann):
     await party.enforce()
     login_id = await ann.start_login()
-    foreign_options = await ann.challenge("login", mfa_request_id=login_id)
-    await party.write_method()  # new settings have a new key, as every other method and namespace has
+    foreign_id = await party.write_method("other")
+    invitation = (await ann.administer("admin-invite", method_id=foreign_id))["invitation"]
+    await ann.enroll(SoftwarePasskey(ORIGIN), method_id="other", invitation=invitation)
+    foreign_options = await ann.challenge("login", mfa_request_id=login_id, method_id="other")
     for assertion in (
         ann.passkey.get(foreign_options),
         await ann.sign("login", mfa_request_id=await ann.start_login()),
@@ -83,6 +85,9 @@ async def test_assertion_for_another_login_purpose_or_method_is_rejected(party, 
     ):
         with pytest.raises(PermissionDenied, match="not issued to this caller for this login"):
             await ann.validate(login_id, assertion)
+    assertion = await ann.sign("login", mfa_request_id=login_id)
+    await party.write_method(rp_name="Renamed")
+    assert (await ann.validate(login_id, assertion)).client_token
 
 
 async def test_single_phase_login_cannot_use_a_passkey(party, ann):
