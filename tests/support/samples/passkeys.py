@@ -1,6 +1,8 @@
 """A namespace with a passkey method, and people who enroll and log in through the API."""
 
+import pytest
 from support.fakes.passkey import SoftwarePasskey
+from support.harness.node import running_node
 
 RP_ID = "vault.example.test"
 ORIGIN = f"https://{RP_ID}:8200"
@@ -99,3 +101,26 @@ class Person:
 
     async def list_names(self):
         return [passkey["name"] for passkey in (await self.read_as_administrator())["passkeys"]]
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as node:
+        yield node
+
+
+@pytest.fixture
+async def party(node):
+    return await RelyingParty(node).set_up()
+
+
+@pytest.fixture
+async def bob(party):
+    return await party.add_person("bob")
+
+
+@pytest.fixture
+async def ann(party):
+    person = await party.add_person("ann")
+    person.passkey_id = await person.enroll_by_invitation()
+    return person
