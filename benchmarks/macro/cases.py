@@ -51,7 +51,7 @@ class Case:
 
     @property
     def is_published(self) -> bool:
-        """Whether the performance page shows this case, whatever its result."""
+        """Whether the results compare this case with both peers, in longer rounds."""
         return self in AUDITED or self in PRODUCTION
 
     @property
@@ -92,6 +92,10 @@ SECONDS_MIN: Mapping[str, float] = {"login": 5.0}
 A server that processes all logins concurrently responds in bursts, about once a second, so a shorter round counts the
 responses but only part of the work.
 """
+
+KUBERNETES_LOGIN = "kubernetes-login"
+WARM_REQUESTS_MIN: Mapping[str, int] = {KUBERNETES_LOGIN: 96}
+"""Unmeasured requests before each round, during which a server reopens its connections to an external system."""
 
 CPU_TARGETS: Mapping[str, float] = {
     "kv-read": 7.0,
@@ -182,7 +186,7 @@ def describe_missed_target(case: Case, row: Mapping[str, Any]) -> str:
 
 
 def list_short_cases() -> Iterator[Case]:
-    """Yield the cases that the README, the performance page and the sizing page need."""
+    """Yield the cases that the results and the sizing page need."""
     yield from map(Case, COMMON)
     yield from AUDITED
     yield from (Case(name, nodes=3, to="all") for name in ("kv-read", "kv-write", "kv-mixed"))

@@ -18,7 +18,7 @@ from support.fakes.kubernetes import AUDIENCE, REVIEWER, running_cluster_api
 
 from benchmarks import processes, results
 from benchmarks.macro import rounds
-from benchmarks.macro.cases import PRODUCTION, Case
+from benchmarks.macro.cases import KUBERNETES_LOGIN, PRODUCTION, Case
 from benchmarks.macro.peers import OURS, THEIRS, Peer, running_peer
 from benchmarks.macro.source_tree import export_commit, prepare_source
 from benchmarks.macro.workloads import encode_request
@@ -30,11 +30,11 @@ WITH_WORKERS = "+workers"
 
 IDLE_ROUNDS = 5
 """The duration of the idle measurement, in rounds. All servers share it."""
-SETTLE_ROUNDS = 2
-"""The pause before the idle measurement, in rounds, for the work that follows a start."""
+SETTLE_SECONDS_MAX = 30
+SETTLED_CORE_SHARE_MAX = 0.04
+"""A node that uses more of a core without requests is still starting, for example its workers."""
 WORKER_START_ROUNDS = 3
 """The duration of the unmeasured load that lets a node start its workers, in rounds."""
-KUBERNETES_LOGIN = "kubernetes-login"
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,9 +145,19 @@ def summarize_rounds(row: Row, measured: Sequence[Mapping[str, rounds.Measured]]
     return {"name": row.name, "case": row.case.differences, "servers": servers}
 
 
+def wait_until_settled(peers: Sequence[Peer]) -> None:
+    """Wait for a second in which no server is busy, but no longer than `SETTLE_SECONDS_MAX`."""
+    for _ in range(SETTLE_SECONDS_MAX):
+        before = [peer.cpu_seconds() for peer in peers]
+        time.sleep(1)
+        shares = [(peer.cpu_seconds() - start) / len(peer.pids) for peer, start in zip(peers, before, strict=True)]
+        if max(shares) <= SETTLED_CORE_SHARE_MAX:
+            return
+
+
 def measure_idle(name: str, servers: Mapping[str, Peer], seconds: float) -> dict[str, Any]:
     """Return the CPU time and the private memory of one node of each server, while none gets requests."""
-    time.sleep(seconds * SETTLE_ROUNDS)
+    wait_until_settled(list(servers.values()))
     before = {server: peer.cpu_seconds() for server, peer in servers.items()}
     started_at = time.monotonic()
     time.sleep(seconds * IDLE_ROUNDS)

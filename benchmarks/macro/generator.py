@@ -283,7 +283,10 @@ def run(job: dict, report: Callable[[str], None]) -> None:
     if rate:
         run_open(callers, rate, max(1, int(rate * warm_seconds)), Tally())
     else:
-        run_closed(callers, warm_seconds, Tally())
+        warm_tally = Tally()
+        run_closed(callers, warm_seconds, warm_tally)
+        while callers and 0 < len(warm_tally.latencies) < job["warm_requests"]:
+            run_closed(callers, warm_seconds, warm_tally)
     report("measuring")
     start, cpu_start = time.perf_counter(), time.process_time()
     if rate:

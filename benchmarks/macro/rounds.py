@@ -15,7 +15,15 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks import processes
-from benchmarks.macro.cases import ALL_WORKLOADS, OPEN, PUBLISHED_ROUNDS_MIN, PUBLISHED_SECONDS_MIN, SECONDS_MIN, Case
+from benchmarks.macro.cases import (
+    ALL_WORKLOADS,
+    OPEN,
+    PUBLISHED_ROUNDS_MIN,
+    PUBLISHED_SECONDS_MIN,
+    SECONDS_MIN,
+    WARM_REQUESTS_MIN,
+    Case,
+)
 from benchmarks.macro.peers import OURS, THEIRS, VAULT, Peer
 
 GENERATOR = Path(__file__).with_name("generator.py")
@@ -39,6 +47,7 @@ def run_generator(
     rate: float = 0.0,
     reconnects: bool = False,
     curve: str = "",
+    warm_requests: int = 0,
 ) -> dict[str, Any]:
     """Run the load generator in its own process, and return its result with the servers' `cpu_seconds`."""
     job = {
@@ -46,6 +55,7 @@ def run_generator(
         "requests": requests,
         "seconds": seconds,
         "warm_seconds": WARM_SECONDS,
+        "warm_requests": warm_requests,
         "connections": connections,
         "tls": tls,
         "rate": rate,
@@ -116,6 +126,7 @@ def measure(peer: Peer, case: Case, seconds: float, rate: float = 0.0, requests:
         rate=rate or case.rate,
         reconnects=case.reconnects,
         curve=case.curve,
+        warm_requests=WARM_REQUESTS_MIN.get(case.workload, 0),
     )
     try:
         figures = compute_figures(result)

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 
 from benchmarks.report.plots import draw
 from benchmarks.report.sections import Part, Plot, Section, Table, build_sections
-from benchmarks.report.summary import build_summary, tabulate_throughput
+from benchmarks.report.summary import build_headline, build_summary
 from benchmarks.results import FOLDER, PROJECT, load_latest_results
 
 PAGE = PROJECT / "docs" / "performance.md"
@@ -17,6 +17,7 @@ DETAILS = FOLDER / "README.md"
 PLOTS = FOLDER / "plots"
 HTML = PROJECT / "run" / "performance.html"
 GENERATED_PART = re.compile(r"(?<=<!-- make bench B=report -->\n).*?(?=<!-- end -->)", re.DOTALL)
+NUMBER = re.compile(r"[\d,.]+(x|%| µs| MiB)?|\*\*[\d.]+x, behind\*\*")
 
 INTRODUCTION = (
     "`make bench B=report` generates this page from the latest result of each kind, whose file also describes the machine. "
@@ -44,7 +45,7 @@ def as_markdown(part: Part) -> str:
 
 
 def are_numbers(column: Sequence[str]) -> bool:
-    return all(not cell or cell.removesuffix("x").replace(",", "").replace(".", "").isdigit() for cell in column)
+    return all(not cell or NUMBER.fullmatch(cell) for cell in column)
 
 
 def as_html(part: Part, images: Mapping[str, bytes]) -> str:
@@ -85,8 +86,8 @@ def main(arguments: Sequence[str]) -> int:
         (PLOTS / f"{name}.png").write_bytes(image)
     text = "\n\n".join(f"## {section.title}\n\n" + "\n\n".join(map(as_markdown, section.parts)) for section in sections)
     DETAILS.write_text(f"# Benchmark results\n\n{INTRODUCTION}\n\n{text}\n")
-    PAGE.write_text(replace_generated_part(PAGE.read_text(), build_summary(latest["compare"])))
-    README.write_text(replace_generated_part(README.read_text(), tabulate_throughput(latest["compare"])))
+    PAGE.write_text(replace_generated_part(PAGE.read_text(), build_summary(latest["cost"])))
+    README.write_text(replace_generated_part(README.read_text(), build_headline(latest["cost"])))
     HTML.parent.mkdir(exist_ok=True)
     HTML.write_text(render_page(sections, images))
     print("written:", ", ".join(str(path.relative_to(PROJECT)) for path in (PAGE, README, DETAILS, PLOTS, HTML)))

@@ -121,6 +121,22 @@ def tabulate_footprints(footprints: Sequence[dict[str, Any]]) -> Table:
     return Table(lines)
 
 
+def report_cost(result: Result) -> list[Part]:
+    requests = [["", "server", "CPU us", "main process", "CPU ratio", "requests/s", "p50 ms", "p99 ms"]]
+    idle = [["", "server", "CPU, % of a core", "private MiB"]]
+    for row in result["rows"]:
+        for server, figures in row["servers"].items():
+            if "case" not in row:
+                idle.append([row["name"], server, f"{figures['core_percent']:.2f}", f"{figures['private_mib']:.0f}"])
+                continue
+            cells = [f"{figures['cpu_us']:,.0f}", f"{figures['core_cpu_us']:,.0f}", f"{figures['cpu_ratio']:.1f}x"]
+            cells += [f"{figures['per_second']:,.0f}", *(f"{figures[at] / 1000:,.2f}" for at in ("p50_us", "p99_us"))]
+            requests.append([str(Case(**row["case"])), server, *cells])
+    commit = result["method"]["before"]
+    before = f" The server `before` is commit {commit}." if commit else ""
+    return [describe_conditions(result) + before, Table(requests), Table(idle), *list_missed_targets(result)]
+
+
 # --- the others --------------------------------------------------------------------------------------
 
 
@@ -223,6 +239,7 @@ def tabulate_users(method: dict[str, Any], row: dict[str, Any]) -> Table:
 
 KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
     ("compare", "Comparison with OpenBao", report_comparison),
+    ("cost", "Cost from idle to saturated", report_cost),
     ("certificates", "PKI comparison with OpenBao", report_certificates),
     ("databases", "Dynamic database credentials", report_credentials),
     ("profile", "CPU profile", report_profile),

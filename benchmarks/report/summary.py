@@ -1,67 +1,72 @@
-"""The tables of the performance page and of the README, which come from one comparison."""
+"""The tables of the performance page and of the README, which come from one run of the benchmark `cost`."""
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
 
-from benchmarks.macro.cases import AUDITED, PRODUCTION, Case, compute_lead
-from benchmarks.macro.peers import LABELS, OURS
+from benchmarks.macro.cost import ROWS, WITH_WORKERS
+from benchmarks.macro.peers import OURS, THEIRS
 from benchmarks.report.sections import Part, Table, describe_conditions
 from benchmarks.results import Result
 
-SMALLEST_LEADS = 3
-"""How many of the other workloads the page shows."""
 
-Rows = Mapping[Case, dict[str, Any]]
+class Cost(NamedTuple):
+    """What one kind of work costs each server. `lead` is the ratio of OpenBao's cost to ours."""
 
-
-def select_rows(result: Result, cases: Sequence[Case]) -> Rows:
-    """Return the rows of those cases that the result has, in the order of `cases`."""
-    rows = {Case(**row["case"]): row for row in result["rows"]}
-    return {case: rows[case] for case in cases if case in rows}
+    title: str
+    ours: str
+    theirs: str
+    lead: float
 
 
-def list_servers(rows: Rows) -> list[str]:
-    """Return the servers that all rows have, starting with ours."""
-    return [server for server in LABELS if all(server in row for row in rows.values())]
+def index_rows(result: Result) -> Mapping[str, Any]:
+    """Return the figures of each server, by the name of the row."""
+    return {row["name"]: row["servers"] for row in result["rows"]}
 
 
-def tabulate_throughput(result: Result) -> list[Part]:
-    """Return the table of requests per second in the production cases, if the result has any."""
-    rows = select_rows(result, PRODUCTION)
-    servers = list_servers(rows)
-    head = ["Requests/s on three nodes with TLS and auditing", *(LABELS[server] for server in servers)]
-    lines = [
-        [f"`{case.workload}`", *(f"{row[server]['per_second']:,.0f}" for server in servers)]
-        for case, row in rows.items()
-    ]
-    return [Table([head, *lines])] if lines else []
+def list_costs(result: Result) -> Iterator[Cost]:
+    """Yield the costs without workers: of each request, then of an idle node."""
+    figures = index_rows(result)
+    for row in ROWS:
+        if not row.compares_workers:
+            ours, theirs = figures[row.name][OURS], figures[row.name][THEIRS]
+            yield Cost(row.title, f"{ours['cpu_us']:,.0f} µs", f"{theirs['cpu_us']:,.0f} µs", ours["cpu_ratio"])
+    for name, title, figure, template in (
+        ("idle", "Idle node of three, share of a core", "core_percent", "{:.1f}%"),
+        ("node-idle", "Idle single node, share of a core", "core_percent", "{:.1f}%"),
+        ("node-idle", "Idle single node, private memory", "private_mib", "{:.0f} MiB"),
+    ):
+        ours, theirs = figures[name][OURS][figure], figures[name][THEIRS][figure]
+        yield Cost(title, template.format(ours), template.format(theirs), theirs / ours)
 
 
-def tabulate_costs(title: str, rows: Rows) -> list[Part]:
-    """Return a heading and a table of CPU time and median latency, unless there are no rows."""
-    servers = list_servers(rows)
-    peers = [LABELS[server] for server in servers if server != OURS]
-    lines = [["Request", "Connections", "CPU, µs", *peers, "Lead", "Median, ms", *peers]]
-    for case, row in rows.items():
-        cpu_times = [f"{row[server]['cpu_us']:,.0f}" for server in servers]
-        latencies = [f"{row[server]['p50_us'] / 1000:,.2f}" for server in servers]
-        lines.append([f"`{case.workload}`", str(case.connections), *cpu_times, f"{compute_lead(row):.1f}x", *latencies])
-    return [f"## {title}", Table(lines)] if rows else []
+def tabulate_costs(result: Result) -> Table:
+    """Return the table of costs, which marks the rows in which OpenBao is cheaper."""
+    lines = [["CPU time per request", "Strongroom", "OpenBao", "Lead"]]
+    for cost in list_costs(result):
+        lead = round(cost.lead, 1)
+        lines.append([cost.title, cost.ours, cost.theirs, f"{lead}x" if lead >= 1 else f"**{lead}x, behind**"])
+    return Table(lines)
 
 
-def select_smallest_leads(result: Result) -> Rows:
-    """Return the workloads, in their default configuration, in which a peer comes closest."""
-    rows = select_rows(result, [Case(row["case"]["workload"]) for row in result["rows"]])
-    cases = sorted((case for case in rows if case.includes_vault), key=lambda case: compute_lead(rows[case]))
-    return {case: rows[case] for case in cases[:SMALLEST_LEADS]}
+def tabulate_workers(result: Result) -> list[Part]:
+    """Return a heading and the table of one node with and without workers, if the result has both."""
+    if not (worker_count := result["method"]["workers"]):
+        return []
+    figures = index_rows(result)
+    lines = [["One node, µs", "No workers", f"`workers = {worker_count}`", "In the main process", "OpenBao"]]
+    for row in ROWS:
+        if row.compares_workers:
+            alone, with_workers, theirs = (figures[row.name][name] for name in (OURS, OURS + WITH_WORKERS, THEIRS))
+            cpu_times = alone["cpu_us"], with_workers["cpu_us"], with_workers["core_cpu_us"], theirs["cpu_us"]
+            lines.append([row.title, *(f"{cpu_us:,.0f}" for cpu_us in cpu_times)])
+    return ["## Workers", Table(lines)]
+
+
+def build_headline(result: Result) -> list[Part]:
+    """Return the generated part of the README."""
+    return [tabulate_costs(result), describe_conditions(result)]
 
 
 def build_summary(result: Result) -> list[Part]:
     """Return the generated part of the performance page."""
-    return [
-        describe_conditions(result),
-        *tabulate_costs("One node with auditing", select_rows(result, AUDITED)),
-        *tabulate_costs("Three nodes with TLS and auditing", select_rows(result, PRODUCTION)),
-        *tabulate_throughput(result),
-        *tabulate_costs("The smallest leads on one node without auditing", select_smallest_leads(result)),
-    ]
+    return [*build_headline(result), *tabulate_workers(result)]

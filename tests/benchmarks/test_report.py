@@ -4,11 +4,12 @@ import subprocess
 
 import pytest
 
-from benchmarks.macro.cases import AUDITED, PLANS, PRODUCTION, Case
+from benchmarks.macro import cost
+from benchmarks.macro.cases import AUDITED, PLANS, PRODUCTION
 from benchmarks.macro.rounds import build_row
 from benchmarks.report.run import PAGE, README, as_markdown, replace_generated_part
 from benchmarks.report.sections import build_sections
-from benchmarks.report.summary import build_summary, tabulate_throughput
+from benchmarks.report.summary import build_headline, build_summary
 from benchmarks.results import PROJECT, describe_machine
 
 
@@ -21,6 +22,22 @@ def build_comparison(*, has_vault=True):
     figures = [{"cpu_us": cpu, "per_second": 1e6 / cpu, "p50_us": 1.0, "p99_us": 2.0} for cpu in (100, 500, 1000)]
     rows = [build_row(case, [figures[: 2 + (has_vault and case.includes_vault)]]) for case in PLANS["short"].cases()]
     return build_result("bbbbbbb", rows=rows, method={"vault": "2.0.1"} if has_vault else {})
+
+
+def build_cost(*, workers=3, login_us=250):
+    def measure(cpu_us, core_cpu_us=0):
+        return {"cpu_us": cpu_us, "core_cpu_us": core_cpu_us or cpu_us, "per_second": 1, "p50_us": 1, "p99_us": 2}
+
+    rows = []
+    for row in cost.ROWS:
+        ours = measure(login_us if row.name == "kubernetes" else 100)
+        servers = {"strongroom": ours, "before": measure(125), "openbao": measure(500)}
+        if workers and row.compares_workers:
+            servers["strongroom+workers"] = measure(150, 60)
+        rows.append(cost.summarize_rounds(row, [servers]))
+    idle = {"strongroom": {"core_percent": 0.5, "private_mib": 60}, "openbao": {"core_percent": 1, "private_mib": 20}}
+    rows += [{"name": name, "servers": idle} for name in cost.IDLE_ROWS]
+    return build_result("ccccccc", rows=rows, method={"workers": workers, "before": "0000000"})
 
 
 def render(**latest):
@@ -40,19 +57,29 @@ def test_comparison_with_each_peer_includes_the_production_configuration():
 
 def test_report_does_not_mention_vault_if_vault_was_not_benchmarked():
     assert "Vault" not in str(render(compare=build_comparison(has_vault=False)))
-    assert "Vault" not in str(build_summary(build_comparison(has_vault=False)))
 
 
-def test_performance_page_compares_one_run_with_both_vault_and_openbao():
-    comparison = build_comparison()
-    sign = next(row for row in comparison["rows"] if Case(**row["case"]) == Case("sign"))
-    sign["vault"] |= {"cpu_us": 90, "cpu_ratio": 0.9}
-    page = replace_generated_part(PAGE.read_text(), build_summary(comparison))
-    assert page.count("at commit") == page.count("at commit bbbbbbb") == page.count("Vault 2.0.1") == 1
-    for connections in (1, 4, 32):
-        assert f"| `kv-write` | {connections} | 100 | 500 | 1,000 | 5.0x | 0.00 | 0.00 | 0.00 |" in page
-    assert "| `kv-write` | 10,000 | 2,000 | 1,000 |" in page
-    assert "| `sign` | 32 | 100 | 500 | 90 | 0.9x |" in page
+def test_performance_page_shows_ordinary_load_workers_and_where_we_are_behind():
+    page = replace_generated_part(PAGE.read_text(), build_summary(build_cost()))
+    assert page.count("at commit") == page.count("at commit ccccccc") == 1
+    assert page.index("| Read, 100 per second | 100 µs | 500 µs | 5.0x |") < page.index("| Read, saturated |")
+    assert "| Idle single node, private memory | 60 MiB | 20 MiB | **0.3x, behind** |" in page
+    assert "| Write, saturated | 100 | 150 | 60 | 500 |" in page
+    assert "Workers" not in str(build_summary(build_cost(workers=0)))
+
+
+def test_results_show_the_earlier_commit_beside_the_current_one():
+    section = render(compare=build_comparison(), cost=build_cost())["Cost from idle to saturated"]
+    assert "`before` is commit 0000000" in section
+    assert "| encrypt, production | before | 125 | 125 | 4.0x |" in section
+
+
+def test_cost_benchmark_lists_its_missed_targets():
+    assert cost.list_missed_targets(build_cost(login_us=500)["rows"]) == [
+        "write: CPU 5.0x, wanted 7.0x",
+        "node-read: with workers, the core process spends 60% as much, wanted 50%",
+        "kubernetes: CPU 1.0x, wanted 1.8x",
+    ]
 
 
 def test_section_measured_at_another_commit_shows_that_commit():
@@ -60,12 +87,12 @@ def test_section_measured_at_another_commit_shows_that_commit():
     assert "commit aaaaaaa" in render(compare=build_comparison(), move=move)["Moving"]
 
 
-def test_generated_throughput_table_in_the_readme_is_replaced():
-    first = replace_generated_part(README.read_text(), tabulate_throughput(build_comparison()))
-    second = replace_generated_part(first, tabulate_throughput(build_comparison(has_vault=False)))
-    assert "| `kv-read` | 10,000 | 2,000 | 1,000 |\n" in first
-    assert "| `kv-read` | 10,000 | 2,000 |\n" in second
-    assert second.count("| `kv-read` |") == 1
+def test_generated_table_in_the_readme_is_replaced():
+    first = replace_generated_part(README.read_text(), build_headline(build_cost()))
+    second = replace_generated_part(first, build_headline(build_cost(login_us=1000)))
+    assert "| Kubernetes login, one node | 250 µs | 500 µs | 2.0x |\n" in first
+    assert "| Kubernetes login, one node | 1,000 µs | 500 µs | **0.5x, behind** |\n" in second
+    assert second.count("| Kubernetes login") == 1
 
 
 @pytest.mark.integration
