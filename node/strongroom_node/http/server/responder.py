@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Coroutine
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -28,6 +29,7 @@ from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX
 from strongroom_node.namespaces.router import CHROOT_HEADER
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse
+from strongroom_storage.errors import BarrierSealed
 
 if TYPE_CHECKING:
     from strongroom_node.http.server.connection import HTTPConnection
@@ -199,7 +201,9 @@ class Responder(ABC):
         except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
             return build_request_error_response(error, request, target)
         if request.index:
-            return encoded_response.with_headers({INDEX_HEADER: format_index_header(self._cluster_id(), request.index)})
+            with suppress(BarrierSealed):  # the node was sealed meanwhile, but the client must still get its response
+                index_header = format_index_header(self._cluster_id(), request.index)
+                return encoded_response.with_headers({INDEX_HEADER: index_header})
         return encoded_response
 
 
