@@ -21,6 +21,15 @@ _log = structlog.get_logger("audit")
 DELIVERY_DELAY_SECONDS: Final = 0.2
 """The delay between deliveries under a steady load. Even a small delivery costs more than serving a request."""
 
+LIGHT_LOAD_BYTES: Final = 64 << 10
+"""A smaller delivery means a light load: at most about a hundred requests per second."""
+
+LIGHT_LOAD_DELAY_FACTOR: Final = 2.5
+"""How much longer the delay is under a light load, where deliveries are a large part of a node's cost.
+
+The delay must stay well below the manager's maintenance interval, so that records are delivered before their anchor.
+"""
+
 BURST_DELIVERIES: Final = 25
 """The number of deliveries after an idle period that are not rate-limited.
 
@@ -42,11 +51,12 @@ class DeliveryRateLimiter:
     def __init__(self) -> None:
         self._empty_at = 0.0
 
-    def record_delivery(self, now: float) -> float:
+    def record_delivery(self, now: float, *, is_load_light: bool = False) -> float:
         """Count a delivery, and return the delay before the next one."""
-        self._empty_at = max(self._empty_at, now) + DELIVERY_DELAY_SECONDS
-        excess_seconds = self._empty_at - now - BURST_DELIVERIES * DELIVERY_DELAY_SECONDS
-        return min(max(excess_seconds, _DELAY_SECONDS_MIN), DELIVERY_DELAY_SECONDS)
+        interval_seconds = DELIVERY_DELAY_SECONDS * (LIGHT_LOAD_DELAY_FACTOR if is_load_light else 1)
+        self._empty_at = max(self._empty_at, now) + interval_seconds
+        excess_seconds = self._empty_at - now - BURST_DELIVERIES * interval_seconds
+        return min(max(excess_seconds, _DELAY_SECONDS_MIN), interval_seconds)
 
 
 class DeviceDelivery:
@@ -109,13 +119,13 @@ class DeviceDelivery:
             started_at, end = monotonic(), self._spool.end
             try:
                 sink = self._sink = self._sink or self._create_sink()
-                self.position = await asyncio.get_running_loop().run_in_executor(
+                self.position, delivered_bytes = await asyncio.get_running_loop().run_in_executor(
                     self._executor, self._deliver_chunk, sink
                 )
             except (SinkFailed, BadRequest, OSError) as error:
                 await self._back_off_after_failure(error)
             else:
-                await self._finish_delivery(started_at, end)
+                await self._finish_delivery(started_at, end, is_load_light=delivered_bytes < LIGHT_LOAD_BYTES)
 
     async def wait_until_delivered(self) -> None:
         """Wait until the device has received every record currently in the spool."""
@@ -139,7 +149,7 @@ class DeviceDelivery:
         self._executor.submit(self._close_position_file, is_disabled)
         self._executor.shutdown(wait=False)
 
-    async def _finish_delivery(self, started_at: float, end: SpoolPosition) -> None:
+    async def _finish_delivery(self, started_at: float, end: SpoolPosition, *, is_load_light: bool) -> None:
         """Update the state after a delivery. `end` is the position of the spool's end when the delivery started."""
         if self.last_error:
             _log.info("audit device recovered", device=self.path, behind_seconds=round(self.lag_seconds))
@@ -151,7 +161,7 @@ class DeviceDelivery:
             self._wake_event.set()
         if self.position >= end:
             self._behind_since = None if is_caught_up else started_at
-            await asyncio.sleep(self._rate_limiter.record_delivery(monotonic()))
+            await asyncio.sleep(self._rate_limiter.record_delivery(monotonic(), is_load_light=is_load_light))
 
     async def _back_off_after_failure(self, error: Exception) -> None:
         reason = str(error)[:200]
@@ -164,13 +174,13 @@ class DeviceDelivery:
 
     # --- on the delivery thread
 
-    def _deliver_chunk(self, sink: Sink) -> SpoolPosition:
-        """Deliver the next chunk of the spool, and return the position after it."""
-        lines, position = self._spool.read(self._device_id, self.position)
-        if lines:
-            sink.write(lines)
+    def _deliver_chunk(self, sink: Sink) -> tuple[SpoolPosition, int]:
+        """Deliver the next chunk of the spool. Return the position after it, and the number of bytes delivered."""
+        block, position = self._spool.read(self._device_id, self.position)
+        if block:
+            sink.write(block)
         os.pwrite(self._position_file, _POSITION_FORMAT.pack(*position), 0)
-        return position
+        return position, len(block)
 
     def _close_position_file(self, is_disabled: bool) -> None:
         os.close(self._position_file)

@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_node.audit.anchors import AnchorStore, ReportedLink
 from strongroom_node.audit.broker import AuditBroker
+from strongroom_node.audit.collector import WorkerSpoolCollector
 from strongroom_node.audit.declared import DeclaredDevices, DeviceDeclaration
 from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.audit.devices.file import AllowedDirectories
@@ -37,7 +38,10 @@ from strongroom_storage.errors import StorageError
 _log = structlog.get_logger("audit")
 
 MAINTENANCE_INTERVAL_SECONDS: Final = 1.0
-"""Poll interval for devices that were enabled through another node."""
+"""Interval for noticing device changes on another node and collecting anchors, while records are outstanding."""
+
+IDLE_MAINTENANCE_INTERVAL_SECONDS: Final = 30.0
+"""The interval while every record is delivered and anchored. A new record ends the wait."""
 
 ANCHOR_INTERVAL_SECONDS: Final = 5.0
 """Interval for anchoring: storing the latest link (sequence number and hash) of each hash chain in replicated storage.
@@ -104,6 +108,7 @@ class AuditManager:
         self.writer = SpoolWriter(
             self.spool, self._wake_deliveries, disk_watch or DiskWatch(), is_volatile=self._is_temporary
         )
+        self.worker_spools = WorkerSpoolCollector(self.spool, self.writer)
         self.broker = AuditBroker(self.table, self.writer, headers, now)
         self._deliveries: dict[str, tuple[DeviceDelivery, asyncio.Task[None]]] = {}
         self._reconciled_devices: Mapping[str, AuditDevice] = {}
@@ -114,16 +119,19 @@ class AuditManager:
         self._pending_links: list[ReportedLink] = []
         self._reported_links: list[ReportedLink] = []
         self._anchored_at = 0.0
+        self._is_maintenance_idle = False
 
     # --- lifecycle
 
     def open(self) -> None:
-        """Recover the spool of a previous process, if there is one. Raises OSError."""
+        """Recover the spools of a previous process and its workers, if there are any. Raises OSError."""
         if self.spool.directory.exists():
             self.spool.open()
+            self.worker_spools.recover()
 
     def start_delivery(self) -> None:
         """Start delivering to the enabled devices once the barrier is unsealed."""
+        self._devices_changed.set()
         if self._maintenance_task is None:
             self._maintenance_task = asyncio.get_running_loop().create_task(self._run_maintenance(), name="audit")
 
@@ -138,6 +146,7 @@ class AuditManager:
     async def close(self) -> None:
         """Flush pending records to the spool, and deliver as many as possible within `STOP_TIMEOUT_SECONDS`."""
         await asyncio.sleep(0)  # let the broker write its queued entries
+        await self.worker_spools.close(STOP_TIMEOUT_SECONDS)
         await self.writer.close()
         with suppress(TimeoutError):
             async with asyncio.timeout(STOP_TIMEOUT_SECONDS):
@@ -191,6 +200,7 @@ class AuditManager:
         """Apply a new configuration, and reopen the files and connections of all devices, as log rotation requires."""
         self.restrictions = restrictions
         self.declared.reload(restrictions.declared)
+        self._devices_changed.set()
         for delivery, _ in self._deliveries.values():
             delivery.reopen()
 
@@ -205,12 +215,15 @@ class AuditManager:
         """Wake each device's delivery task, because new records are durable."""
         for delivery, _ in self._deliveries.values():
             delivery.wake()
-        if not self._barrier.is_sealed and self.table.all() is not self._reconciled_devices:
+        if self._is_maintenance_idle or (
+            not self._barrier.is_sealed and self.table.all() is not self._reconciled_devices
+        ):
             self._devices_changed.set()
 
     async def _run_maintenance(self) -> None:
         while True:
             self._devices_changed.clear()
+            self._is_maintenance_idle = False
             try:
                 if self.spool.is_full:
                     self.spool.update_is_full()
@@ -222,11 +235,24 @@ class AuditManager:
                         await self._send_links()
                     # A later iteration sends these links. By then, a healthy device has received their records.
                     self._pending_links = self._collect_latest_links()
+                    self._is_maintenance_idle = not self._has_outstanding_work()
             except (StorageError, RequestError, OSError) as error:
                 _log.warning("audit maintenance failed", error=type(error).__name__, reason=str(error)[:200])
+            is_idle = self._is_maintenance_idle
             with suppress(TimeoutError):
-                async with asyncio.timeout(MAINTENANCE_INTERVAL_SECONDS):
+                async with asyncio.timeout(
+                    IDLE_MAINTENANCE_INTERVAL_SECONDS if is_idle else MAINTENANCE_INTERVAL_SECONDS
+                ):
                     await self._devices_changed.wait()
+
+    def _has_outstanding_work(self) -> bool:
+        """Return whether a record awaits its delivery or its anchor, or a declared device is not enabled yet."""
+        return (
+            self.spool.is_full
+            or any(delivery.position < self.spool.end for delivery in self.deliveries)
+            or (bool(self._pending_links) and self._pending_links != self._reported_links)
+            or bool(self.declared.list_missing())
+        )
 
     def _reconcile_deliveries(self, devices: Mapping[str, AuditDevice]) -> None:
         """Start deliveries for newly enabled devices, restart failed ones, and stop those of disabled devices."""

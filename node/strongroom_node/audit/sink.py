@@ -14,10 +14,15 @@ class Sink(Protocol):
         """Open the device, unless it is open. Raises SinkFailed."""
         ...
 
-    def write(self, lines: list[bytes]) -> None:
-        """Write all lines, which have no trailing newlines. Opens the device if necessary. Raises SinkFailed."""
+    def write(self, block: bytes) -> None:
+        """Write one or more lines, including their newlines. Opens the device if necessary. Raises SinkFailed."""
         ...
 
     def close(self) -> None:
         """Close the device, so that the next `write` reopens it by name. Idempotent."""
         ...
+
+
+def split_lines(block: bytes) -> list[bytes]:
+    """Return the lines of a block without their newlines, for a sink that frames each record."""
+    return block.split(b"\n")[:-1]

@@ -5,11 +5,13 @@ A request takes effect only after its record is in the spool.
 A segment `%016d.log` starts with a JSON line that holds the latest link of every hash chain. Each other line is one
 record: the device ID, a space, and the line to deliver. A crash may leave a partial, unacknowledged record at the end,
 which is truncated at the next start, together with the zeros that pad the latest segment (ADR 0066).
+
+A *cursor* is the position up to which a worker's spool was moved into this one. It is stored as the sequence number of
+a record for a device that does not exist, so it is recovered like any chain head, and earlier releases ignore it.
 """
 
 import os
 from collections.abc import Iterable
-from io import BytesIO
 from pathlib import Path
 from threading import Lock
 from typing import Final, NamedTuple
@@ -47,7 +49,9 @@ _PADDED_WRITE_BYTES_MAX: Final = PADDING_BYTES // 4
 _FREE_SPACE_CHECK_THRESHOLD_BYTES: Final = 4 * SEGMENT_BYTES
 """A spool above this size must leave `FREE_BYTES_MIN` of disk space free."""
 _READ_CHUNK_BYTES: Final = 1 << 20
-_SEGMENT_SUFFIX: Final = ".log"
+SEGMENT_SUFFIX: Final = ".log"
+_CURSOR_PREFIX: Final = "worker:"
+_CURSOR_SEGMENT_FACTOR: Final = 1 << 32
 _OPEN_FLAGS: Final = os.O_WRONLY | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
@@ -70,6 +74,29 @@ class EncodedRecords(NamedTuple):
 
     data: bytes
     heads: dict[str, ChainHead]
+
+
+def list_segments(directory: Path) -> dict[int, Path]:
+    """Return a spool's segments by number, in order. The directories of workers' spools are not segments."""
+    paths = (path for path in directory.glob(f"*{SEGMENT_SUFFIX}") if path.stem.isdigit() and not path.is_dir())
+    return dict(sorted((int(path.stem), path) for path in paths))
+
+
+def build_cursor_record(name: str, position: SpoolPosition) -> tuple[str, bytes]:
+    """Return the record that sets a cursor. It must follow the records that it covers."""
+    return _CURSOR_PREFIX + name, b'{"cursor":%d}' % (position.segment * _CURSOR_SEGMENT_FACTOR + position.offset)
+
+
+def _copy_lines(raw: bytes, line_prefix: bytes) -> bytes:
+    """Return the lines that have a prefix, without it. Each byte is copied once, into a single allocation."""
+    view = memoryview(raw)
+    ranges = []
+    start = 0
+    while end := raw.find(b"\n", start) + 1:
+        if raw.startswith(line_prefix, start):
+            ranges.append(view[start + len(line_prefix) : end])
+        start = end
+    return b"".join(ranges)
 
 
 class Spool:
@@ -109,7 +136,7 @@ class Spool:
     def open(self) -> None:
         """Recover the segments of a previous process, or create the directory. Raises OSError."""
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        numbers = sorted(int(path.stem) for path in self.directory.glob(f"*{_SEGMENT_SUFFIX}") if path.stem.isdigit())
+        numbers = list(list_segments(self.directory))
         self._segment_sizes = {number: self._get_segment_path(number).stat().st_size for number in numbers}
         while numbers and not self._recover_segment(numbers[-1]):
             self._get_segment_path(numbers[-1]).unlink()  # a crash interrupted its creation
@@ -179,6 +206,9 @@ class Spool:
         data: list[bytes] = []
         for device, device_bodies in bodies.items():
             head = self.heads.get(device) or ChainHead(random_bytes(8).hex())
+            if device.startswith(_CURSOR_PREFIX):
+                cursor = msgspec.json.decode(device_bodies[-1])["cursor"]
+                head = ChainHead(head.id, ChainLink(cursor - len(device_bodies)))
             lines, link = chain.extend_chain(head.id, head.link, device_bodies)
             heads[device] = ChainHead(head.id, link)
             line_prefix = device.encode() + b" "
@@ -246,9 +276,25 @@ class Spool:
         """Drop the chain of a disabled device when the next segment starts."""
         self._dropped_chains.add(device)
 
+    # --- cursors
+
+    def get_cursor(self, name: str) -> SpoolPosition:
+        """Return the durable position of a cursor, or the start if it was never set."""
+        head = self.heads.get(_CURSOR_PREFIX + name)
+        return SpoolPosition() if head is None else SpoolPosition(*divmod(head.link.number, _CURSOR_SEGMENT_FACTOR))
+
+    def list_cursors(self) -> set[str]:
+        """Return the names of all cursors."""
+        return {device.removeprefix(_CURSOR_PREFIX) for device in self.heads if device.startswith(_CURSOR_PREFIX)}
+
+    def drop_cursor(self, name: str) -> None:
+        """Drop a cursor, if it exists, when the next segment starts."""
+        if _CURSOR_PREFIX + name in self.heads:
+            self.drop_chain(_CURSOR_PREFIX + name)
+
     # --- delivery
 
-    def read(self, device: str, position: SpoolPosition) -> tuple[list[bytes], SpoolPosition]:
+    def read(self, device: str, position: SpoolPosition) -> tuple[bytes, SpoolPosition]:
         """Read about 1 MiB from `position`. Return the device's lines in it and the next position. Raises OSError."""
         end = self.end
         with self._sizes_lock:
@@ -258,10 +304,9 @@ class Spool:
             segment, offset = position
             raw = self._read_chunk(segment, offset, end.offset if segment == end.segment else None)
             if raw:
-                lines = [line[len(line_prefix) : -1] for line in BytesIO(raw) if line.startswith(line_prefix)]
-                return lines, SpoolPosition(segment, offset + len(raw))
+                return _copy_lines(raw, line_prefix), SpoolPosition(segment, offset + len(raw))
             position = SpoolPosition(segment + 1)
-        return [], end
+        return b"", end
 
     def _read_chunk(self, segment: int, offset: int, end: int | None) -> bytes:
         """Read complete lines from a segment. Return nothing at its end, or if it was deleted."""
@@ -288,4 +333,4 @@ class Spool:
             self.update_is_full()
 
     def _get_segment_path(self, number: int) -> Path:
-        return self.directory / f"{number:016d}{_SEGMENT_SUFFIX}"
+        return self.directory / f"{number:016d}{SEGMENT_SUFFIX}"

@@ -33,7 +33,7 @@ class AuditWriteTimedOut(AuditWriteFailed):
 
 
 class RecordWriter(Protocol):
-    """Storage for a broker's records: a `SpoolWriter`, or in a worker a channel to the core process."""
+    """Storage for a broker's records: a `SpoolWriter`, or a worker's `WorkerAuditWriter`."""
 
     def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> WriteFuture:
         """Store records, each a device ID and a JSON object. The future resolves when they are durable.
@@ -54,6 +54,8 @@ class SpoolWriter:
         self, spool: Spool, on_written: Callable[[], None], disk_watch: DiskWatch, *, is_volatile: bool = False
     ) -> None:
         self.write_seconds = ObservationRing()
+        self.on_failing: list[Callable[[], None]] = []
+        """Called when the writer starts to reject records, and possibly again while it does."""
         self._spool = spool
         self._on_written = on_written
         self._batch: list[tuple[str, bytes]] = []
@@ -69,6 +71,11 @@ class SpoolWriter:
     def is_failing(self) -> bool:
         """Return whether a write failed recently or the spool is full."""
         return monotonic() - self._failed_at < FAILURE_WINDOW_SECONDS or self._spool.is_full
+
+    @property
+    def is_rejecting(self) -> bool:
+        """Return whether the writer is failing or its disk hangs."""
+        return self.is_failing or self._disk_health.is_hung
 
     def record(self, records: Sequence[tuple[str, bytes]], *, is_urgent: bool = False) -> WriteFuture:
         """See RecordWriter."""
@@ -105,6 +112,8 @@ class SpoolWriter:
             self._sync_speed.record_sync(duration_seconds)
             self.write_seconds.observe(duration_seconds)
             self._failed_at = float("-inf")
+            if self._spool.is_full:
+                self._notify_failing()
             if future is not None:
                 future.resolve(0)
             self._on_written()
@@ -117,15 +126,21 @@ class SpoolWriter:
 
     def _time_out_waiters(self) -> None:
         """Fail the requests that wait for a hung disk. Their records are still written when it responds."""
+        self._notify_failing()
         futures = (self._in_flight_future, self._future)
         self._in_flight_future = self._future = None
         for future in futures:
             if future is not None:
                 future.fail(AuditWriteTimedOut(_DISK_HUNG_REASON))
 
+    def _notify_failing(self) -> None:
+        for listener in self.on_failing:
+            listener()
+
     def _report_failure(self, reason: str) -> AuditWriteFailed:
         """Record a failure, log it at most once per `FAILURE_WINDOW_SECONDS`, and return the error."""
         now = self._failed_at = monotonic()
+        self._notify_failing()
         if now - self._logged_at >= FAILURE_WINDOW_SECONDS:
             self._logged_at = now
             _log.error("cannot write to the audit spool; rejecting requests", reason=reason[:200])

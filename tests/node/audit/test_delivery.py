@@ -25,11 +25,11 @@ class FakeSink:
     def open(self):
         pass
 
-    def write(self, lines):
+    def write(self, block):
         self.calls += 1
         if self.calls in self.failing:
             raise SinkFailed("told to")
-        self.received += [json.loads(line)["number"] for line in lines]
+        self.received += [json.loads(line)["number"] for line in block.splitlines()]
 
     def close(self):
         self.closed += 1
@@ -126,8 +126,8 @@ async def test_device_that_keeps_up_under_load_is_not_reported_as_lagging(spool,
     lags = []
 
     class BusySink(FakeSink):
-        def write(self, lines):
-            super().write(lines)
+        def write(self, block):
+            super().write(block)
             if len(self.received) < 50:
                 fill(spool, len(self.received))
 
@@ -144,11 +144,11 @@ async def test_device_that_keeps_up_under_load_is_not_reported_as_lagging(spool,
     assert max(lags) < delivery.LAG_THRESHOLD_SECONDS
 
 
-def list_delays(rate, start, interval, count):
+def list_delays(rate, start, interval, count, **load):
     """Return the delays after `count` deliveries, when a new record is ready `interval` after each at the latest."""
     now, delays = start, []
     for _ in range(count):
-        delays.append(rate.record_delivery(now))
+        delays.append(rate.record_delivery(now, **load))
         now += max(delays[-1], interval)
     return delays
 
@@ -159,6 +159,15 @@ def test_steady_load_is_delivered_five_times_a_second_after_a_burst(requests_per
     assert set(delays[: delivery.BURST_DELIVERIES]) == {0.005}
     assert delays[-1] == pytest.approx(0.2)
     assert max(delays) <= 0.2
+
+
+def test_steady_light_load_is_delivered_twice_a_second_after_a_burst():
+    rate = delivery.DeliveryRateLimiter()
+    delays = list_delays(rate, 100.0, 0.03, 100, is_load_light=True)
+    assert set(delays[: delivery.BURST_DELIVERIES]) == {0.005}
+    assert delays[-1] == pytest.approx(0.5)
+    assert max(delays) <= 0.5
+    assert rate.record_delivery(100.0 + sum(delays)) <= 0.2
 
 
 def test_delivery_delay_returns_to_its_minimum_when_the_request_rate_drops():

@@ -148,6 +148,20 @@ async def test_node_reports_its_chain_head_as_an_anchor(node, monkeypatch):
     assert links[-1]["hash"] == anchor.hash
 
 
+async def test_maintenance_sleeps_once_everything_is_anchored_and_wakes_for_the_next_record(node, monkeypatch):
+    monkeypatch.setattr(manager, "MAINTENANCE_INTERVAL_SECONDS", 0.001)
+    monkeypatch.setattr(manager, "IDLE_MAINTENANCE_INTERVAL_SECONDS", 3600)
+    monkeypatch.setattr(manager, "ANCHOR_INTERVAL_SECONDS", 0)
+    audit_manager = node.core.audit_manager
+    await enable_device(node, file_path="discard")
+    async with asyncio.timeout(60):
+        for number in (2, 4):
+            while not (audit_manager._is_maintenance_idle and not audit_manager._devices_changed.is_set()):
+                await asyncio.sleep(0)
+            assert [anchor.number for anchor in audit_manager.anchors.list_chains().values()] == [number]
+            await node.request("read", "sys/mounts")
+
+
 @pytest.mark.integration
 async def test_slow_receiver_gets_no_duplicates(node, tmp_path):
     path = str(tmp_path / "s")

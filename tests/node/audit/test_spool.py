@@ -32,8 +32,8 @@ def read_numbers(writer, device=A, position=SpoolPosition()):
     """Return the record numbers for a device from a position on, and assert that their chain is intact."""
     result, last = [], None
     while position < writer.end:
-        lines, position = writer.read(device, position)
-        for line in lines:
+        block, position = writer.read(device, position)
+        for line in block.splitlines():
             record = chain.parse_chain_fields(line)
             assert chain.is_hash_valid(line, record)
             assert last is None or record.previous == last
@@ -160,8 +160,8 @@ def test_corruption_affects_only_its_record_and_is_detected(directory):
     path.write_bytes(path.read_bytes().replace(b'"number": 1,', b'"number": 7,').replace(b"{", b"[", 1))
     reopened = open_spool(directory)
     reopened.append([(A, encode_record(3))])
-    lines, _ = reopened.read(A, SpoolPosition())
-    report = chain.verify_lines([line + b"\n" for line in lines], lambda _: {4: reopened.heads[A].link.hash})
+    block, _ = reopened.read(A, SpoolPosition())
+    report = chain.verify_lines(block.splitlines(keepends=True), lambda _: {4: reopened.heads[A].link.hash})
     assert [fault.description for fault in report.faults] == ["record 2 was changed"]
 
 

@@ -16,7 +16,7 @@ from typing import Final
 
 from strongroom_node.audit import chain
 from strongroom_node.audit.options import parse_prefix
-from strongroom_node.audit.sink import Sink, SinkFailed
+from strongroom_node.audit.sink import Sink, SinkFailed, split_lines
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.files import open_subdirectory
 
@@ -139,18 +139,18 @@ class FileSink:
             raise
         self._file = file
 
-    def write(self, lines: list[bytes]) -> None:
+    def write(self, block: bytes) -> None:
         """See Sink. Lines that a previous process already wrote are skipped."""
         if self._file >= 0 and self._has_moved():
             self.close()
         self.open()
         _lock_file(self._file)
         try:
-            if new_lines := self._skip_written_lines(lines):
+            if new_lines := self._skip_written_lines(block):
                 self._append_lines(new_lines)
         finally:
             fcntl.flock(self._file, fcntl.LOCK_UN)
-        record = chain.parse_chain_fields(lines[-1])
+        record = chain.parse_chain_fields(block[block.rfind(b"\n", 0, -1) + 1 : -1])
         if record is not None:
             self._last_record_numbers[record.chain] = record.link.number
 
@@ -185,17 +185,21 @@ class FileSink:
         records = (chain.parse_chain_fields(line) for line in os.pread(file, size - start, start).split(b"\n"))
         return {record.chain: record.link.number for record in records if record is not None}
 
-    def _skip_written_lines(self, lines: list[bytes]) -> list[bytes]:
+    def _skip_written_lines(self, block: bytes) -> bytes:
         """Return the lines that the file does not have yet. They are in order, so the first new line ends the scan."""
-        for number, line in enumerate(lines):
-            record = chain.parse_chain_fields(line)
+        start = 0
+        while end := block.find(b"\n", start) + 1:
+            record = chain.parse_chain_fields(block[start : end - 1])
             if record is None or record.link.number > self._last_record_numbers.get(record.chain, 0):
-                return lines[number:]
-        return []
+                break
+            start = end
+        return block[start:]
 
-    def _append_lines(self, lines: list[bytes]) -> None:
+    def _append_lines(self, block: bytes) -> None:
         size = _truncate_partial_line(self._file)
-        data = memoryview(b"".join((self._prefix, (b"\n" + self._prefix).join(lines), b"\n")))
+        if self._prefix:
+            block = self._prefix + block[:-1].replace(b"\n", b"\n" + self._prefix) + b"\n"
+        data = memoryview(block)
         try:
             while data:
                 data = data[os.write(self._file, data) :]
@@ -217,11 +221,11 @@ class StdoutSink:
     def open(self) -> None:
         """Do nothing: standard output is always open."""
 
-    def write(self, lines: list[bytes]) -> None:
+    def write(self, block: bytes) -> None:
         """See Sink. A retry passes the same lines again, possibly followed by more."""
         poll = select.poll()
         poll.register(_STDOUT, select.POLLOUT)
-        for line in lines[self._written_count :]:
+        for line in split_lines(block)[self._written_count :]:
             self._unwritten = self._unwritten or self._prefix + line + b"\n"
             while self._unwritten:
                 if not poll.poll(STDOUT_TIMEOUT_SECONDS * 1000):
@@ -241,7 +245,7 @@ class DiscardSink:
     def open(self) -> None:
         """Do nothing."""
 
-    def write(self, lines: list[bytes]) -> None:
+    def write(self, block: bytes) -> None:
         """Discard the lines."""
 
     def close(self) -> None:
@@ -275,6 +279,8 @@ def _lock_file(file: int) -> None:
 def _truncate_partial_line(file: int) -> int:
     """Truncate a partial last line that a crash may have left, and return the resulting file size."""
     size = end = os.fstat(file).st_size
+    if size and os.pread(file, 1, size - 1) == b"\n":
+        return size
     while end:
         start = max(end - _BLOCK_BYTES, 0)
         newline_index = os.pread(file, end - start, start).rfind(b"\n")

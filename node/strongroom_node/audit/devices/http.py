@@ -10,7 +10,7 @@ import msgspec
 
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.options import parse_prefix
-from strongroom_node.audit.sink import Sink, SinkFailed
+from strongroom_node.audit.sink import Sink, SinkFailed, split_lines
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.web import WebClient, WebRequestFailed, create_tls_context
@@ -76,8 +76,9 @@ class HTTPSink:
         if status // 100 != 2 and status not in _EMPTY_BODY_STATUSES:
             raise SinkFailed(f"the collector responded with status {status}")
 
-    def write(self, lines: list[bytes]) -> None:
+    def write(self, block: bytes) -> None:
         """See Sink. A retry passes the same lines again, possibly followed by more."""
+        lines = split_lines(block)
         while self._accepted_count < len(lines):
             body, count = b"", 0
             for line in lines[self._accepted_count :]:

@@ -14,7 +14,7 @@ from typing import Any, ClassVar, Final
 from strongroom_cluster.network.tcp_ports import parse_port
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.options import parse_duration_option, parse_prefix
-from strongroom_node.audit.sink import Sink, SinkFailed
+from strongroom_node.audit.sink import Sink, SinkFailed, split_lines
 from strongroom_node.sdk.errors import BadRequest
 
 WRITE_TIMEOUT_SECONDS: Final = 2.0
@@ -71,12 +71,12 @@ class _SocketSink(ABC):
         """See Sink."""
         self._ensure_connected()
 
-    def write(self, lines: list[bytes]) -> None:
+    def write(self, block: bytes) -> None:
         """See Sink. A retry passes the same lines again, possibly followed by more."""
         if self._is_closed_by_peer():
             self.close()
         try:
-            self.send(self._ensure_connected(), lines)
+            self.send(self._ensure_connected(), split_lines(block))
         except TimeoutError as error:
             raise SinkFailed(f"{format_address(self._address)}: the receiver is not reading") from error
         except OSError as error:

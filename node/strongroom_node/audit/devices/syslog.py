@@ -55,10 +55,10 @@ class SyslogSink:
         """See Sink."""
         self._ensure_open()
 
-    def write(self, lines: list[bytes]) -> None:
+    def write(self, block: bytes) -> None:
         """See Sink."""
         try:
-            self._ensure_open().write(lines)
+            self._ensure_open().write(block)
         except SinkFailed as error:
             if _is_wrong_socket_type(error.__cause__):  # the daemon was replaced by one with another socket type
                 self.close()

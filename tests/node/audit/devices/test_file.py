@@ -25,6 +25,10 @@ def build_lines(*numbers, name="ab" * 8):
     return [chain.extend_chain(name, ChainLink(number - 1), [b'{"time":"now"}'])[0][0] for number in numbers]
 
 
+def build_block(*numbers, **options):
+    return b"".join(line + b"\n" for line in build_lines(*numbers, **options))
+
+
 def create_sink(directory, path, **options):
     return file.create_sink({"file_path": str(path), **options}, AllowedDirectories((directory,)))
 
@@ -51,7 +55,7 @@ def test_file_mode_defaults_to_0600_is_configurable_and_is_left_unchanged_by_mod
 
 def is_rejected(directory, path, **options):
     before = {entry: entry.lstat() for entry in directory.rglob("*")}
-    for call in (lambda sink: sink.open(), lambda sink: sink.write(build_lines(1))):
+    for call in (lambda sink: sink.open(), lambda sink: sink.write(build_block(1))):
         with pytest.raises((SinkFailed, OSError)):
             call(create_sink(directory, path, **options))
     return {entry: entry.lstat() for entry in directory.rglob("*")}.keys() == before.keys()
@@ -94,7 +98,7 @@ def test_file_that_is_not_an_audit_log_is_never_written(directory):
 )
 def test_existing_vault_audit_log_is_appended_to(directory, prefix, record):
     (directory / "a").write_text(f"{prefix}{record}\n")
-    create_sink(directory, directory / "a", prefix=prefix).write(build_lines(1))
+    create_sink(directory, directory / "a", prefix=prefix).write(build_block(1))
     assert (directory / "a").read_text().splitlines() == [prefix + record, prefix + build_lines(1)[0].decode()]
 
 
@@ -109,29 +113,37 @@ def test_json_file_that_is_not_an_audit_log_is_rejected_and_left_unchanged(direc
 
 def test_records_already_in_the_file_are_not_written_again(directory):
     path = directory / "a"
-    create_sink(directory, path).write(build_lines(1, 2, 3))
+    create_sink(directory, path).write(build_block(1, 2, 3))
     second_sink = create_sink(directory, path)
-    second_sink.write(build_lines(2, 3, 4))
-    second_sink.write(build_lines(4, 5))
-    second_sink.write(build_lines(1, name="cd" * 8))
+    second_sink.write(build_block(2, 3, 4))
+    second_sink.write(build_block(4, 5))
+    second_sink.write(build_block(1, name="cd" * 8))
     assert path.read_bytes().splitlines() == build_lines(1, 2, 3, 4, 5) + build_lines(1, name="cd" * 8)
+
+
+def test_prefix_precedes_every_line_that_is_not_in_the_file_yet(directory):
+    path = directory / "a"
+    create_sink(directory, path, prefix="@cee: ").write(build_block(1, 2))
+    create_sink(directory, path, prefix="@cee: ").write(build_block(1, 2))
+    create_sink(directory, path, prefix="@cee: ").write(build_block(2, 3, 4))
+    assert path.read_bytes() == b"".join(b"@cee: " + line + b"\n" for line in build_lines(1, 2, 3, 4))
 
 
 @pytest.mark.parametrize("tail", [b"{", b'{"time":"now","chain":{"id":"', b"x" * 200_000])
 def test_partially_written_line_is_truncated(directory, tail):
     path = directory / "a"
     sink = create_sink(directory, path)
-    sink.write(build_lines(1))
+    sink.write(build_block(1))
     with path.open("ab") as torn:
         torn.write(tail)
-    sink.write(build_lines(2))
+    sink.write(build_block(2))
     assert path.read_bytes().splitlines() == build_lines(1, 2)
 
 
 def test_full_disk_leaves_no_partial_line(directory, monkeypatch):
     path = directory / "a"
     sink = create_sink(directory, path)
-    sink.write(build_lines(1))
+    sink.write(build_block(1))
     write = os.write
 
     def write_until_full(handle, data):
@@ -142,20 +154,20 @@ def test_full_disk_leaves_no_partial_line(directory, monkeypatch):
     with monkeypatch.context() as patched:
         patched.setattr(os, "write", write_until_full)
         with pytest.raises(OSError, match="No space"):
-            sink.write(build_lines(2, 3))
+            sink.write(build_block(2, 3))
     assert path.read_bytes().splitlines() == build_lines(1)
-    sink.write(build_lines(2, 3))
+    sink.write(build_block(2, 3))
     assert path.read_bytes().splitlines() == build_lines(1, 2, 3)
 
 
 def test_moved_or_deleted_file_is_recreated(directory):
     path = directory / "a"
     sink = create_sink(directory, path)
-    sink.write(build_lines(1))
+    sink.write(build_block(1))
     path.unlink()
-    sink.write(build_lines(2))
+    sink.write(build_block(2))
     path.rename(directory / "a.1")
-    sink.write(build_lines(3))
+    sink.write(build_block(3))
     assert (directory / "a.1").read_bytes().splitlines() == build_lines(2)
     assert path.read_bytes().splitlines() == build_lines(3)
 
@@ -166,16 +178,16 @@ def test_stdout_sink_resumes_without_duplicates_after_a_timeout(directory, monke
     monkeypatch.setattr(file, "_STDOUT", writer)
     monkeypatch.setattr(file, "STDOUT_TIMEOUT_SECONDS", 0.01)
     sink = file.create_sink({"file_path": path}, AllowedDirectories())
-    sink.write(build_lines(1, 2))
+    sink.write(build_block(1, 2))
     assert os.read(reader, 1 << 16).splitlines() == build_lines(1, 2)
     records = build_lines(*range(1, 1000))
     with pytest.raises(SinkFailed, match="not being read"):
-        sink.write(records)
+        sink.write(build_block(*range(1, 1000)))
     received, is_done = b"", False
     while not is_done:
         received += os.read(reader, 1 << 16)
         with suppress(SinkFailed):
-            sink.write(records)
+            sink.write(build_block(*range(1, 1000)))
             is_done = True
     while received.count(b"\n") < len(records):
         received += os.read(reader, 1 << 16)

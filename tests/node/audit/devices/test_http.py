@@ -30,7 +30,7 @@ async def test_records_are_sent_in_batches_with_the_configured_headers(collector
     monkeypatch.setattr(http, "BODY_BYTES_MAX", 10)
     collector.add_response("POST", "logs", status=204)
     sink = create_sink(collector, headers=json.dumps({"Authorization": ["Bearer x"]}), prefix="-")
-    await asyncio.to_thread(sink.write, [b"1234", b"5678", b"9" * 99])
+    await asyncio.to_thread(sink.write, b"1234\n5678\n" + b"9" * 99 + b"\n")
     assert [request.body for request in collector.requests] == [b"-1234\n-5678\n", b"-" + b"9" * 99 + b"\n"]
     assert collector.requests[0].headers["Authorization"] == "Bearer x"
 
@@ -41,8 +41,8 @@ async def test_accepted_batch_is_not_sent_again(collector, monkeypatch):
         collector.add_response("POST", "logs", status=status)
     sink = create_sink(collector)
     with pytest.raises(SinkFailed, match="status 500"):
-        await asyncio.to_thread(sink.write, [b"1", b"2"])
-    await asyncio.to_thread(sink.write, [b"1", b"2", b"3"])
+        await asyncio.to_thread(sink.write, b"1\n2\n")
+    await asyncio.to_thread(sink.write, b"1\n2\n3\n")
     assert [request.body for request in collector.requests] == [b"1\n", b"2\n", b"2\n", b"3\n"]
 
 
@@ -78,7 +78,7 @@ async def test_deliveries_share_a_connection_until_the_sink_is_closed(collector)
     collector.add_response("POST", "logs", status=204)
     sink = create_sink(collector)
     for _ in range(2):
-        await asyncio.to_thread(sink.write, [b"1"])
+        await asyncio.to_thread(sink.write, b"1\n")
     assert collector.connection_count == 1
     await asyncio.to_thread(sink.close)
     await wait_until(lambda: collector.closed_count == 1)

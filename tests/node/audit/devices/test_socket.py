@@ -38,7 +38,7 @@ def test_udp_sends_one_datagram_per_record_and_truncates_an_oversized_record():
         receiver.settimeout(5)
         options = {"address": f"127.0.0.1:{receiver.getsockname()[1]}", "socket_type": "udp", "prefix": "p "}
         sink = create_sink("socket", options, AllowedDirectories())
-        sink.write([b"one", b"x" * 100_000])
+        sink.write(b"one\n" + b"x" * 100_000 + b"\n")
         assert receiver.recv(1 << 17) == b"p one"
         assert len(receiver.recv(1 << 17)) == 65_000
         sink.close()
@@ -46,7 +46,7 @@ def test_udp_sends_one_datagram_per_record_and_truncates_an_oversized_record():
 
 def test_invalid_hostname_fails_the_write():
     with pytest.raises(SinkFailed, match="invalid host name"):
-        create_sink("socket", {"address": "a..b:9"}, AllowedDirectories()).write([b"one"])
+        create_sink("socket", {"address": "a..b:9"}, AllowedDirectories()).write(b"one\n")
 
 
 def test_syslog_message_has_the_facility_and_tag(tmp_path, monkeypatch):
@@ -56,7 +56,7 @@ def test_syslog_message_has_the_facility_and_tag(tmp_path, monkeypatch):
         sink.open()
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as daemon:
         daemon.bind(str(tmp_path / "log"))
-        sink.write([b"one"])
+        sink.write(b"one\n")
         message = daemon.recv(1 << 16).decode()
         assert message.startswith("<134>")
         assert "secrets[" in message
@@ -77,7 +77,7 @@ def test_syslog_switches_between_stream_and_datagram_sockets(tmp_path, monkeypat
         sink.open()
         daemon, _ = listener.accept()
         with daemon, daemon.makefile("rb") as lines:
-            writer = threading.Thread(target=sink.write, args=([b"one", b"two"],))
+            writer = threading.Thread(target=sink.write, args=(b"one\ntwo\n",))
             writer.start()
             assert [lines.readline().rpartition(b"]: ")[2] for _ in range(2)] == [b"p one\n", b"p two\n"]
             writer.join()
@@ -85,8 +85,8 @@ def test_syslog_switches_between_stream_and_datagram_sockets(tmp_path, monkeypat
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as daemon:
         daemon.bind(str(tmp_path / "log"))
         with pytest.raises(SinkFailed):
-            sink.write([b"three"])
-        sink.write([b"three"])
+            sink.write(b"three\n")
+        sink.write(b"three\n")
         assert daemon.recv(1 << 16).endswith(b"p three")
     sink.close()
 
@@ -103,7 +103,7 @@ def test_slow_syslog_daemon_gets_no_duplicates(tmp_path, monkeypatch):
         received = []
         while len(received) < len(lines):
             with suppress(SinkFailed):
-                sink.write(lines)
+                sink.write(b"\n".join(lines) + b"\n")
             try:
                 while True:
                     received.append(daemon.recv(100).rpartition(b" ")[2])
