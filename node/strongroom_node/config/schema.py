@@ -186,8 +186,8 @@ class ServerConfig:
     memory_limit: int = setting(_parse_memory_limit, 0)
     """Size caches and workers for less memory than the cgroup or machine has."""
     workers: int = setting(_parse_workers, -1)
-    """The number of additional processes that serve reads. `auto` starts one for each core after the first, up to
-    seven, and none on two cores."""
+    """The number of additional processes that serve reads. `auto` starts them on demand: at most one for each core
+    after the first, up to seven, and none on two cores."""
 
 
 SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = build_dataclass_readers(ServerConfig)

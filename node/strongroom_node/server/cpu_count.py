@@ -20,7 +20,7 @@ def count_usable_cores() -> int:
 
 
 def compute_default_worker_count() -> int:
-    """Return the default number of workers: one fewer than the CPU cores, but none with only two cores.
+    """Return the most workers that `auto` starts: one fewer than the CPU cores, but none with only two cores.
 
     On two cores, a worker raises read throughput by a third but lowers write throughput by a third. The second core
     is needed for fsync, kernel work for each request, and password hashing.

@@ -156,9 +156,16 @@ class ServerNode:
         self.workers: WorkerPool | None = None
         if shared_memory is not None and shared_backend is not None:
             handlers = WorkerHandlers(
-                self.core, self.listeners, self._log, str(shared_backend.file.parent), lambda: self.is_memory_locked
+                self.core,
+                self.listeners,
+                self._log,
+                str(shared_backend.file.parent),
+                lambda: self.is_memory_locked,
+                shared_memory,
             )
-            self.workers = WorkerPool(self.core, shared_backend, handlers, shared_memory, worker_count)
+            self.workers = WorkerPool(
+                self.core, shared_backend, handlers, shared_memory, worker_count, is_on_demand=self.config.workers < 0
+            )
         self._register_metrics()
 
     def _open_storage(self) -> OpenedStorage:

@@ -41,7 +41,7 @@ def main(channel_descriptor: int, forwarding_descriptor: int, memory_descriptor:
 
     with log_deprecated_names(), asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(serve())
-        os._exit(0)  # a worker only reads, so nothing needs closing
+        os._exit(0)  # the audit spool is synced, and nothing else needs closing
 
 
 if __name__ == "__main__":

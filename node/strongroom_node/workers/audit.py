@@ -1,14 +1,22 @@
-"""Send a worker's audit records to the core process, which stores them in the node's single spool."""
+"""Store a worker's audit records: in its own spool, or through the core process while any spool is failing."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from pathlib import Path
+from time import monotonic
 from typing import Final
 
 import structlog
 from msgspec import msgpack
 
+from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.errors import ClusterError
-from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut
+from strongroom_cluster.forwarding.sender import LocalProcessSender
+from strongroom_node.audit.delivery import DeliveryRateLimiter
+from strongroom_node.audit.worker_spool import WorkerSpool
+from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut, SpoolWriter
+from strongroom_node.workers.messages import AUDIT_RECORDS, AUDIT_SPOOL_END, RECORDS_LOST_FIELD, RECORDS_TIMED_OUT_FIELD
+from strongroom_node.workers.shared_memory import NodeSharedMemory
 from strongroom_storage.write_future import WriteFuture
 
 _log = structlog.get_logger("audit")
@@ -16,11 +24,78 @@ _log = structlog.get_logger("audit")
 MESSAGE_BYTES_MAX: Final = 4 << 20
 """Maximum bytes of records per message, so that a few large requests cannot exceed the message size limit."""
 
+AUDIT_TIMEOUT_SECONDS: Final = 30.0
+"""Timeout for the core process to store audit records. A node whose disk takes longer cannot serve writes either."""
+
+HANDOVER_RETRY_SECONDS: Final = 1.0
+
 AuditBatch = Sequence[tuple[str, bytes]]
 
 
+class WorkerAuditWriter:
+    """A worker's `RecordWriter`. `run` must be active for the core process to collect the worker's spool.
+
+    While this spool or the node's is failing, records go to the core process. That rejects them as it does its own, so
+    a full spool stops the whole node, and the health status shows it.
+    """
+
+    def __init__(self, directory: Path, sender: LocalProcessSender, shared_memory: NodeSharedMemory) -> None:
+        self._sender = sender
+        self._shared_memory = shared_memory
+        self._spool = WorkerSpool(directory)
+        self._has_new_records = asyncio.Event()
+        self._disk_watch = DiskWatch(self._has_cluster_deadline)
+        self._writer = SpoolWriter(self._spool, self._has_new_records.set, self._disk_watch)
+        self._forwarder = AuditForwarder(self._send_records)
+
+    def record(self, records: AuditBatch, *, is_urgent: bool = False) -> WriteFuture:  # noqa: ARG002  -- always False here
+        """See `RecordWriter`."""
+        if self._shared_memory.is_audit_rejecting or self._writer.is_rejecting:
+            return self._forwarder.record(records)
+        return self._writer.record(records)
+
+    async def run(self) -> None:
+        """Tell the core process how far the spool is synced, and delete what it has collected."""
+        rate_limiter = DeliveryRateLimiter()
+        while True:
+            await self._has_new_records.wait()
+            self._has_new_records.clear()
+            end = self._spool.end
+            try:
+                await self._send_message(AUDIT_SPOOL_END, msgpack.encode(end))
+                self._spool.delete_before(end)
+            except (AuditWriteFailed, ClusterError, OSError) as error:
+                _log.warning("audit spool of a worker was not collected; retrying", reason=str(error)[:200])
+                self._has_new_records.set()
+                await asyncio.sleep(HANDOVER_RETRY_SECONDS)
+            else:
+                await asyncio.sleep(rate_limiter.record_delivery(monotonic()))
+
+    async def close(self) -> None:
+        """Flush pending records. The core process collects the rest of the spool when this process has exited."""
+        await asyncio.sleep(0)  # let the broker write its queued entries
+        await self._writer.close()
+
+    def _has_cluster_deadline(self) -> bool:
+        """Return whether a write in flight has the deadline of a node with peers.
+
+        A worker does not probe the disk, so it must recover as a single node does: when the late write ends.
+        """
+        return self._shared_memory.single_node_store_generation < 0 and bool(self._disk_watch.health.operations)
+
+    async def _send_records(self, payload: bytes) -> None:
+        await self._send_message(AUDIT_RECORDS, payload)
+
+    async def _send_message(self, header: dict[str, str], payload: bytes) -> None:
+        response = await self._sender.forward("", "", header, payload, AUDIT_TIMEOUT_SECONDS)
+        if RECORDS_TIMED_OUT_FIELD in response.header:
+            raise AuditWriteTimedOut(response.header[RECORDS_TIMED_OUT_FIELD])
+        if response.header:
+            raise AuditWriteFailed(response.header.get(RECORDS_LOST_FIELD, ""))
+
+
 class AuditForwarder:
-    """A worker's `RecordWriter`. Records that arrive while a message is in flight are batched into the next one.
+    """Sends records to the core process. Those that arrive while a message is in flight go into the next one.
 
     `send` sends a message and returns once it is stored, or raises AuditWriteFailed or ClusterError.
     """

@@ -9,6 +9,7 @@ from multidict import CIMultiDict, CIMultiDictProxy
 
 from strongroom_cluster.forwarding.frames import truncate_reason
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
+from strongroom_node.audit.spool import SpoolPosition
 from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut
 from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD, REDIRECT_FIELD
 from strongroom_node.ha.wire import decode_request, pack_response
@@ -23,6 +24,7 @@ from strongroom_node.telemetry.log import LEVELS, ServerLog
 from strongroom_node.telemetry.watchdog import STALL_METRIC
 from strongroom_node.workers.messages import (
     AUDIT_RECORDS,
+    AUDIT_SPOOL_END,
     LOCAL_ENDPOINT_REQUEST,
     LOG_MESSAGE,
     NEXT_ROOT_KEY_REQUEST,
@@ -39,6 +41,7 @@ from strongroom_node.workers.messages import (
     decode_connection,
     serialize_listener,
 )
+from strongroom_node.workers.shared_memory import NodeSharedMemory
 from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
@@ -58,16 +61,21 @@ class WorkerHandlers:
         log: ServerLog,
         store_directory: str,
         is_memory_locked: Callable[[], bool],
+        shared_memory: NodeSharedMemory,
     ) -> None:
         """Register the handlers.
 
         `store_directory` holds the live store. `is_memory_locked` returns whether this process locked its memory.
         """
         self._core = core
-        self._listeners = listeners
+        self.listeners = listeners
+        self.forwarded_count = 0
+        """How many client requests the workers could not complete themselves."""
         self._log = log
         self._store_directory = store_directory
         self._is_memory_locked = is_memory_locked
+        self._shared_memory = shared_memory
+        core.audit_manager.writer.on_failing.append(self._publish_audit_state)
         self._handlers_by_kind: dict[str, Callable[[WorkerProcess, bytes], Awaitable[ForwardedResponse]]] = {
             CLIENT_REQUEST_HEADER[KIND_FIELD]: self._handle_request,
             LOCAL_ENDPOINT_REQUEST[KIND_FIELD]: self._handle_local_request,
@@ -76,6 +84,7 @@ class WorkerHandlers:
             SETTINGS_REQUEST[KIND_FIELD]: self._build_settings_response,
             REPORT[KIND_FIELD]: self._record_report,
             AUDIT_RECORDS[KIND_FIELD]: self._store_audit_records,
+            AUDIT_SPOOL_END[KIND_FIELD]: self._collect_audit_spool,
         }
 
     async def handle_message(self, process: "WorkerProcess", forwarded: ForwardedRequest) -> ForwardedResponse:
@@ -90,7 +99,7 @@ class WorkerHandlers:
     def accept_returned_connection(self, message: bytes, client: socket.socket) -> None:
         """Serve a connection that a worker has handed back."""
         listener_index, peer = decode_connection(message)
-        self._listeners[listener_index].adopt_connection(client, peer, is_internal=True)
+        self.listeners[listener_index].adopt_connection(client, peer, is_internal=True)
 
     def write_log_message(self, process: "WorkerProcess", message: bytes) -> None:
         """Write a worker's log message."""
@@ -103,6 +112,7 @@ class WorkerHandlers:
     # --- handlers by message kind
 
     async def _handle_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
+        self.forwarded_count += 1
         request = decode_request(payload, defer_forwarded_body)
         try:
             response = encode_response(request.id, await self._core.dispatcher.handle(request))
@@ -117,10 +127,10 @@ class WorkerHandlers:
             payload, type=tuple[int, str, dict[str, str], str, str, bytes]
         )
         head = RequestHead(method, "", CIMultiDictProxy(CIMultiDict(headers)), len(body), keeps_alive=True)
-        response = self._listeners[listener_index].responder.handle_local_endpoint(head, body, path, query)
+        response = self.listeners[listener_index].responder.handle_local_endpoint(head, body, path, query)
         return pack_response(response if isinstance(response, EncodedResponse) else await response)
 
-    async def _build_startup_settings(self, _process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
+    async def _build_startup_settings(self, process: "WorkerProcess", _payload: bytes) -> ForwardedResponse:
         """Return a worker's startup settings, including the root key. Raises BarrierSealed."""
         core = self._core
         startup_settings = StartupSettings(
@@ -129,6 +139,7 @@ class WorkerHandlers:
             build_worker_config(core.config),
             self._collect_settings(),
             self._is_memory_locked(),
+            str(process.spool_directory),
         )
         return ForwardedResponse({}, msgpack.encode(startup_settings))
 
@@ -144,24 +155,39 @@ class WorkerHandlers:
 
     def _collect_settings(self) -> WorkerSettings:
         return WorkerSettings(
-            [serialize_listener(listener.settings) for listener in self._listeners], self._log.lowest_threshold
+            [serialize_listener(listener.settings) for listener in self.listeners], self._log.lowest_threshold
         )
 
     async def _store_audit_records(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         """Store a worker's audit records in the spool, the node's durable queue of audit records."""
+        records = msgpack.decode(payload, type=list[tuple[str, bytes]])
+        return await self._wait_for_audit_write(self._core.audit_manager.writer.record(records))
+
+    async def _collect_audit_spool(self, process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
+        end = msgpack.decode(payload, type=SpoolPosition)
+        collector = self._core.audit_manager.worker_spools
+        return await self._wait_for_audit_write(collector.collect(process.spool_directory, end))
+
+    async def _wait_for_audit_write(self, write: Awaitable[object]) -> ForwardedResponse:
         try:
-            await self._core.components.audit.writer.record(msgpack.decode(payload, type=list[tuple[str, bytes]]))
+            await write
         except AuditWriteTimedOut as error:
             return ForwardedResponse({RECORDS_TIMED_OUT_FIELD: str(error)}, b"")
-        except AuditWriteFailed as error:
+        except (AuditWriteFailed, OSError) as error:
             return ForwardedResponse({RECORDS_LOST_FIELD: truncate_reason(str(error))}, b"")
+        self._publish_audit_state()
         return _EMPTY_RESPONSE
+
+    def _publish_audit_state(self) -> None:
+        self._shared_memory.is_audit_rejecting = self._core.audit_manager.writer.is_rejecting
 
     async def _record_report(self, process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         """Add a worker's report to the node's metrics and in-flight requests."""
         report = msgpack.decode(payload, type=WorkerReport)
         process.missed_reports, process.in_flight = 0, report.in_flight
         process.cache_bytes = report.cache_bytes
+        process.load = report.load
+        process.connection_count = report.connection_count
         for mount, operation, is_login, durations in report.request_durations:
             for seconds in durations:
                 self._core.components.metrics.record_request(seconds, mount, operation, is_login)

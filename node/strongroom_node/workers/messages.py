@@ -11,6 +11,7 @@ from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.http.server.acceptor import ClientAddress
 from strongroom_node.http.settings import ForwardedFor, ListenerSettings
+from strongroom_node.workers.scaling import ProcessLoad
 
 # The headers of forwarded requests. `KIND_FIELD` holds the wire identifier of the request type.
 STARTUP_REQUEST: Final = {KIND_FIELD: "orders"}
@@ -33,6 +34,9 @@ AUDIT_RECORDS: Final = {KIND_FIELD: "records"}
 
 If they could not be stored, the response has `RECORDS_LOST_FIELD`.
 """
+
+AUDIT_SPOOL_END: Final = {KIND_FIELD: "spool-end"}
+"""The position up to which the worker's spool is synced. The response is that of `AUDIT_RECORDS` for those records."""
 
 RECORDS_TIMED_OUT_FIELD: Final = "timed-out"
 """The response header field that reports that the disk did not store the audit records in time."""
@@ -65,6 +69,10 @@ SHUTDOWN_TAG: Final = b"l"
 SHUTDOWN: Final = Struct(">cdd")
 """To a worker: the tag and the drain timeouts for in-flight requests and idle connections. The worker then exits."""
 
+RELEASE_CONNECTIONS_TAG: Final = b"m"
+RELEASE_CONNECTIONS: Final = Struct(">ci")
+"""To a worker: the tag and the argument of `ProcessLoadMeter.release_connections`."""
+
 SEAL: Final = b"s"
 """To a worker: discard the keys, drain and exit. The worker echoes the message once the keys are gone."""
 
@@ -77,13 +85,14 @@ class WorkerSettings(msgspec.Struct, frozen=True):
 
 
 class StartupSettings(msgspec.Struct, frozen=True):
-    """A worker's startup settings. `store_directory` is the directory of the live store."""
+    """A worker's startup settings. `store_directory` holds the live store, `spool_directory` its own audit spool."""
 
     root_key: bytes
     store_directory: str = msgspec.field(name="store")
     core: CoreConfig
     settings: WorkerSettings
     locks_memory: bool
+    spool_directory: str = ""
 
     def __repr__(self) -> str:
         """Omit the root key."""
@@ -113,6 +122,8 @@ class WorkerReport(msgspec.Struct, array_like=True):
     """The duration, in milliseconds, of each period in which the worker's event loop was blocked."""
     cache_bytes: int = 0
     """The estimated memory of the worker's caches."""
+    load: ProcessLoad = ProcessLoad()
+    connection_count: int = 0
 
 
 def build_worker_config(config: CoreConfig) -> CoreConfig:

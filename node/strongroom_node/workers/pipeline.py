@@ -13,7 +13,7 @@ from strongroom_cluster.forwarding.sender import LocalProcessSender
 from strongroom_cluster.read_only import ReadOnlyStore
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.audit.table import DeviceTable
-from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut
+from strongroom_node.audit.writer import RecordWriter
 from strongroom_node.core.components import Components
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.dispatcher import RequestDispatcher
@@ -45,15 +45,8 @@ from strongroom_node.sites.state import SiteStore
 from strongroom_node.system.engine import SharedSystemState
 from strongroom_node.system.paths import PATHS, TENANT_PATHS, declare_system_type
 from strongroom_node.telemetry.metrics import Metrics
-from strongroom_node.workers.audit import AuditForwarder
 from strongroom_node.workers.channel import create_socket_pair
-from strongroom_node.workers.messages import (
-    AUDIT_RECORDS,
-    LOCAL_ENDPOINT_REQUEST,
-    RECORDS_LOST_FIELD,
-    RECORDS_TIMED_OUT_FIELD,
-    WorkerReport,
-)
+from strongroom_node.workers.messages import LOCAL_ENDPOINT_REQUEST, WorkerReport
 from strongroom_storage.errors import NotActive, StorageError
 
 _STREAMING_TARGETS: Final = frozenset(f"{API_PREFIX}sys/{path.pattern}" for path in PATHS if path.streams)
@@ -64,9 +57,6 @@ _TENANT_STREAMING_SUFFIXES: Final = tuple(f"/sys/{path.pattern}" for path in TEN
 
 (_STREAMING_INFIX,) = (f"/sys/{path.pattern.partition('{')[0]}" for path in PATHS if path.streams and path.captures)
 """The text before the placeholder in the only streaming URL that has one. Every request's path is searched for it."""
-
-AUDIT_TIMEOUT_SECONDS: Final = 30.0
-"""Timeout for the core process to store audit records. A node whose disk takes longer cannot serve writes either."""
 
 
 class WorkerForwarder(RequestForwarder):
@@ -144,20 +134,13 @@ def build_pipeline(
     sender: LocalProcessSender,
     metrics: WorkerMetrics,
     buckets: RateLimitBuckets,
+    audit_writer: RecordWriter,
 ) -> WorkerPipeline:
     """Build a worker's pipeline. It reads the mapped store, and forwards what it cannot handle through `sender`."""
-
-    async def send_audit_records(records: bytes) -> None:
-        response = await sender.forward("", "", AUDIT_RECORDS, records, AUDIT_TIMEOUT_SECONDS)
-        if RECORDS_TIMED_OUT_FIELD in response.header:
-            raise AuditWriteTimedOut(response.header[RECORDS_TIMED_OUT_FIELD])
-        if response.header:
-            raise AuditWriteFailed(response.header.get(RECORDS_LOST_FIELD, ""))
-
     settings = ClusterSettings(read_only_store.barrier)
     audit = AuditBroker(
         DeviceTable(read_only_store.barrier),
-        AuditForwarder(send_audit_records),
+        audit_writer,
         partial(settings.read, "audited-headers"),
     )
     namespaces = NamespaceTree(

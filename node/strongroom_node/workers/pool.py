@@ -8,6 +8,7 @@ import structlog
 
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.http.server.acceptor import ClientAddress
+from strongroom_node.workers.autoscaler import Autoscaler
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.messages import REPORT_INTERVAL_SECONDS, encode_connection
 from strongroom_node.workers.process import WorkerProcess
@@ -42,89 +43,129 @@ class WorkerPool:
     """Connections that the core process serves itself in each round-robin cycle. Tests set this to 0."""
 
     def __init__(
-        self, core: "Core", backend: LMDBBackend, handlers: WorkerHandlers, shared_memory: NodeSharedMemory, count: int
+        self,
+        core: "Core",
+        backend: LMDBBackend,
+        handlers: WorkerHandlers,
+        shared_memory: NodeSharedMemory,
+        count: int,
+        *,
+        is_on_demand: bool = False,
     ) -> None:
-        """Initialize the pool. No worker starts until `may_start` is set."""
+        """Initialize the pool. No worker starts until `may_start` is set. With `is_on_demand`, `count` is a limit."""
         self.may_start = asyncio.Event()
         self._core = core
         self._backend = backend
         self._handlers = handlers
         self._worker_count = count
+        self._is_on_demand = is_on_demand
         self._shared_memory = shared_memory
-        self._processes: list[WorkerProcess] = []
-        self._connection_count = 0
+        self.processes: list[WorkerProcess] = []
+        self.connection_count = 0
+        """How many connections the node has accepted."""
+        self._reserved_process: WorkerProcess | None = None
+        self._reserved_count = 0
         self._tasks: set[asyncio.Task[None]] = set()
         core.cluster.add_change_listener(self._publish_single_node_store_generation)
 
+    @property
+    def forwarded_count(self) -> int:
+        """Return how many client requests the workers have forwarded to the core process."""
+        return self._handlers.forwarded_count
+
     async def run(self) -> None:
-        """Keep the configured number of workers running. On cancellation, seal them all before returning."""
+        """Keep the configured or needed number of workers running. On cancellation, seal them all before returning."""
         await self.may_start.wait()
         await asyncio.sleep(START_DELAY_SECONDS)
         self._publish_single_node_store_generation()
         try:
-            await asyncio.gather(*(self._supervise_slot() for _ in range(self._worker_count)))
+            if self._is_on_demand:
+                await Autoscaler(self, self._core, self._handlers.listeners, self._worker_count).run()
+            else:
+                await asyncio.gather(*(self._supervise_slot() for _ in range(self._worker_count)))
         finally:
             self._shared_memory.single_node_store_generation = -1
-            processes, self._processes = self._processes, []
+            processes, self.processes = self.processes, []
             await asyncio.gather(*(process.seal() for process in processes))
 
     async def drain(self, timeout_seconds: float, idle_seconds: float) -> None:
         """Tell all workers to finish their requests and exit; see `Listener.drain`."""
         self.may_start.clear()
-        for process in self._processes:
+        for process in self.processes:
             process.request_shutdown(timeout_seconds, idle_seconds)
         if self._tasks:
             await asyncio.wait(self._tasks, timeout=timeout_seconds + idle_seconds + RESTART_BACKOFF.initial_seconds)
 
     def reload_settings(self) -> None:
         """Tell all workers to reload their settings."""
-        for process in self._processes:
+        for process in self.processes:
             process.reload_settings()
 
     def in_flight(self) -> dict[str, Any]:
         """Return the workers' in-flight requests as of their last reports."""
-        return {key: value for process in self._processes for key, value in process.in_flight.items()}
+        return {key: value for process in self.processes for key, value in process.in_flight.items()}
 
     def sum_cache_bytes(self) -> int:
         """Return the size of the workers' caches as of their last reports."""
-        return sum(process.cache_bytes for process in self._processes)
+        return sum(process.cache_bytes for process in self.processes)
 
     def pids(self) -> list[int]:
         """Return the workers' process IDs."""
-        return [process.pid for process in self._processes]
+        return [process.pid for process in self.processes]
 
     def assign_connection(self, listener: int, client: socket.socket, peer: ClientAddress) -> bool:
         """Hand a connection to the next worker. Return False if the core process must serve it.
 
-        That is the case if the round robin selects the core process, or if the selected worker's channel is full.
+        That is the case if it is the core process's turn, or if the selected worker's channel is full.
         """
-        ready = [process for process in self._processes if process.is_ready]
-        self._connection_count += 1
-        slot = self._connection_count % (len(ready) + self.core_connections_per_cycle) if ready else 0
-        if slot >= len(ready) or not ready[slot].send_connection(encode_connection(listener, peer), client):
+        self.connection_count += 1
+        process = self._select_process() if self.processes else None
+        if process is None or not process.send_connection(encode_connection(listener, peer), client):
             return False
         client.close()
         return True
 
+    def reserve_connections(self, process: WorkerProcess | None, count: int) -> None:
+        """Assign the next `count` connections to a worker, or to the core process if `process` is None."""
+        self._reserved_process = process
+        self._reserved_count = count
+
+    def _select_process(self) -> WorkerProcess | None:
+        if self._reserved_count and (self._reserved_process is None or self._reserved_process.is_serving):
+            self._reserved_count -= 1
+            return self._reserved_process
+        cycle = [process for process in self.processes if process.is_serving]
+        if len(cycle) > 1:
+            cycle *= 2  # the core process gets half a share, because all workers wait for it
+        slot = self.connection_count % (len(cycle) + self.core_connections_per_cycle) if cycle else 0
+        return cycle[slot] if slot < len(cycle) else None
+
+    async def run_worker(self, previous_delay_seconds: float) -> float:
+        """Start a worker, and monitor it until it exits. Return the delay before the next start."""
+        spool_directory = self._core.audit_manager.worker_spools.allocate_directory()
+        has_been_ready = False
+        try:
+            process = WorkerProcess(
+                self._shared_memory.descriptor, self._handlers, self._core.store.log, spool_directory
+            )
+        except OSError as error:
+            _log.error("worker not started", reason=error.strerror)
+        else:
+            await self._monitor_worker(process)
+            has_been_ready = process.has_been_ready
+        return RESTART_BACKOFF.increase_delay(0.0 if has_been_ready else previous_delay_seconds)
+
     async def _supervise_slot(self) -> None:
         """Run one worker, and replace it with backoff whenever it exits."""
-        delay = RESTART_BACKOFF.initial_seconds
+        delay_seconds = 0.0
         while self.may_start.is_set():
-            try:
-                process = WorkerProcess(self._shared_memory.descriptor, self._handlers, self._core.store.log)
-            except OSError as error:
-                _log.error("worker not started", reason=error.strerror)
-            else:
-                await self._monitor_worker(process)
-                delay = (
-                    RESTART_BACKOFF.initial_seconds if process.has_been_ready else RESTART_BACKOFF.increase_delay(delay)
-                )
+            delay_seconds = await self.run_worker(delay_seconds)
             if self.may_start.is_set():
-                await asyncio.sleep(delay)
+                await asyncio.sleep(delay_seconds)
 
     async def _monitor_worker(self, process: WorkerProcess) -> None:
         """Monitor a worker until it exits, and kill it if it stops reporting."""
-        self._processes.append(process)
+        self.processes.append(process)
         serve_task = asyncio.get_running_loop().create_task(self._serve_worker(process))
         self._tasks.add(serve_task)
         serve_task.add_done_callback(self._tasks.discard)
@@ -134,13 +175,16 @@ class WorkerPool:
             if process.missed_reports > MISSED_REPORTS_MAX:
                 _log.error("worker is unresponsive; killing it", pid=process.pid)
                 process.kill()
-        self._processes.remove(process)
-        if self.may_start.is_set():
+        self.processes.remove(process)
+        if process.is_retiring:
+            _log.info("worker retired", pid=process.pid)
+        elif self.may_start.is_set():
             _log.warning("worker exited; starting a replacement", pid=process.pid)
 
     async def _serve_worker(self, process: WorkerProcess) -> None:
-        """Serve a worker until it exits, then release its LMDB reader slots. This task outlives a canceled monitor."""
+        """Serve a worker until it exits, then release its spool and LMDB reader slots. This outlives the monitor."""
         await process.run()
+        self._core.audit_manager.worker_spools.release_directory(process.spool_directory)
         self._backend.clear_stale_readers()
 
     def _publish_single_node_store_generation(self) -> None:

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import Any, Final
 
 import structlog
@@ -23,17 +24,23 @@ from strongroom_node.workers.messages import (
     READ_INDEX_RESPONSE,
     READ_INDEX_RESPONSE_TAG,
     READY,
+    RELEASE_CONNECTIONS,
+    RELEASE_CONNECTIONS_TAG,
     SEAL,
     SETTINGS_CHANGED,
     SHUTDOWN,
     SHUTDOWN_TAG,
 )
+from strongroom_node.workers.scaling import ProcessLoad
 
 SEAL_TIMEOUT_SECONDS: Final = 1.0
 """Timeout for a worker to discard its keys. A slower worker is killed."""
 
 SHUTDOWN_TIMEOUT_SECONDS: Final = 15.0
 """Timeout for a sealed worker to send its pending responses and exit."""
+
+RETIREMENT_STEPS_MIN: Final = 3
+"""How often a retiring worker must be seen without connections. A report may not count the latest ones yet."""
 
 _log = structlog.get_logger("server.workers")
 
@@ -42,13 +49,20 @@ class WorkerProcess:
     """A running worker.
 
     The worker sends periodic reports to the core process. `missed_reports` counts the report intervals since the latest
-    report. `in_flight` holds the requests that were in flight at the time of that report.
+    report. `in_flight`, `load` and `connection_count` are from that report.
     """
 
-    def __init__(self, memory_descriptor: int, handlers: WorkerHandlers, log: OrderedLog) -> None:
+    def __init__(
+        self, memory_descriptor: int, handlers: WorkerHandlers, log: OrderedLog, spool_directory: Path
+    ) -> None:
         """Start the worker, which inherits `memory_descriptor`, the shared memory's file descriptor. Raises OSError."""
         self.is_ready = self.has_been_ready = False
+        self.spool_directory = spool_directory
+        self.is_retiring = False
         self.missed_reports = 0
+        self.load = ProcessLoad()
+        self.connection_count = 0
+        self._steps_without_connections = 0
         self.in_flight: dict[str, Any] = {}
         self.cache_bytes = 0
         self._handlers = handlers
@@ -79,6 +93,11 @@ class WorkerProcess:
         """Return the worker's process ID."""
         return self._process.pid
 
+    @property
+    def is_serving(self) -> bool:
+        """Return whether the worker takes new connections."""
+        return self.is_ready and not self.is_retiring
+
     async def run(self) -> None:
         """Serve the worker's requests until it exits."""
         loop = asyncio.get_running_loop()
@@ -94,6 +113,34 @@ class WorkerProcess:
     def reload_settings(self) -> None:
         """Notify the worker that its settings have changed."""
         self._channel.send(SETTINGS_CHANGED)
+
+    def release_connections(self, count: int) -> None:
+        """Tell the worker to make some of its clients reconnect; see `ProcessLoadMeter.release_connections`."""
+        self._channel.send(RELEASE_CONNECTIONS.pack(RELEASE_CONNECTIONS_TAG, count))
+
+    def retire(self) -> None:
+        """Stop giving the worker connections. Call `continue_retirement` periodically from now on."""
+        self.is_retiring = True
+        self._steps_without_connections = 0
+        self.release_connections(-1)
+        _log.info("retiring a worker", pid=self.pid)
+
+    def cancel_retirement(self) -> None:
+        """Give a retiring worker connections again."""
+        _log.info("worker is needed again", pid=self.pid)
+        self.is_retiring = False
+
+    def continue_retirement(self) -> None:
+        """Release the worker's connections, and stop it once it has none.
+
+        No connection is cut: an idle one ends at its usual timeout, and a stream lasts as long as its client wants.
+        """
+        self._steps_without_connections = 0 if self.connection_count else self._steps_without_connections + 1
+        if self._steps_without_connections < RETIREMENT_STEPS_MIN:
+            self.release_connections(-1)
+        else:
+            self.request_shutdown(SHUTDOWN_TIMEOUT_SECONDS, SHUTDOWN_TIMEOUT_SECONDS)
+            asyncio.get_running_loop().call_later(3 * SHUTDOWN_TIMEOUT_SECONDS, self.kill)
 
     def request_shutdown(self, timeout_seconds: float, idle_seconds: float) -> None:
         """Tell the worker to finish its requests and exit; see `Listener.drain`."""

@@ -21,7 +21,9 @@ from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process import hardening, tuning
 from strongroom_node.runtime.cache_sweeper import CacheSweeper
 from strongroom_node.telemetry.watchdog import StallWatchdog
+from strongroom_node.workers.audit import WorkerAuditWriter
 from strongroom_node.workers.channel import Channel
+from strongroom_node.workers.load import ProcessLoadMeter
 from strongroom_node.workers.log import ForwardedLog
 from strongroom_node.workers.messages import (
     NEXT_ROOT_KEY_REQUEST,
@@ -29,6 +31,8 @@ from strongroom_node.workers.messages import (
     READ_INDEX_RESPONSE,
     READ_INDEX_RESPONSE_TAG,
     READY,
+    RELEASE_CONNECTIONS,
+    RELEASE_CONNECTIONS_TAG,
     REPORT,
     REPORT_INTERVAL_SECONDS,
     SEAL,
@@ -79,7 +83,9 @@ class WorkerService:
         self._store: ReadOnlyStore | None = None
         self._pipeline: WorkerPipeline | None = None
         self._cache_sweeper: CacheSweeper | None = None
+        self._audit_writer: WorkerAuditWriter | None = None
         self._listeners: list[Listener] = []
+        self._load_meter = ProcessLoadMeter(self._listeners)
         self._background = LoopSupervisor()
         self._exit_request: asyncio.Future[tuple[float, float]] = asyncio.get_running_loop().create_future()
 
@@ -114,8 +120,10 @@ class WorkerService:
         await read_only_store.start()
         read_only_store.barrier.unseal(startup.root_key)
         self._store = read_only_store
+        self._audit_writer = WorkerAuditWriter(Path(startup.spool_directory), self._sender, self._shared_memory)
+        self._background.start("audit spool", self._audit_writer.run)
         self._pipeline = pipeline = build_pipeline(
-            read_only_store, startup.core, self._sender, self._metrics, self._shared_memory.buckets
+            read_only_store, startup.core, self._sender, self._metrics, self._shared_memory.buckets, self._audit_writer
         )
         self._cache_sweeper = CacheSweeper(pipeline.namespaces)
         self._background.start("caches", self._cache_sweeper.run)
@@ -137,11 +145,14 @@ class WorkerService:
         self._background.start("poll store", self._poll_store)
         self._background.start("report", self._report_periodically)
         tuning.tune_interpreter()
+        self._load_meter.measure()  # the startup is not load
         self._channel.send(READY)
         timeout_seconds, idle_seconds = await self._exit_request
         await asyncio.gather(*(listener.drain(timeout_seconds, idle_seconds) for listener in self._listeners))
         if self._pipeline is not None:
             await self._pipeline.namespaces.close()
+        if self._audit_writer is not None:
+            await self._audit_writer.close()
         await self._send_report()
 
     def _lock_memory(self, store_directory: Path) -> None:
@@ -194,6 +205,8 @@ class WorkerService:
         report = self._metrics.take_report(in_flight)
         report.cache_bytes = 0 if self._cache_sweeper is None else self._cache_sweeper.size_bytes
         report.usage = [] if self._pipeline is None else self._pipeline.components.usage.process_counters.export()
+        report.load = self._load_meter.measure()
+        report.connection_count = self._load_meter.connection_count
         try:
             await self._sender.forward("", "", REPORT, msgpack.encode(report), REQUEST_TIMEOUT_SECONDS)
         except ClusterError as error:
@@ -224,6 +237,8 @@ class WorkerService:
             self._channel.send(SEAL)
         elif message[:1] == READ_INDEX_RESPONSE_TAG:
             self._read_index.on_response(READ_INDEX_RESPONSE.unpack(message)[1])
+        elif message[:1] == RELEASE_CONNECTIONS_TAG:
+            self._load_meter.release_connections(RELEASE_CONNECTIONS.unpack(message)[1])
         elif message[:1] == SHUTDOWN_TAG:
             self._request_exit(*SHUTDOWN.unpack(message)[1:])
 

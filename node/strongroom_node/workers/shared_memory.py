@@ -9,12 +9,13 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.memory_file import create_memory_file
 
 _STORE_GENERATION_INDEX: Final = 0
+_AUDIT_REJECTING_INDEX: Final = 1
 _BUCKET_HASH_KEY: Final = slice(64, 96)
 _BUCKET_TABLE: Final = slice(mmap.PAGESIZE, mmap.PAGESIZE + TABLE_BYTES)
 
 
 class NodeSharedMemory:
-    """Shared memory: the store generation, written by the core process, and the rate limit buckets, written by all."""
+    """Shared memory: two values that the core process writes, and the rate limit buckets, which all processes write."""
 
     def __init__(self, descriptor: int) -> None:
         """Map the memory of a file descriptor. The caller still owns the descriptor."""
@@ -43,6 +44,15 @@ class NodeSharedMemory:
     @single_node_store_generation.setter
     def single_node_store_generation(self, store_generation: int) -> None:
         self._int64_view[_STORE_GENERATION_INDEX] = store_generation
+
+    @property
+    def is_audit_rejecting(self) -> bool:
+        """Return whether the node's audit spool may be rejecting records, so that no worker may use its own."""
+        return bool(self._int64_view[_AUDIT_REJECTING_INDEX])
+
+    @is_audit_rejecting.setter
+    def is_audit_rejecting(self, is_rejecting: bool) -> None:
+        self._int64_view[_AUDIT_REJECTING_INDEX] = is_rejecting
 
     @property
     def buckets(self) -> RateLimitBuckets:

@@ -68,7 +68,7 @@ class Barrier:
         self.keyring = StoredKeyring(backend, log, self.keys, clock, is_format_readable, self.fence)
         self._log = log
         self._generations: dict[str, tuple[int, int]] = {}
-        self._transaction_count = 0
+        self.transaction_count = 0
         self._writes_in_flight = 0
         # Sealing discards the plaintext of in-flight writes, so new transactions are rejected until they complete.
         self._has_writes_from_before_seal = False
@@ -246,9 +246,9 @@ class Barrier:
             (key, None if value is None else encrypt_record(key, value)) for key, value in writes.items()
         ]
         write_future = self._log.submit([*replicated, *operations] if replicated else operations)
-        self._transaction_count += 1
+        self.transaction_count += 1
         self._writes_in_flight += 1
-        transaction_number = self._transaction_count
+        transaction_number = self.transaction_count
         for key, value in writes.items():
             self.in_flight.set(key, value, transaction_number)
         write_future.add_done_callback(

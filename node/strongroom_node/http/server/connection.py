@@ -57,6 +57,7 @@ class HTTPConnection(asyncio.Protocol):
         "has_received_request",
         "last_active_at",
         "peer",
+        "should_close",
         "state",
         "transport",
         "write_pause",
@@ -85,6 +86,8 @@ class HTTPConnection(asyncio.Protocol):
         """When the connection was opened, or last received a request or sent a response."""
         self.has_received_request = False
         """Whether a complete request head has ever arrived on this connection."""
+        self.should_close = False
+        """Whether to close after the next response, so that another process can serve the client."""
 
     # --- asyncio.Protocol ----------------------------------------------------------------------------
 
@@ -282,7 +285,9 @@ class HTTPConnection(asyncio.Protocol):
         if chunks is None:
             self._send(head, response)
             return
-        should_close = self._listener.is_draining or not (head.keeps_alive and head.supports_chunked)
+        should_close = (
+            self._listener.is_draining or self.should_close or not (head.keeps_alive and head.supports_chunked)
+        )
         if self.state >= states.RELAYING or self.transport.is_closing():
             chunks.close()
         elif response.status == 101:
@@ -322,7 +327,13 @@ class HTTPConnection(asyncio.Protocol):
         if self.state >= states.RELAYING or self.transport.is_closing():
             return
         listener = self._listener
-        should_close = head is None or not head.keeps_alive or listener.is_draining or self._upload is not None
+        should_close = (
+            head is None
+            or not head.keeps_alive
+            or listener.is_draining
+            or self.should_close
+            or self._upload is not None
+        )
         is_head = head is not None and head.method == "HEAD"
         data = serialize_response(
             response,
