@@ -31,6 +31,7 @@ from strongroom_node.audit.spool import Spool
 from strongroom_node.audit.table import AuditDevice, DeviceTable, require_device_can_be_added
 from strongroom_node.audit.writer import SpoolWriter
 from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_storage.aligned_timers import get_aligned_delay
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.errors import StorageError
@@ -239,10 +240,9 @@ class AuditManager:
             except (StorageError, RequestError, OSError) as error:
                 _log.warning("audit maintenance failed", error=type(error).__name__, reason=str(error)[:200])
             is_idle = self._is_maintenance_idle
+            interval_seconds = IDLE_MAINTENANCE_INTERVAL_SECONDS if is_idle else MAINTENANCE_INTERVAL_SECONDS
             with suppress(TimeoutError):
-                async with asyncio.timeout(
-                    IDLE_MAINTENANCE_INTERVAL_SECONDS if is_idle else MAINTENANCE_INTERVAL_SECONDS
-                ):
+                async with asyncio.timeout(get_aligned_delay(interval_seconds)):
                     await self._devices_changed.wait()
 
     def _has_outstanding_work(self) -> bool:

@@ -12,6 +12,7 @@ from strongroom_node.workers.load import ProcessLoadMeter
 from strongroom_node.workers.messages import REPORT_INTERVAL_SECONDS
 from strongroom_node.workers.process import WorkerProcess
 from strongroom_node.workers.scaling import SPARE_UTILIZATION, MoveConnections, NodeLoad, Resize, ScalingPolicy
+from strongroom_storage.aligned_timers import get_aligned_delay
 
 if TYPE_CHECKING:
     from strongroom_node.runtime.core import Core
@@ -51,7 +52,9 @@ class Autoscaler:
         is_idle = True
         async with asyncio.TaskGroup() as worker_tasks:
             while True:
-                await asyncio.sleep(IDLE_SAMPLE_INTERVAL_SECONDS if is_idle else REPORT_INTERVAL_SECONDS)
+                await asyncio.sleep(
+                    get_aligned_delay(IDLE_SAMPLE_INTERVAL_SECONDS) if is_idle else REPORT_INTERVAL_SECONDS
+                )
                 processes = self._pool.processes
                 serving = [process for process in processes if process.is_serving]
                 retiring = [process for process in processes if process.is_ready and process.is_retiring]

@@ -51,6 +51,7 @@ from strongroom_node.workers.pipeline import WorkerMetrics, WorkerPipeline, Work
 from strongroom_node.workers.read_index import WorkerReadIndex
 from strongroom_node.workers.shared_memory import NodeSharedMemory
 from strongroom_storage import process_memory
+from strongroom_storage.aligned_timers import sleep_aligned
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import RootKeyInvalid, StorageError
 
@@ -171,7 +172,7 @@ class WorkerService:
             next_trim_delay_seconds = self._store.backend.trim()
             if self._store.barrier.keys.is_root_key_stale:
                 await self._fetch_root_key(self._store.barrier)
-            await asyncio.sleep(min(POLL_INTERVAL_SECONDS, next_trim_delay_seconds))
+            await sleep_aligned(min(POLL_INTERVAL_SECONDS, next_trim_delay_seconds))
 
     async def _fetch_root_key(self, barrier: Barrier) -> None:
         """Fetch the new root key after a rotation.
