@@ -238,3 +238,16 @@ async def test_administrator_replaces_the_passkeys_of_a_person_who_has_lost_them
     replacement = SoftwarePasskey(ORIGIN)
     await ann.enroll_by_invitation(replacement, mfa_request_id=await ann.start_login())
     assert (await ann.log_in(replacement)).client_token
+
+
+async def test_offboarding_invalidates_invitation_and_pending_login_even_if_the_entity_returns(party, bob):
+    await party.enforce()
+    login_id = await bob.start_login()
+    invitation = await bob.invite()
+    await party.root(f"sys/offboard/{bob.entity_id}")
+    await party.root(f"identity/entity/id/{bob.entity_id}", disabled=False)
+    with pytest.raises(PermissionDenied):
+        await bob.challenge("create", mfa_request_id=login_id)
+    with pytest.raises(PermissionDenied, match="wrong, used or expired"):
+        await bob.enroll(invitation=invitation, mfa_request_id=await bob.start_login())
+    assert await bob.enroll_by_invitation(mfa_request_id=await bob.start_login())

@@ -47,6 +47,8 @@ async def test_paths_of_one_method_type_reject_a_method_of_another(party, ann):
     totp_id = (await party.root("identity/mfa/method/totp", issuer="x"))["method_id"]
     with pytest.raises(BadRequest, match="of type webauthn"):
         await ann.administer("admin-destroy", method_id=totp_id)
+    for method_id in (totp_id, "unknown"):
+        assert "of type webauthn" in str(await party.node.expect_error("list", f"{METHODS}/{method_id}/entities"))
     with pytest.raises(BadRequest, match="not of type webauthn"):
         await ann.challenge("create", method_id=totp_id)
     with pytest.raises(BadRequest, match="not of type TOTP"):
