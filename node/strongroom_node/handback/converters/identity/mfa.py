@@ -58,6 +58,9 @@ _ENFORCEMENT: Final = Layout(
     custom="identity_group_ids identity_entity_ids",
 )
 
+NOT_RETURNED: Final = (records.Invitation, records.Passkey, records.UsedChallenge)
+"""The report omits their method, and each enforcement that has it."""
+
 _ALGORITHMS: Final = ("SHA1", "SHA256", "SHA512")
 _METHODS_PREFIX: Final = "sys/login-mfa/method/"
 _BLOCKED_NAME: Final = "handback-blocked"
