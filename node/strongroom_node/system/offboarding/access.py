@@ -98,7 +98,7 @@ class Access:
         self, operation: Operation, path: str, parameters: dict[str, Any] | Parameters | None = None
     ) -> bool:
         decision = self.authorizer.decide(operation, path, parameters)
-        return decision.is_allowed_with(self._met_conditions) and decision.sudo and not self.is_locked()
+        return decision.is_allowed_with(self._met_conditions) and not self.is_locked()
 
 
 async def iter_subtree_access(components: Components, request: Request) -> AsyncGenerator[Access, None]:

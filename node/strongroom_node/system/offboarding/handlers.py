@@ -54,7 +54,6 @@ async def offboard(engine: "SystemEngine", request: Request) -> Response:
     components = engine.components
     home = await Access.load(components, request)
     entity = await _require_entity(home, request, Operation.UPDATE, {"disabled": True})
-    offboarding.require_supported(components.identity.view)
     is_self = _is_self(components, request, entity)
     if is_self and not request.get("force"):
         raise BadRequest("this would offboard you and revoke the token of this request; to do that, set force=true")
@@ -91,7 +90,7 @@ async def _authorize_revocation(home: Access, request: Request, entity: Entity) 
     """
     if home.authorizer.is_root:
         return [], []
-    owner = Owner(entity.id, "auth/token/")  # stands for the batch tokens, which are not stored
+    owner = Owner(entity.id, "auth/token/")  # represents the batch tokens, which are not stored
     if not home.may_revoke_owner(owner):
         raise _deny(request, "offboarding revokes tokens and leases, and needs sudo on sys/leases/revoke-owner/*")
     person = _build_person(home.components, entity)

@@ -44,3 +44,14 @@ async def test_request_on_a_denied_path_is_neither_counted_nor_withdrawn(team):
     with pytest.raises(PermissionDenied):
         await team.send(token, "update", f"sys/offboard/{team.entities['alice']}")
     assert await team.list_pending("bob") == [pending.accessor]
+
+
+async def test_task_keeps_an_approval_that_the_person_gave_after_being_enabled_again(team):
+    pending = await team.defer()
+    await team.root(f"sys/offboard/{team.entities['bob']}")
+    await team.root(f"identity/entity/id/{team.entities['bob']}", disabled=False)
+    team.node.time += 1
+    await team.add_person("bob", "approver")
+    await team.approve(pending)
+    await team.node.core.components.offboarding.revoke_holdings(team.entities["bob"])
+    assert (await team.show(pending))["approved"]

@@ -3,6 +3,7 @@
 import pytest
 from support.fakes.authenticator import Authenticator
 from support.fakes.scripted_auth import log_in, mount_scripted
+from support.samples.passkeys import RelyingParty
 
 from strongroom_node.core.logins import LoginProcessor
 from strongroom_node.sdk.errors import PermissionDenied
@@ -61,3 +62,13 @@ async def test_wrapped_response_of_a_login_is_withdrawn(people):
     response = await people.node.request("update", "auth/scripted/login", "", wrap=600, login={"alias": "carol"})
     await people.offboard(carol)
     assert not people.is_stored(response.wrap_info.token)
+
+
+async def test_passkey_invitation_stays_invalid_when_the_entity_is_enabled(people):
+    carol = await (await RelyingParty(people.node).set_up()).add_person("carol")
+    invitation = await carol.invite()
+    await offboard_and_enable(people, carol)
+    assert (await carol.read_as_administrator())["invitation_expire_time"] is None
+    carol.token = (await carol.send_password()).client_token
+    with pytest.raises(PermissionDenied, match="wrong, used or expired"):
+        await carol.enroll(invitation=invitation)

@@ -1,6 +1,7 @@
 """An offboarding invalidates every token of a person for good, and revokes what the person holds."""
 
 import pytest
+from support.harness.namespaces import list_keys
 
 from strongroom_node.core.offboarding import service
 from strongroom_node.identity import offboarding
@@ -203,3 +204,11 @@ async def test_revocation_stays_pending_if_the_entity_is_offboarded_again_meanwh
     engine = await people.start(people.ann)
     monkeypatch.setattr(people.node.core.components.tokens, "revoke", lambda *_keys: people.start(people.ann))
     assert not await engine.finish_offboarding(people.ann.entity_id)
+
+
+async def test_task_of_a_closed_namespace_runs_once_and_is_deleted(people):
+    carol = await people.log_in("carol", "team/")
+    await people.offboard(carol, prefix="team/")
+    people.node.core.namespaces.evict(people.team_id)
+    await people.run_due_work(service.TASK_DELAY_SECONDS + 1)
+    assert not [key for key in list_keys(people.node) if f"/{service.TASK_KIND}/" in key]

@@ -133,3 +133,19 @@ async def test_audit_log_adds_the_reads_in_child_namespaces_for_those_who_may_se
 )
 def test_request_is_classified_by_what_it_leaves_with_the_caller(mount_type, operation, path, kind):
     assert classify_request(mount_type, operation, path) == kind
+
+
+async def test_tenant_gets_the_usage_counters_but_nothing_that_needs_the_audit_log(people):
+    carol = await people.log_in("carol", "team/")
+    await people.node.request("read", "team/kv/data/db", carol.client_token)
+    await people.share(carol.client_token, "team/")
+    admin = (await people.log_in("admin", "team/")).client_token
+    data = (await people.node.request("read", f"team/sys/offboard/{carol.entity_id}", admin)).data
+    assert [row["path"] for row in data["secrets_to_rotate"]] == ["kv/data/db"]
+    assert (data["holdings"]["tokens"], data["holdings"]["shares"]) == (1, None)
+
+
+async def test_read_of_a_mount_that_was_disabled_since_is_not_listed(people):
+    await people.node.request("read", "kv/data/db", people.ann.client_token)
+    await people.node.request("delete", "sys/mounts/kv")
+    assert await list_secrets(people) == []

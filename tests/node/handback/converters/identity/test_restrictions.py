@@ -122,3 +122,11 @@ async def test_scim_client_is_reported_and_its_users_return_in_their_state(node,
     assert [path for path in returned.omitted if "identity" in path] == ["identity/scim/client/okta"]
     entities = unpack_buckets(returned, "packer/buckets/")
     assert [entities[user_id].boolean(11) for user_id in user_ids] == [False, True]
+
+
+async def test_offboarded_entity_returns_disabled_and_nothing_is_omitted(node, tmp_path):
+    entity_id = await create(node, "entity")
+    await node.request("update", f"sys/offboard/{entity_id}")
+    returned = await hand_back_node(node, tmp_path)
+    assert not returned.omitted
+    assert unpack_buckets(returned, "packer/buckets/")[entity_id].boolean(11)
