@@ -133,7 +133,7 @@ def record_deactivation(tx: Transaction, client: SCIMClient, entity_id: str) -> 
 
 
 def is_deactivated_by(tx: Transaction, client: SCIMClient, entity_id: str) -> bool:
-    """Return whether this client disabled an entity and nobody has offboarded it since, so that it may undo that."""
+    """Return whether this client disabled an entity, and may undo that because no later offboarding followed."""
     marker = tx.get(_DEACTIVATED + entity_id) if keys.is_id(entity_id) else None
     return marker == _describe_deactivation(tx, client, entity_id)
 

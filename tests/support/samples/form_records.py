@@ -162,6 +162,11 @@ LOCAL_CASES = (
         {"method_name": "New-$name"},
         (Step("identity/mfa/method/webauthn", _PASSKEY, {"method": "method_id"}),),
     ),
+    Case(
+        "identity/scim/client/$name",
+        {"access_grant_principal": "$entity"},
+        setup=(Step("identity/entity", {"name": "$name"}, {"entity": "id"}),),
+    ),
     Case("sys/sync/config"),
     Case("sys/quotas/namespace/$name", {"max_leases": 5}, setup=(Step("sys/namespaces/$name"),)),
     Case(

@@ -55,6 +55,8 @@ NO_RECORD = {
     "auth/aws/roletag-denylist/{}": "the path is the whole record, and the form has no field",
     "ssh/config/ca": "the path rejects every update",
     "identity/oidc/provider/{}/userinfo": "belongs to the OIDC protocol, and stores nothing",
+    "identity/scim/v2/Users": "belongs to the SCIM protocol, which only a client's principal may use",
+    "identity/scim/v2/Groups": "belongs to the SCIM protocol, which only a client's principal may use",
     "pki/acme/mgmt/account/keyid/{}": "the form has one field, and only an ACME client creates the record",
 }
 """The generated forms without a case."""

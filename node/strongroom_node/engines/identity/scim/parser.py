@@ -149,7 +149,7 @@ def _apply_member_operation(operation: Document, members: dict[str, bool]) -> bo
             raise SCIMInvalid("invalidPath", "members can be selected only to remove them")
         members.update(dict.fromkeys(_list_selected_ids(path.value_filter), False))
         return False
-    # An empty list removes nobody. Only a removal without any value means all members.
+    # An empty list removes no member. Only a removal without any value means all members.
     replaces_members: bool = verb == "replace" or (verb == "remove" and operation["value"] is None)
     if replaces_members:
         members.clear()

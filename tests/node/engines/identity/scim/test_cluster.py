@@ -77,3 +77,7 @@ def test_secondary_site_serves_reads_redirects_writes_and_provisions_after_its_p
         sites.switch_over(east, west)
         sites.wait_for_state(west, "running")
         assert node.request("PATCH", path, build_patch(active=False), token, HEADERS).body["active"] is False
+        sites.succeed(west, "identity/scim/client/idp?delete-linked-resources=true", method="DELETE")
+        west.wait(
+            lambda: sites.call(west, "identity/scim/client/idp", method="GET").status == 404, "the client is gone"
+        )

@@ -8,6 +8,8 @@ from support.harness.namespaces import create_namespaces
 
 from strongroom_node.engines.identity import imported
 from strongroom_node.engines.identity.scim import clients, groups, resources
+from strongroom_node.identity import groups as identity_groups
+from strongroom_node.identity import scim
 from strongroom_node.sdk.errors import BadRequest, NotFound
 
 CLIENT = "identity/scim/client/okta"
@@ -26,7 +28,7 @@ async def release_resources(node):
     """Run the task that a client's deletion has scheduled."""
     engine = node.core.components.router.find("identity/").engine
     assert engine.system.get_task(clients.DELETION_TASK.name, "okta") is not None
-    await node.core.components.router.find("identity/").type.tasks[-1].run(engine, "okta")
+    await clients.DELETION_TASK.run(engine, "okta")
 
 
 async def test_only_the_principal_with_a_policy_may_use_the_protocol(okta, node):
@@ -90,6 +92,25 @@ async def test_change_of_several_batches_writes_nothing_if_a_late_member_is_fore
     assert await okta.list_members(group_id) == set(user_ids)
     await okta.send("DELETE", f"Groups/{group_id}")
     assert "groups" not in await okta.get(f"Users/{max(user_ids)}")
+
+
+@pytest.mark.parametrize("status", [403, 404])
+async def test_change_of_several_batches_stops_when_its_client_or_group_is_released(okta, node, monkeypatch, status):
+    user_ids = [await okta.create_user(name) for name in "abc"]
+    group_id = await okta.create_group("own")
+    change_members = groups.change_members
+
+    def release_after_batch(tx, client, *arguments):
+        change_members(tx, client, *arguments)
+        if status == 403:
+            scim.delete_client(tx, client)
+        else:
+            scim.delete_resource(tx, client, "group", group_id)
+
+    monkeypatch.setattr(groups, "MEMBERSHIP_BATCH_SIZE", 1)
+    monkeypatch.setattr(groups, "change_members", release_after_batch)
+    assert (await okta.add_members(group_id, *user_ids)).status == status
+    assert identity_groups.list_members(node.core.components.identity.view, group_id) == user_ids[:1]
 
 
 async def test_client_cannot_adopt_or_rename_onto_an_existing_name(okta, entra, node):
@@ -233,7 +254,8 @@ async def test_client_is_rejected_while_a_node_is_older(okta, node, monkeypatch)
 async def test_client_with_resources_is_deleted_only_with_a_flag(okta, node, monkeypatch, flag):
     monkeypatch.setattr(clients, "_RELEASE_BATCH_SIZE", 2)
     user_ids = [await okta.create_user(name, externalId=name) for name in "abc"]
-    await okta.create_group("own", *user_ids)
+    for name in ("own", "second", "third"):
+        await okta.create_group(name, *user_ids)
     token = (await okta.log_in("a")).client_token
     assert "has users or groups" in (await node.expect_error("delete", CLIENT)).messages[0]
     both = {"unlink-resources": True, "delete-linked-resources": True}

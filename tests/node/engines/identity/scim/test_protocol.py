@@ -156,7 +156,7 @@ async def test_invalid_patch_is_rejected_with_its_cause_and_changes_nothing(okta
         (user, [title, 1], "op must be"),
         (user, [title, {"op": "move", "path": "title"}], "op must be"),
         (user, [title, {"op": "remove"}], "needs a path"),
-        (user, [title, {"op": "replace", "path": "activ", "value": False}], "activ"),
+        (user, [title, {"op": "replace", "path": "enabled", "value": False}], "enabled"),
         (user, [title, {"op": "remove", "path": "userName"}], "required"),
         (user, [{"op": "remove", "path": 5}], "one string"),
         (user, [{"op": "remove", "path": "a" * 1501}], "1500 characters"),
