@@ -11,6 +11,8 @@ from types import SimpleNamespace
 
 import pytest
 from support.harness.ceremonies import forge_share
+from support.harness.clients.scim import register_provider
+from support.harness.edge import edge
 from support.harness.namespaces import create_namespaces
 from support.harness.raft_node import RaftNode, running_raft_node
 from support.samples.seal_sets import create_static_seals
@@ -97,6 +99,24 @@ def test_snapshot_is_verified_with_any_one_seal_or_with_recovery_keys_that_unsea
     assert verify(archive, "-recovery-keys", "-boot", stdin="\n".join(shares[1:])).result == "good"
     assert verify(archive, "-recovery-keys", stdin=f"{shares[0]} {forge_share(shares[0])}").reason == "wrong_key"
     assert "recovery keys cannot decrypt it" in verify(sample.archive, "-recovery-keys").error
+
+
+@pytest.fixture(scope="module")
+def provisioned_archive(tmp_path_factory):
+    async def create():
+        async with (
+            running_raft_node(tmp_path_factory.mktemp("scim"), seal=create_static_seal()) as node,
+            edge(node.core) as server,
+        ):
+            okta = await register_provider(node, server)
+            await okta.create_group("team", await okta.create_user("ann", externalId="a", active=False))
+            return await save_snapshot(node)
+
+    return asyncio.run(create())
+
+
+def test_snapshot_with_provisioned_users_and_groups_passes_verification(verify, provisioned_archive):
+    assert verify(provisioned_archive, "-boot").result == "good"
 
 
 def flip_bit(data: bytes, position: int) -> bytes:
