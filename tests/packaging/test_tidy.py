@@ -19,7 +19,7 @@ PACKAGES = {
 }
 LINES_MAX = 600
 FUNCTION_LINES_MAX = 60
-MANUAL_WORDS_MAX = 80_000
+MANUAL_WORDS_MAX = 78_000
 OUTSIDE = {".git", ".venv", ".cache", "node_modules", "run", "build", "dist", "__pycache__", ".hypothesis"}
 # Joined, so that this file does not find itself.
 LEFTOVERS = re.compile(
