@@ -1,7 +1,8 @@
 """Handle the requests that other nodes forward to the active node."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any, Final
 
 import structlog
@@ -39,6 +40,8 @@ RUNNING_BYTES_MAX: Final = 256 << 20
 LINKS_PER_PEER_MAX: Final = 4
 REQUEST_TIMEOUT_SECONDS_MAX: Final = 600.0
 
+_TIMEOUT_REASON: Final = "the request timed out on the active node"
+
 
 class ForwardReceiver:
     """Accepts connections from members and passes their requests to `handler`."""
@@ -50,8 +53,9 @@ class ForwardReceiver:
         self.running = 0
         self.running_bytes = 0
         self.is_closing = False
+        self.tasks: set[asyncio.Task[None]] = set()
+        """The running tasks, including the requests of closed links. `close` cancels them."""
         self._links: set[_ReceiverLink] = set()
-        self._tasks: set[asyncio.Future[Any]] = set()
         self._idle = asyncio.Event()
         self._idle.set()
 
@@ -90,17 +94,16 @@ class ForwardReceiver:
                 link.flush_and_close()
             else:
                 link.abort()
-        tasks = list(self._tasks)
+        tasks = list(self.tasks)
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def start_task(self, awaitable: Awaitable[Any]) -> asyncio.Future[Any]:
-        """Run `awaitable` as a task that `close` cancels."""
-        task = asyncio.ensure_future(awaitable)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
+    def start_task(self, coroutine: Coroutine[Any, Any, None]) -> None:
+        """Run `coroutine` as a task that `close` cancels."""
+        task = asyncio.get_running_loop().create_task(coroutine)
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
 
     # Called by links
 
@@ -146,7 +149,7 @@ class _ReceiverLink(ForwardLink):
         self._receiver = receiver
         self._last_request_number = 0
         self._is_closing = False
-        self._running: dict[int, asyncio.Future[Any]] = {}
+        self._running: dict[int, asyncio.Task[None]] = {}
 
     @property
     def is_idle(self) -> bool:
@@ -205,21 +208,30 @@ class _ReceiverLink(ForwardLink):
         elif not receiver.reserve_capacity(len(request_frame.payload)):
             self.send_frame(RejectFrame(request_frame.number, "the active node is busy"))
         else:
-            task = receiver.start_task(self._handle_request(request_frame))
-            self._running[request_frame.number] = task
-            task.add_done_callback(lambda _: self._finish_request(request_frame.number, len(request_frame.payload)))
+            loop = asyncio.get_running_loop()
+            number = request_frame.number
+            timeout_seconds = min(request_frame.timeout_ms / 1000, REQUEST_TIMEOUT_SECONDS_MAX)
+            task = self._running[number] = loop.create_task(self._handle_request(request_frame, timeout_seconds))
+            receiver.tasks.add(task)
+            timer = loop.call_later(timeout_seconds, self._time_out_request, number)  # cheaper than `asyncio.timeout`
+            task.add_done_callback(partial(self._finish_request, number, len(request_frame.payload), timer))
 
-    def _finish_request(self, number: int, size: int) -> None:
-        self._running.pop(number, None)
+    def _finish_request(self, number: int, size: int, timer: asyncio.TimerHandle, task: asyncio.Task[None]) -> None:
+        timer.cancel()
+        del self._running[number]
+        self._receiver.tasks.discard(task)
         self._receiver.release_capacity(size)
 
-    async def _handle_request(self, request_frame: RequestFrame) -> None:
-        timeout_seconds = min(request_frame.timeout_ms / 1000, REQUEST_TIMEOUT_SECONDS_MAX)
+    def _time_out_request(self, number: int) -> None:
+        task = self._running.get(number)
+        if task is not None and task.cancel():
+            self.send_frame(OutcomeUnknownFrame(number, _TIMEOUT_REASON))
+
+    async def _handle_request(self, request_frame: RequestFrame, timeout_seconds: float) -> None:
         try:
-            async with asyncio.timeout(timeout_seconds):
-                header, payload = await self._receiver.handler(
-                    ForwardedRequest(self.peer, request_frame.header, request_frame.payload, timeout_seconds)
-                )
+            header, payload = await self._receiver.handler(
+                ForwardedRequest(self.peer, request_frame.header, request_frame.payload, timeout_seconds)
+            )
             response_frame = encode(ResponseFrame(request_frame.number, header, payload), self.peer_format)
         except ForwardRejected as error:
             response_frame = encode(RejectFrame(request_frame.number, truncate_reason(str(error))), self.peer_format)
@@ -228,9 +240,7 @@ class _ReceiverLink(ForwardLink):
                 OutcomeUnknownFrame(request_frame.number, truncate_reason(str(error))), self.peer_format
             )
         except TimeoutError:
-            response_frame = encode(
-                OutcomeUnknownFrame(request_frame.number, "the request timed out on the active node"), self.peer_format
-            )
+            response_frame = encode(OutcomeUnknownFrame(request_frame.number, _TIMEOUT_REASON), self.peer_format)
         except ForwardFrameInvalid as error:
             response_frame = encode(
                 OutcomeUnknownFrame(request_frame.number, f"the response was too large to forward: {error}"),

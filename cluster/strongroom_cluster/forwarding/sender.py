@@ -76,23 +76,16 @@ class ForwardSender:
         Raises ForwardRejected if the request certainly had no effect, as when it is too large. Raises
         ForwardOutcomeUnknown if it was sent but no response arrived.
         """
-        link: _SenderLink | None = None
-        started_at = asyncio.get_running_loop().time()
+        size = len(payload)
+        link = self._links.get((peer, address))
+        if link is None or self._is_closed or not link.is_ready or not self._in_flight_limit.try_acquire(size):
+            started_at = asyncio.get_running_loop().time()
+            link = await self._wait_for_link((peer, address), size, timeout_seconds)
+            timeout_seconds -= asyncio.get_running_loop().time() - started_at
         try:
-            async with asyncio.timeout(timeout_seconds):
-                await self._in_flight_limit.acquire(len(payload))
-                try:
-                    writable_link = await self._acquire_link((peer, address))
-                    remaining_seconds = timeout_seconds - (asyncio.get_running_loop().time() - started_at)
-                    request_number = writable_link.send_request(header, payload, max(1, int(remaining_seconds * 1000)))
-                    link = writable_link
-                    return await link.wait_for_response(request_number)
-                finally:
-                    self._in_flight_limit.release(len(payload))
-        except TimeoutError:
-            if link is None:
-                raise ForwardRejected("the request could not be sent to the active node in time") from None
-            raise ForwardOutcomeUnknown("the active node did not respond in time") from None
+            return await link.exchange(header, payload, timeout_seconds)
+        finally:
+            self._in_flight_limit.release(size)
 
     def abandon_peer(self, peer: str) -> None:
         """Close the links to a former active node. Its pending requests fail with ForwardOutcomeUnknown."""
@@ -116,6 +109,19 @@ class ForwardSender:
         await asyncio.gather(*dials, return_exceptions=True)
 
     # Connecting
+
+    async def _wait_for_link(self, target: tuple[str, str], size: int, timeout_seconds: float) -> "_SenderLink":
+        """Reserve capacity for a request of `size` bytes, and return a writable link. Raises ForwardRejected."""
+        try:
+            async with asyncio.timeout(timeout_seconds):
+                await self._in_flight_limit.acquire(size)
+                try:
+                    return await self._acquire_link(target)
+                except BaseException:
+                    self._in_flight_limit.release(size)
+                    raise
+        except TimeoutError:
+            raise ForwardRejected("the request could not be sent to the active node in time") from None
 
     async def _acquire_link(self, target: tuple[str, str]) -> "_SenderLink":
         """Return a writable link to the target, dialing if necessary. Raises ForwardRejected."""
@@ -223,6 +229,11 @@ class _SenderLink(ForwardLink):
         """Return whether requests may be sent."""
         return self.is_open and not self._is_retired
 
+    @property
+    def is_ready(self) -> bool:
+        """Return whether a request can be sent without waiting."""
+        return self.is_writable and not self._is_retired and self.is_open
+
     def retire(self) -> None:
         """Stop using the link, and close it once no request is pending."""
         self._is_retired = True
@@ -239,26 +250,28 @@ class _SenderLink(ForwardLink):
         """Wait until the write buffer has drained or the connection is closed."""
         await self._writable.wait()
 
-    def send_request(self, header: Mapping[str, str], payload: bytes, timeout_ms: int) -> int:
-        """Send a request and return its number. Raises ForwardRejected if it was not sent."""
+    async def exchange(self, header: Mapping[str, str], payload: bytes, timeout_seconds: float) -> ForwardedResponse:
+        """Send a request and return its response. If the wait times out or is canceled, send the peer a Cancel frame.
+
+        Raises ForwardRejected if the request was not sent or had no effect, or ForwardOutcomeUnknown.
+        """
         if not self.is_usable:
             raise ForwardRejected("the connection to the active node has just closed")
         number = self._last_request_number + 1
         try:
-            data = encode(RequestFrame(number, timeout_ms, header, payload), self.peer_format)
+            data = encode(RequestFrame(number, max(1, int(timeout_seconds * 1000)), header, payload), self.peer_format)
         except ForwardFrameInvalid as error:
             raise ForwardRejected(str(error)) from error
         self._last_request_number = number
-        self._in_flight[number] = asyncio.get_running_loop().create_future()
+        loop = asyncio.get_running_loop()
+        response_future: asyncio.Future[ForwardedResponse] = loop.create_future()
+        self._in_flight[number] = response_future
+        timer = loop.call_later(timeout_seconds, _time_out_response, response_future)  # cheaper than `asyncio.timeout`
         self.send(data)
-        return number
-
-    async def wait_for_response(self, number: int) -> ForwardedResponse:
-        """Wait for the response to a request. If the wait is canceled, send the peer a Cancel frame."""
-        response_future = self._in_flight[number]
         try:
             return await response_future
         finally:
+            timer.cancel()
             if self._in_flight.pop(number, None) is not None and self.is_open:
                 self.send_frame(CancelFrame(number))
             if self._is_retired and not self._in_flight:
@@ -332,6 +345,11 @@ class _SenderLink(ForwardLink):
                 response_future.set_exception(error)
 
 
+def _time_out_response(response_future: asyncio.Future[ForwardedResponse]) -> None:
+    if not response_future.done():
+        response_future.set_exception(ForwardOutcomeUnknown("the active node did not respond in time"))
+
+
 def _require_peer(link: ForwardLink, peer: str) -> None:
     if link.peer != peer:
         raise CertificateInvalid("a different node responds at this address")
@@ -346,9 +364,16 @@ class _InFlightLimit:
         self._drain_waiters: list[asyncio.Future[None]] = []
         self._waiters: deque[tuple[asyncio.Future[None], int]] = deque()
 
+    def try_acquire(self, size: int) -> bool:
+        """Reserve capacity until `release` if that needs no wait, and return whether it is reserved."""
+        if self._waiters or not self._has_capacity(size):
+            return False
+        self._reserve_capacity(size)
+        return True
+
     async def acquire(self, size: int) -> None:
         """Reserve capacity until `release`. Raises ForwardRejected if too many requests are already waiting."""
-        if self._waiters or not self._has_capacity(size):
+        if not self.try_acquire(size):
             if len(self._waiters) >= WAITING_REQUESTS_MAX:
                 raise ForwardRejected("too many requests are waiting for the active node")
             waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -363,8 +388,6 @@ class _InFlightLimit:
                         self._waiters.remove((waiter, size))
                     self._admit_waiters()
                 raise
-        else:
-            self._reserve_capacity(size)
 
     async def wait_until_empty(self, timeout_seconds: float) -> None:
         """Wait up to `timeout_seconds` until no request is in flight."""

@@ -210,13 +210,15 @@ class PeerConnections:
             self._not_isolated.set()
 
     async def _handle_forwarded(self, request: ForwardedRequest) -> ForwardedResponse:
-        await self._not_isolated.wait()
+        if not self._not_isolated.is_set():
+            await self._not_isolated.wait()
         try:
             response = await self._handler(request)
         except ForwardRejected:
             await self._not_isolated.wait()
             raise
-        await self._not_isolated.wait()
+        if not self._not_isolated.is_set():
+            await self._not_isolated.wait()
         return response
 
     async def close(self, grace_seconds: float = CLOSE_GRACE_PERIOD_SECONDS) -> None:

@@ -5,6 +5,7 @@ type for the receiver to instantiate.
 """
 
 from collections.abc import Callable
+from operator import attrgetter
 from typing import Any, Final
 
 import msgspec
@@ -48,6 +49,7 @@ class _WireRequest(Call, array_like=True):
 
 
 _decode: Final = msgspec.msgpack.Decoder(_WireRequest).decode
+_get_wire_fields: Final = attrgetter(*_WireRequest.__struct_fields__)
 _FIRST_RELEASE_ARRAY_HEADER: Final = b"\x9f"
 """The msgpack header of a 15-element array. In the first release, a forwarded request had 15 fields.
 
@@ -62,7 +64,7 @@ def encode_request(request: Request) -> bytes:
     whose body is a JSON object, because the receiver decodes it from the body. It is also not sent if it is empty and
     the body has not been decoded yet.
     """
-    wire_request = _WireRequest(*[getattr(request, name) for name in _WireRequest.__struct_fields__])
+    wire_request = _WireRequest(*_get_wire_fields(request))
     if request.operation is Operation.CREATE:
         wire_request.operation = Operation.UPDATE
     if _can_omit_fields(request):

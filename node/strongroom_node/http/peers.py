@@ -62,13 +62,14 @@ class PeerRequestHandler:
         peers, forwarder = core.cluster.peer_handlers, core.cluster.forwarder
         if peers is None or forwarder is None:
             raise ForwardRejected("clustering is not configured on this node")
-        if (reply := await self._handle_on_any_node(peers, forwarder, forwarded)) is not None:
+        is_client_request = forwarded.header.get(KIND_FIELD) == "request"
+        if not is_client_request and (reply := await self._handle_on_any_node(peers, forwarder, forwarded)) is not None:
             return reply
         if not core.is_active:
             raise ForwardRejected("this node is not active")
         index = 0
         try:
-            if forwarded.header.get(KIND_FIELD) == "request":
+            if is_client_request:
                 request = decode_request(forwarded.payload, defer_forwarded_body)
                 expected_term = _parse_term(forwarded.header.get(TERM_FIELD, "0"), request.id)
                 request.lead = expected_term
