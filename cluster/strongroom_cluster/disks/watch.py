@@ -111,9 +111,11 @@ class DiskThread:
         self._work = work
         if should_wait and self._is_volatile:
             self._run_work()
+        elif self._thread is not None:
+            self._jobs.put(self._run_work)
         else:
             self._submit(self._run_work)
-        if should_wait and self._result_lock.acquire(timeout=TICK_SECONDS):
+        if should_wait and self._result_lock.acquire(True, TICK_SECONDS):  # keywords would double the cost of the call
             self._watch.health.record_instant()
             on_done(*self._result)
         else:

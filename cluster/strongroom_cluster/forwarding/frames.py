@@ -87,6 +87,7 @@ class WelcomeFrame(formats.WireMessage, frozen=True, tag=0):
 
 Frame = WelcomeFrame | RequestFrame | ResponseFrame | RejectFrame | OutcomeUnknownFrame | CancelFrame | ShutdownFrame
 
+_FRAMES_WITH_PAYLOAD: Final = (RequestFrame, ResponseFrame)
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Frame))
 
 # The field counts of the first release's frames. Never add to this table.
@@ -109,7 +110,7 @@ def encode(frame: Frame, peer_format: int = formats.LATEST_FORMAT) -> bytes:
 
     Raises ForwardFrameInvalid for a frame that the peer would reject.
     """
-    if isinstance(frame, RequestFrame | ResponseFrame):
+    if isinstance(frame, _FRAMES_WITH_PAYLOAD):
         check_size_limits(frame.header, frame.payload)
     body = (
         _encode(frame)
@@ -127,7 +128,9 @@ def check_size_limits(header: Mapping[str, str], payload: bytes) -> None:
         raise ForwardFrameInvalid(f"the payload exceeds the forwarding limit of {PAYLOAD_BYTES_MAX} bytes")
     if len(header) > HEADER_PAIRS_MAX:
         raise ForwardFrameInvalid(f"a header has more than {HEADER_PAIRS_MAX} fields")
-    if any(len(text.encode(errors="replace")) > TEXT_BYTES_MAX for pair in header.items() for text in pair):
+    texts = (*header, *header.values())
+    may_be_too_long = 4 * len("".join(texts)) > TEXT_BYTES_MAX  # a character has at most four bytes
+    if may_be_too_long and any(len(text.encode(errors="replace")) > TEXT_BYTES_MAX for text in texts):
         raise ForwardFrameInvalid(f"a header field is longer than {TEXT_BYTES_MAX} bytes")
 
 

@@ -78,7 +78,7 @@ class RaftLog(NotifyingLog):
     @property
     def active_term(self) -> int:
         """Return the term in which this node is active, or 0 if it is not active."""
-        return self.core.raft.term if self.is_active else 0
+        return self.core.raft.term if self._is_running and self.core.may_propose else 0  # `is_active`, without a call
 
     @property
     def term_if_leader_tags_writes(self) -> int:

@@ -15,7 +15,7 @@ from strongroom_cluster.errors import ProposalDiskHung, ProposalRejected
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_cluster.traces import RequestTraces
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
-from strongroom_node.ha.index_header import OtherClusterIndex, RequiredIndex, parse_required_index
+from strongroom_node.ha.index_header import NO_REQUIRED_INDEX, OtherClusterIndex, RequiredIndex, parse_required_index
 from strongroom_node.ha.log import ForwarderLog
 from strongroom_node.ha.wire import ForwardedMessageInvalid, encode_request, unpack_response
 from strongroom_node.sdk.errors import (
@@ -139,7 +139,7 @@ class RequestForwarder:
             required_index = parse_required_index(request.headers, self._cluster_id)
         except OtherClusterIndex as other_cluster_index:
             await self._wait_for_other_cluster_index(other_cluster_index, self.obtain_read_index)
-            required_index = RequiredIndex()
+            required_index = NO_REQUIRED_INDEX
         active_term = self._log.active_term
         should_forward = not active_term and self._should_forward(request, required_index)
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
@@ -176,7 +176,7 @@ class RequestForwarder:
         request.lead = min(active_term, request.lead)
         deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
         try:
-            return await self._handle_locally(request, RequiredIndex(), active_term, deadline)
+            return await self._handle_locally(request, NO_REQUIRED_INDEX, active_term, deadline)
         except NotActive as error:
             raise ForwardRejected("this node is no longer the active node") from error
 
@@ -236,8 +236,9 @@ class RequestForwarder:
             raise
         finally:
             CURRENT_WRITES.reset(context_token)
-            request.has_effect = request.has_effect or not request_writes.has_no_effect
-        if active_term or request_writes.last_seen_write is not None:
+            has_effect = not request_writes.has_no_effect
+            request.has_effect = request.has_effect or has_effect
+        if (active_term and not has_effect) or request_writes.last_seen_write is not None:
             await self._confirm_response(request, request_writes, active_term, confirmation, deadline)
         if self._log.store_generation != request_writes.store_generation and not _can_skip_leadership_check(
             request, request_writes
@@ -362,7 +363,7 @@ class RequestForwarder:
                 raise _NothingWritten from unknown_outcome
             request.written = writes[-1].keys
             response = await self._handle_locally(
-                request, RequiredIndex(), 0, time.monotonic() + LEADER_TIMEOUT_SECONDS
+                request, NO_REQUIRED_INDEX, 0, time.monotonic() + LEADER_TIMEOUT_SECONDS
             )
         except (RequestError, StorageError) as error:  # do not report a failure, because the write may have committed
             raise self._record_unknown_outcome() from error

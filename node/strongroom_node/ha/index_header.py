@@ -39,7 +39,7 @@ class OtherClusterIndex(PreconditionFailed):
         self.cluster_id, self.index = cluster_id, index
 
 
-_NO_REQUIRED_INDEX: Final = RequiredIndex()
+NO_REQUIRED_INDEX: Final = RequiredIndex()
 
 
 @lru_cache(maxsize=1)
@@ -56,7 +56,7 @@ def parse_required_index(headers: Mapping[str, str], get_cluster_id: Callable[[]
     """
     value = headers.get(_INDEX_KEY)
     if value is None:
-        return _NO_REQUIRED_INDEX
+        return NO_REQUIRED_INDEX
     try:
         text = base64.b64decode(value[:_HEADER_CHARACTERS_MAX], validate=True).decode("ascii")
         state, _, checksum = text.rpartition(":")
