@@ -290,13 +290,16 @@ class RaftCore:
             current_time = now()
             if self.configuration.removed_peers:
                 self.configuration.disconnect_removed_peers(current_time)
-            self.reads.fail_reads_of_previous_role()
+            has_reads = self.reads.has_pending_reads()
+            if has_reads:
+                self.reads.fail_reads_of_previous_role()
             if self.raft.is_leader:
-                self._run_leader_duties(current_time)
+                self._run_leader_duties(current_time, has_reads=has_reads)
             else:
                 self.transfer.clear()
                 self.reads.send_requests(current_time)
-            self.reads.expire(current_time)
+            if has_reads:
+                self.reads.expire(current_time)
             self.restore_coordinator.run_iteration(current_time)
             applicable_index = min(self.raft.commit_index, self.journal.durable_index)
             if self.raft.applied_index < applicable_index and self.space.may_attempt_write(
@@ -304,13 +307,14 @@ class RaftCore:
             ):
                 self.wake()
 
-    def _run_leader_duties(self, current_time: float) -> None:
+    def _run_leader_duties(self, current_time: float, *, has_reads: bool) -> None:
         """Replicate new entries and perform the leader's other periodic work."""
-        if self.leader_replication.is_round_due(current_time):
+        if self.configuration.progress and self.leader_replication.is_round_due(current_time):
             self.raft.send_entries()
-        else:
+        elif has_reads:
             self.reads.send_requests(current_time)
-        self.leader_replication.complete_confirmed_reads()
+        if has_reads:
+            self.leader_replication.complete_confirmed_reads()
         members = self.configuration.find_members_to_propose()
         if members is not None and self.may_propose and not self.lacks_space:
             self.change_members(members, lambda _index: None)

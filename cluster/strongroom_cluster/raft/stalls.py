@@ -54,10 +54,8 @@ class StallTolerance:
         current_time = now()
         seconds_since_iteration = current_time - self._last_iteration_at
         self._last_iteration_at = current_time
-        if (
-            is_tolerated_stall(seconds_since_iteration)
-            and seconds_since_iteration > self._timings.heartbeat_interval_seconds
-        ):
+        is_late = seconds_since_iteration > self._timings.heartbeat_interval_seconds
+        if is_late and is_tolerated_stall(seconds_since_iteration):
             stall_seconds = seconds_since_iteration - self._timings.heartbeat_interval_seconds
             self.own_stall_seconds += stall_seconds
             if self._raft.is_leader:

@@ -67,6 +67,10 @@ class ReadIndexProtocol:
         ):
             self._confirm_leadership(current_time)
 
+    def has_pending_reads(self) -> bool:
+        """Return whether any read is waiting, in either role."""
+        return not (self._leader_reads.is_idle and self._follower_reads.is_idle)
+
     def fail_reads_of_previous_role(self) -> None:
         """Fail the reads that were queued for this node's previous role."""
         if self._raft.is_leader:

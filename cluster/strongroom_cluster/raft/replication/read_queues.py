@@ -29,6 +29,11 @@ class LeaderReads:
     _unsent: int = 0  # number of reads at the end of the queue that have no round yet
 
     @property
+    def is_idle(self) -> bool:
+        """Return whether no read is pending."""
+        return not self._queue
+
+    @property
     def needs_round(self) -> bool:
         """Return whether any read is waiting for a round to be sent."""
         return self._unsent > 0
