@@ -269,17 +269,18 @@ class RequestForwarder:
         if request_writes.last_seen_write is not None:
             await request_writes.wait_for_seen_writes()
         if active_term and not _can_skip_leadership_check(request, request_writes):
-            await self._confirm_leadership(request, active_term, confirmation, deadline)
+            confirmation = confirmation or self._log.confirm_leadership(active_term)
+            if confirmation is not None:  # a single node needs none
+                await self._confirm_leadership(request, active_term, confirmation, deadline)
 
     async def _confirm_leadership(
         self, request: Request, active_term: int, confirmation: asyncio.Future[int | None] | None, deadline: float
     ) -> None:
-        """Verify that this node was active throughout. `confirmation` may be a check that is already in progress.
+        """Verify that this node was active throughout. `confirmation` is the check in progress.
 
         If another node has taken over, the response may miss writes that the other node acknowledged. In that case,
         raise NotActive if the request certainly had no effect, and otherwise Unavailable.
         """
-        confirmation = confirmation or self._log.confirm_leadership(active_term)
         while confirmation is not None and await confirmation is None:
             if self._log.active_term != active_term:
                 if _is_read_only(request):
