@@ -15,12 +15,12 @@ from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.core import RaftCore
-from strongroom_cluster.raft.disk.space import DISK_CHECK_INTERVAL_SECONDS
-from strongroom_cluster.raft.idle import can_pause_until, can_skip_next_tick, is_settled
+from strongroom_cluster.raft.disk.space import DISK_CHECK_INTERVAL_SECONDS, DiskStatus
 from strongroom_cluster.raft.journal_writer import JournalWriter
 from strongroom_cluster.raft.messages import AppendEntries, Message
 from strongroom_cluster.raft.proposals import InFlightProposals, resolve_proposal
 from strongroom_cluster.raft.read_batcher import ReadIndexBatcher
+from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.traces import FIRST_TAGGING_FORMAT
 from strongroom_storage.aligned_timers import IDLE_INTERVAL_SECONDS, get_aligned_delay
 
@@ -424,3 +424,35 @@ class RaftLog(NotifyingLog):
         notifier.set_state(LeadershipState.ACTIVE if self.is_active else LeadershipState.STANDBY)
         notifier.set_disk_full(is_full=self.core.lacks_space)
         notifier.set_leader(self.core.raft.leader)
+
+
+# The ticks that an idle node omits (ADR 0094)
+
+
+def is_settled(core: RaftCore) -> bool:
+    """Return whether every entry is applied, and nothing is in progress that a tick would retry or time out."""
+    return (
+        core.raft.applied_index == core.journal.last_index
+        and core.space.disk_status is DiskStatus.SUFFICIENT
+        and not core.disk_health.is_hung
+        and core.transfer.successor is None
+        and not core.restore_coordinator.is_in_progress
+        and not core.configuration.removed_peers
+    )
+
+
+def can_skip_next_tick(core: RaftCore, timings: RaftTimings, tick_started_at: float) -> bool:
+    """Return whether this leader has just sent a round, and neither another nor CheckQuorum is due at the next tick."""
+    replication = core.leader_replication
+    return (
+        timings.tick_interval_seconds < timings.heartbeat_interval_seconds
+        and replication.has_recent_round(tick_started_at)
+        and replication.have_followers_responded(tick_started_at - timings.quorum_timeout_seconds / 2)
+    )
+
+
+def can_pause_until(core: RaftCore, wake_time: float) -> bool:
+    """Return whether a follower or a single node needs no tick before `wake_time`, unless it is woken."""
+    if core.raft.is_leader:
+        return core.is_sole_leader and not core.configuration.progress
+    return core.elections.has_recent_leader_contact and wake_time < core.raft.election_deadline

@@ -4,7 +4,7 @@ import pytest
 from support.harness.polling import wait_until
 
 from strongroom_cluster.raft import clock
-from strongroom_cluster.raft.idle import can_pause_until, can_skip_next_tick, is_settled
+from strongroom_cluster.raft.log import can_pause_until, can_skip_next_tick, is_settled
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_cluster.raft.timeouts import RaftTimings
 
