@@ -64,6 +64,7 @@ from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.pool import WorkerPool
 from strongroom_node.workers.shared_memory import NodeSharedMemory
 from strongroom_storage import process_memory
+from strongroom_storage.backends.lmdb import LMDBBackend
 
 if TYPE_CHECKING:
     from strongroom_node.server.self_init.evaluation import ValueEvaluator
@@ -155,18 +156,15 @@ class ServerNode:
         self._background = LoopSupervisor()
         self.workers: WorkerPool | None = None
         if shared_memory is not None and shared_backend is not None:
-            handlers = WorkerHandlers(
-                self.core,
-                self.listeners,
-                self._log,
-                str(shared_backend.file.parent),
-                lambda: self.is_memory_locked,
-                shared_memory,
-            )
-            self.workers = WorkerPool(
-                self.core, shared_backend, handlers, shared_memory, worker_count, is_on_demand=self.config.workers < 0
-            )
+            self.workers = self._create_worker_pool(shared_backend, shared_memory)
         self._register_metrics()
+
+    def _create_worker_pool(self, backend: LMDBBackend, shared_memory: NodeSharedMemory) -> WorkerPool:
+        handlers = WorkerHandlers(
+            self.core, self.listeners, self._log, str(backend.file.parent), lambda: self.is_memory_locked, shared_memory
+        )
+        count = self.memory_plan.worker_count
+        return WorkerPool(self.core, backend, handlers, shared_memory, count, is_on_demand=self.config.workers < 0)
 
     def _open_storage(self) -> OpenedStorage:
         storage_type = "inmem" if self.config.storage is None else self.config.storage.type

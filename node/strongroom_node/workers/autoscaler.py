@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 from time import monotonic
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 import structlog
 
@@ -16,12 +16,32 @@ from strongroom_storage.aligned_timers import get_aligned_delay
 
 if TYPE_CHECKING:
     from strongroom_node.runtime.core import Core
-    from strongroom_node.workers.pool import WorkerPool
 
 IDLE_SAMPLE_INTERVAL_SECONDS: Final = 5.0
 """The sample interval while the node has no workers and is far from needing one."""
 
 _log = structlog.get_logger("server.workers")
+
+
+class ScalablePool(Protocol):
+    """The part of `WorkerPool` that the autoscaler uses."""
+
+    may_start: asyncio.Event
+    processes: list[WorkerProcess]
+    connection_count: int
+
+    @property
+    def forwarded_count(self) -> int:
+        """Return how many client requests the workers have forwarded."""
+        ...
+
+    def reserve_connections(self, process: WorkerProcess | None, count: int) -> None:
+        """Assign the next `count` connections to a process."""
+        ...
+
+    async def run_worker(self, previous_delay_seconds: float) -> float:
+        """Run a worker until it exits, and return the delay before the next start."""
+        ...
 
 
 class _Counters(NamedTuple):
@@ -37,7 +57,7 @@ class _Counters(NamedTuple):
 class Autoscaler:
     """Sizes a pool while `run` is active. It reads existing counters, and adds no work to a request."""
 
-    def __init__(self, pool: "WorkerPool", core: "Core", listeners: Sequence[Listener], workers_max: int) -> None:
+    def __init__(self, pool: ScalablePool, core: "Core", listeners: Sequence[Listener], workers_max: int) -> None:
         self._pool = pool
         self._core = core
         self._workers_max = workers_max

@@ -33,6 +33,9 @@ The delay grows each time a worker exits before it is ready, because each start 
 MISSED_REPORTS_MAX: Final = 30
 """A worker that misses this many reports is considered hung, and is killed because its clients are blocked."""
 
+DEDICATED_CORE_WORKERS_MIN: Final = 3
+"""From this number of workers on, the core process takes no turn at new connections, because they all wait for it."""
+
 _log = structlog.get_logger("server.workers")
 
 
@@ -134,11 +137,10 @@ class WorkerPool:
         if self._reserved_count and (self._reserved_process is None or self._reserved_process.is_serving):
             self._reserved_count -= 1
             return self._reserved_process
-        cycle = [process for process in self.processes if process.is_serving]
-        if len(cycle) > 1:
-            cycle *= 2  # the core process gets half a share, because all workers wait for it
-        slot = self.connection_count % (len(cycle) + self.core_connections_per_cycle) if cycle else 0
-        return cycle[slot] if slot < len(cycle) else None
+        serving = [process for process in self.processes if process.is_serving]
+        core_count = self.core_connections_per_cycle if len(serving) < DEDICATED_CORE_WORKERS_MIN else 0
+        slot = self.connection_count % (len(serving) + core_count) if serving else 0
+        return serving[slot] if slot < len(serving) else None
 
     async def run_worker(self, previous_delay_seconds: float) -> float:
         """Start a worker, and monitor it until it exits. Return the delay before the next start."""
