@@ -13,6 +13,7 @@ from webauthn import helpers
 from webauthn.helpers.cose import COSEAlgorithmIdentifier
 from webauthn.helpers.exceptions import WebAuthnException
 
+from strongroom_node.identity.mfa.passkeys.cbor_limits import check_authenticator_data, check_cbor
 from strongroom_node.identity.mfa.passkeys.options import ALGORITHMS
 from strongroom_node.identity.mfa.records import WEBAUTHN_RESPONSE_CHARACTERS_MAX, Passkey, WebAuthnSettings
 from strongroom_node.identity.mfa.services.service import FactorRejected
@@ -32,6 +33,7 @@ def verify_registration(
     with _translate_errors("credential"):
         credential = helpers.parse_registration_credential_json(_decode(encoded))
         challenge = _read_challenge(credential.response.client_data_json)
+        credential.response.attestation_object = _remove_attestation(credential.response.attestation_object)
         verified = webauthn.verify_registration_response(
             credential=credential,
             expected_challenge=challenge,
@@ -73,6 +75,7 @@ def verify_assertion(
         if passkey is None or (credential.response.user_handle or passkey.user_handle) != passkey.user_handle:
             raise FactorRejected("the passkey is not enrolled for this entity and MFA method")
         challenge = _read_challenge(credential.response.client_data_json)
+        check_authenticator_data(credential.response.authenticator_data)
         verified = webauthn.verify_authentication_response(
             credential=credential,
             expected_challenge=challenge,
@@ -92,6 +95,16 @@ def _decode(encoded: str) -> str:
     if len(encoded) > WEBAUTHN_RESPONSE_CHARACTERS_MAX:
         raise FactorRejected(f"the WebAuthn response exceeds {WEBAUTHN_RESPONSE_CHARACTERS_MAX} characters")
     return decode_base64url(encoded).decode()
+
+
+def _remove_attestation(attestation_object: bytes) -> bytes:
+    """Drop a statement that a client sent unasked. Nothing relies on it, so its certificates need not be parsed."""
+    check_cbor(attestation_object)
+    data = helpers.parse_cbor(attestation_object)["authData"]
+    if not isinstance(data, bytes):
+        raise FactorRejected("invalid credential: authData is not a byte string")
+    check_authenticator_data(data)
+    return helpers.encode_cbor({"fmt": "none", "attStmt": {}, "authData": data})
 
 
 def _read_challenge(client_data_json: bytes) -> bytes:
