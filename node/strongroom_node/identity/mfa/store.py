@@ -162,6 +162,13 @@ class MFAStore:
         """Return whether an entity has a TOTP secret or a passkey for a method."""
         return self.view.get(f"{records.SECRET_PREFIX}{method_id}/{entity_id}") is not None
 
+    def has_passkey(self, entity_id: str) -> bool:
+        """Return whether an entity has a passkey for any method."""
+        return any(
+            isinstance(method.settings, WebAuthnSettings) and self.has_secret(method.id, entity_id)
+            for method in self.list_methods()
+        )
+
     def list_enrolled(self, method_id: str, after: str, limit: int) -> list[str]:
         """Return one page of the IDs of the entities that have a TOTP secret or a passkey for a method."""
         return self.view.list_page(f"{records.SECRET_PREFIX}{method_id}/", after, limit)

@@ -50,9 +50,16 @@ class _Caller:
         return EntityPasskeys(self.identity.mfa, method, entity_id, generation=self.identity.get_generation(entity_id))
 
     def list_enrollment_methods(self, passkeys: EntityPasskeys) -> list[MFAMethod]:
-        """Return the other methods that may authorize a new passkey now; none once the caller has one."""
+        """Return the other methods that may authorize the caller's first passkey for a method.
+
+        Once the caller has a passkey for any method, only passkeys count, because an approval accepts every method.
+        """
+        mfa = self.identity.mfa
         method_ids = () if passkeys.list_all() else passkeys.settings.enrollment_method_ids
-        return [method for method in map(self.identity.mfa.get_method, method_ids) if method is not None]
+        methods = [method for method in map(mfa.get_method, method_ids) if method is not None]
+        if mfa.has_passkey(self.user.identity.id):
+            return [method for method in methods if isinstance(method.settings, WebAuthnSettings)]
+        return methods
 
 
 def _identify_token_holder(engine: "SystemEngine", request: Request) -> _Caller:
@@ -264,7 +271,7 @@ PATHS: Final = allow_in_namespaces(
         },
         update=create_challenge,
         unauthenticated=True,
-        where=Where.ANY_NODE,
+        where=Where.ACTIVE,  # a secondary site may not have the pending login or the newest passkey yet
         body_bytes_max=_BODY_BYTES_MAX,
         reaches=Reach.OWN_OBJECTS,
         response_fields={

@@ -10,6 +10,7 @@ from support.samples.passkeys import METHODS, ORIGIN
 
 from strongroom_node.identity.mfa.passkeys import store
 from strongroom_node.identity.mfa.passkeys.store import EntityPasskeys, Proof
+from strongroom_node.identity.mfa.pending import PendingLogins
 from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.identity.mfa.validator import MFAValidator
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
@@ -117,6 +118,16 @@ async def test_passkey_of_an_earlier_method_can_authorize_the_first_of_a_new_one
     assert await ann.enroll(
         SoftwarePasskey(ORIGIN), method_id="new", mfa_payload={"passkey": [await ann.sign("enroll")]}
     )
+
+
+async def test_passcode_adds_no_passkey_for_a_new_method_beside_one_of_an_earlier_method(party, ann):
+    app = await add_totp(ann, may_enroll=True)
+    totp_id = party.node.core.components.identity.mfa.find_method("app").id
+    await party.write_method("new", enrollment_method_ids=[totp_id, party.method_id])
+    with pytest.raises(PermissionDenied, match=NEEDS_PROOF):
+        await ann.enroll(SoftwarePasskey(ORIGIN), method_id="new", mfa_payload={"app": [app.passcode()]})
+    offered = (await ann.call("challenge", purpose="create", method_id="new"))["enrollment_methods"]
+    assert [method["name"] for method in offered] == ["passkey"]
 
 
 async def test_invitation_works_once_for_its_entity_until_it_expires_or_is_replaced(node, ann, bob):
@@ -251,3 +262,32 @@ async def test_offboarding_invalidates_invitation_and_pending_login_even_if_the_
     with pytest.raises(PermissionDenied, match="wrong, used or expired"):
         await bob.enroll(invitation=invitation, mfa_request_id=await bob.start_login())
     assert await bob.enroll_by_invitation(mfa_request_id=await bob.start_login())
+
+
+async def test_unknown_login_and_login_of_a_disabled_mount_get_no_challenge(node, party, ann):
+    await party.enforce()
+    login_id = await ann.start_login()
+    await node.request("delete", "sys/auth/userpass")
+    for request_id in (login_id, "unknown"):
+        with pytest.raises(BadRequest, match="invalid request ID"):
+            await ann.challenge("login", mfa_request_id=request_id)
+
+
+async def test_secret_for_a_login_that_has_ended_is_not_stored(node):
+    pending_logins = PendingLogins(node.core.components.identity.mfa)
+    with pytest.raises(BadRequest, match="invalid request ID"):
+        await pending_logins.add_new_secret("ended", "method", None)
+
+
+async def test_offboarding_during_the_second_factor_of_a_single_phase_login_denies_it(party, bob, monkeypatch):
+    app = await add_totp(bob, may_enroll=False)
+    await party.enforce(party.node.core.components.identity.mfa.find_method("app").id)
+    validate = MFAValidator.validate
+
+    async def validate_then_offboard(*arguments):
+        await validate(*arguments)
+        await party.root(f"sys/offboard/{bob.entity_id}")
+
+    monkeypatch.setattr(MFAValidator, "validate", validate_then_offboard)
+    with pytest.raises(PermissionDenied):
+        await bob.send_password(headers={"X-Vault-MFA": f"app:{app.passcode()}"})

@@ -4,7 +4,7 @@ from typing import Final, cast
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.identity.mfa.pending import PendingLogins
-from strongroom_node.identity.mfa.records import MFAMethod, TOTPSettings, WebAuthnSettings
+from strongroom_node.identity.mfa.records import MFAMethod, TOTPSettings
 from strongroom_node.identity.mfa.self_enrollment import may_self_enroll
 from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.identity.mfa.validator import check_passcode
@@ -24,12 +24,11 @@ from strongroom_storage.crypto.entropy import random_bytes
 async def generate_for_caller(engine: IdentityEngine, request: Request) -> Response:
     """Generate a TOTP secret for the caller's own entity, unless it has a passkey, which a passcode could bypass."""
     method = _require_totp_method(engine, request)
-    entity, mfa = _require_caller_entity(engine, request), engine.store.mfa
-    for other in mfa.list_methods():
-        if isinstance(other.settings, WebAuthnSettings) and mfa.has_secret(other.id, entity.id):
-            raise PermissionDenied(
-                "permission denied: the entity has a passkey, so only an administrator can enroll it in TOTP"
-            )
+    entity = _require_caller_entity(engine, request)
+    if engine.store.mfa.has_passkey(entity.id):
+        raise PermissionDenied(
+            "permission denied: the entity has a passkey, so only an administrator can enroll it in TOTP"
+        )
     return await _generate_secret(engine, method, entity)
 
 
