@@ -29,6 +29,8 @@ _CSP_TEMPLATE: Final = (
     "form-action 'none'; frame-ancestors 'none'; base-uri 'none'; require-trusted-types-for 'script'; "
     "trusted-types 'none'"
 )
+_PASSKEY_PAGE: Final = "/ui/vault/passkey"
+"""The page that signs a challenge for the CLI. Only it may submit a form, and only to the user's own computer."""
 _NOT_FOUND: Final = EncodedResponse(404, encode_error_body(()))
 _DISABLED: Final = EncodedResponse(
     404, encode_error_body(("the web UI is disabled; set `ui = true` in the configuration",))
@@ -87,6 +89,8 @@ def serve_ui(
     headers = dict(assets.headers)
     if _is_manual(target[0]):
         headers[_CSP_HEADER] = manual.CONTENT_SECURITY_POLICY
+    elif target[0] == _PASSKEY_PAGE:
+        headers[_CSP_HEADER] = headers[_CSP_HEADER].replace("form-action 'none'", "form-action http://127.0.0.1:*")
     if not components.barrier.is_sealed:
         builtin_names = {name.lower(): name for name in headers}
         for name, values in components.settings.read("ui-headers").items():

@@ -6,6 +6,8 @@ const TIMEOUT_MS = 95_000; // just above the server's default max_request_durati
 const CAPABILITY_PATHS_MAX = 1000;
 const APPROVAL_HEADER = "X-Strongroom-Approval";
 const APPROVAL_REQUIRED = 428;
+/** Matches the denial of a request that lacks second factors, and captures their hints. */
+export const MFA_REQUIRED = /this path requires MFA; send (.+) in X-Vault-MFA/;
 /** The option of a request that the user did not choose to send, such as a poll. It never prompts for an approval. */
 export const PREVIEW = Object.freeze({ isPreview: true });
 
@@ -37,8 +39,9 @@ export class ApprovalError extends APIError {
 /** @typedef {{accessor: string, namespace: string, run: () => Promise<any>, withdraw: () => Promise<unknown>}} HeldRequest */
 
 /**
- * Set what happens to held requests. `handler(request)` is called before each request is sent. If the request is held,
- * the function that it returned gets `hold(reason)`, which sends the request again, and returns the result of `send`.
+ * Set what happens to requests that need approval or MFA. `handler(request)` is called before each request is sent, and
+ * returns two functions. If the request is held, `waitForApproval` gets `hold(reason)`, which sends the request again,
+ * and returns the result of `send`. If it needs MFA, `verify` gets the argument of `requestFactors` (see step_up.js).
  */
 export const setApprovalHandler = (handler) => (approvalHandler = handler);
 
@@ -72,12 +75,19 @@ export function formatURL({ method, path, query }) {
  */
 export async function send(request) {
 	const namespace = request.namespace ?? currentNamespace();
-	const waitForApproval = !request.isPreview && approvalHandler?.(request);
-	async function submit(options) {
+	const prompts = !request.isPreview && approvalHandler?.(request);
+	async function attempt(options) {
 		const { response, text, file } = await transmit({ ...request, namespace, ...options });
 		const body = file ? { data: { file } } : decodeResponse(request, response, text);
 		return { body, isHeld: response.headers.has(APPROVAL_HEADER) };
 	}
+	const submit = (options) =>
+		attempt(options).catch((denial) => {
+			const hints = denial.status === 403 && denial.message.match(MFA_REQUIRED)?.[1].split(",");
+			if (!hints || !prompts) throw denial;
+			const resend = (mfa) => attempt({ ...options, mfa });
+			return prompts.verify({ request: { ...request, namespace }, hints, denial, resend });
+		});
 	async function hold(reason) {
 		// Without its response, the request could not be withdrawn.
 		const { body, isHeld } = await submit({ reason, signal: null });
@@ -86,8 +96,8 @@ export async function send(request) {
 	// With "report" the server stores nothing, so approvers get only the requests that the user has confirmed.
 	const { body, isHeld } = await submit({ approval: "report" });
 	if (!isHeld) return body;
-	if (!waitForApproval) throw new ApprovalError(request);
-	return waitForApproval(hold);
+	if (!prompts) throw new ApprovalError(request);
+	return prompts.waitForApproval(hold);
 }
 
 /** @returns {HeldRequest} */
@@ -122,6 +132,7 @@ async function transmit(request) {
 		"X-Vault-Namespace": request.namespace,
 		[APPROVAL_HEADER]: request.approval,
 		"X-Strongroom-Reason": request.reason && encodeURIComponent(request.reason.toWellFormed()),
+		"X-Vault-MFA": request.mfa,
 		"X-Vault-Wrap-TTL": request.wrapTTL,
 		"Content-Type": body && (isUpload ? "application/octet-stream" : "application/json"),
 		Prefer: isRead && "not-found=200", // browsers log every 404 as an error, even for an empty list

@@ -2,6 +2,7 @@
 
 import { events } from "./api.js";
 import { openLogin } from "./pages/login.js";
+import { captureInvitation } from "./pages/mfa/invitation.js";
 import { needsSecondaryScreen } from "./pages/sites/role.js";
 import { mount, redraw } from "./render.js";
 import { followLoginRedirect, formatRoute, setNamespace, translateVaultPath } from "./router.js";
@@ -19,6 +20,7 @@ let controller = new AbortController();
 async function openScreen(signal) {
 	if (vaultPath?.endsWith("/oidc/callback")) return (await import("./pages/oidc.js")).openCallback();
 	if (vaultPath === "share") return (await import("./pages/share/receive.js")).openReceive(signal);
+	if (vaultPath === "passkey") return (await import("./pages/mfa/terminal.js")).openTerminalRequest();
 	if (provider && !isSealed())
 		return (await import("./pages/oidc.js")).openAuthorize(provider, decodeURI(issuerNamespace ?? ""), signal);
 	if (!isSealed() && (await needsSecondaryScreen()))
@@ -43,7 +45,7 @@ async function switchScreen() {
 restoreTheme();
 if (vaultPath?.endsWith("/oidc/callback")) {
 	switchScreen();
-} else if (vaultPath === "share") {
+} else if (vaultPath === "share" || vaultPath === "passkey") {
 	addEventListener("hashchange", switchScreen); // another link in the same tab
 	switchScreen();
 } else {
@@ -53,6 +55,11 @@ if (vaultPath?.endsWith("/oidc/callback")) {
 		history.replaceState(null, "", `/ui/${route}`);
 	}
 	if (issuerNamespace) setNamespace(decodeURI(issuerNamespace));
+	captureInvitation();
+	addEventListener("hashchange", () => {
+		captureInvitation();
+		if (!session.token) redraw();
+	});
 	sessionEvents.addEventListener("change", switchScreen);
 	events.addEventListener("error", async (/** @type {CustomEvent} */ { detail: error }) => {
 		if (/DR secondary mode/.test(error.message) && (await needsSecondaryScreen())) switchScreen();

@@ -5,7 +5,7 @@ import { Button } from "./components/basics.js";
 
 /** By the page's ID in pages/registry.js. */
 const BY_PAGE = {
-	account: "operations/web-ui",
+	account: "reference/engines/identity#passkeys",
 	approle: "reference/auth/approle",
 	approvals: "reference/control-groups",
 	audit: "operations/access-tools#who-accessed-a-secret",

@@ -17,6 +17,7 @@ import {
 	StatusRegion,
 	undoLast,
 } from "./components/status.js";
+import { StepUpLayer } from "./components/step_up.js";
 import { TopBar } from "./components/topbar.js";
 import { hasJobs, waitForJobs } from "./jobs.js";
 import { ManualLink } from "./manual.js";
@@ -108,6 +109,7 @@ export async function openShell(signal) {
 			StatusRegion({ hasShortcut: hasUndoShortcut(state) }),
 			DialogLayer(),
 			ApprovalLayer(),
+			StepUpLayer(),
 		);
 }
 

@@ -27,9 +27,13 @@ SHOWN_URLS = {
         '"https://gitlab.com"',
     ),
     "pages/connect/kubernetes.js": ("https://kubernetes.default.svc.",),
+    "pages/mfa/terminal.js": ("`http://127.0.0.1:${port}/passkey/callback`",),
     "pages/connect/oidc.js": ('"http://localhost:8250/oidc/callback"', '"https://login.example.com/realms/staff"'),
 }
-"""Defaults and examples of a guide's fields. The browser shows them and never fetches them. Each may appear once."""
+"""Defaults and examples of a guide's fields. The browser shows them and never fetches them. Each may appear once.
+
+The only URL that is requested is the CLI's listener for a passkey.
+"""
 
 
 def read_without_shown_urls(path):
@@ -55,6 +59,15 @@ async def test_every_response_has_the_security_headers():
             assert response["Content-Security-Policy"] == policy
             assert (response["X-Content-Type-Options"], response["Referrer-Policy"]) == ("nosniff", "no-referrer")
             assert response["Cache-Control"] == "no-store"
+
+
+async def test_only_the_passkey_page_may_submit_a_form_and_only_to_loopback():
+    async with edge(ui=True) as node:
+        client = await node.connect()
+        strict = (await client.get("/ui/"))["Content-Security-Policy"]
+        relaxed = strict.replace("form-action 'none';", "form-action http://127.0.0.1:*;")
+        assert (await client.get("/ui/vault/passkey"))["Content-Security-Policy"] == relaxed != strict
+        assert (await client.get("/ui/vault/passkey/"))["Content-Security-Policy"] == strict
 
 
 def test_no_ui_file_parses_html_evaluates_code_sets_a_cookie_or_references_another_host():

@@ -8,6 +8,7 @@ import { formatRelative } from "../format.js";
 import { h, redraw } from "../render.js";
 import { Factors, listPending, REASON_CHARACTERS_MAX } from "./approval.js";
 import { Button, Field, focus, Notice } from "./basics.js";
+import { requestFactors } from "./step_up.js";
 import { Properties } from "./table.js";
 
 /** @import { HeldRequest } from "../api.js" */
@@ -31,7 +32,7 @@ function cancelAll() {
 }
 
 /**
- * Handle held requests until `signal` aborts. `isLoading` says whether a page is being opened.
+ * Handle requests that need approval or MFA until `signal` aborts. `isLoading` says whether a page is being opened.
  * @param {AbortSignal} signal
  * @param {() => boolean} isLoading
  */
@@ -46,11 +47,14 @@ export function watchApprovals(signal, isLoading) {
 		const isExpected = !isRead || isLoading() || Date.now() - lastActionAt < ACTION_WINDOW_MS;
 		// Taken now, so that a response that arrives after a navigation opens no dialog on the next page.
 		const canceled = AbortSignal.any([signal, controller.signal, request.signal].filter(Boolean));
-		return (hold) => {
-			if (!isExpected) throw new ApprovalError(request);
-			const result = queue.then(() => requestApproval(request, hold, canceled));
-			queue = result.catch(() => {});
-			return result;
+		return {
+			waitForApproval(hold) {
+				if (!isExpected) throw new ApprovalError(request);
+				const result = queue.then(() => requestApproval(request, hold, canceled));
+				queue = result.catch(() => {});
+				return result;
+			},
+			verify: (stepUp) => (isExpected ? requestFactors(stepUp, canceled, cancelAll) : Promise.reject(stepUp.denial)),
 		};
 	});
 }

@@ -1,6 +1,6 @@
 // The parts of a page: its header with breadcrumbs and "Copy as", sections, and the empty and failed states.
 
-import { ApprovalError } from "../api.js";
+import { ApprovalError, MFA_REQUIRED } from "../api.js";
 import { formatCLI, formatCurl, formatPolicy, OPERATIONS, VERBS } from "../copy_as.js";
 import { formatRelative, formatTime, shortenUUIDs } from "../format.js";
 import { isAvailable } from "../pages/registry.js";
@@ -170,6 +170,10 @@ export function WhyDenied({ status, request }) {
 
 /** Draw a failure to load. No permission, an unreachable server and other errors each look different. */
 export function Failure(error, hint) {
+	if (error.status === 403 && MFA_REQUIRED.test(error.message)) {
+		const action = Button({ onclick: reload }, "Try again");
+		return Empty({ icon: "lock", title: "Not verified", text: "This page needs a second factor.", action });
+	}
 	if (error.status === 403) {
 		const { method, path } = error.request;
 		const text = ["Your token may not ", OPERATIONS[method], " ", h("code", null, path), ".", hint];

@@ -1,11 +1,12 @@
 // The login: a token, a username and password, or an OIDC provider, followed by MFA if the server requires it.
 
 import { send } from "../api.js";
-import { Button, Field, focus, Notice, Options, Standalone } from "../components/basics.js";
+import { Button, Field, Notice, Options, Standalone } from "../components/basics.js";
 import { h, redraw } from "../render.js";
 import { currentNamespace, currentRoute, setNamespace } from "../router.js";
 import { logIn, session } from "../session.js";
 import { preferences } from "../storage.js";
+import { invitation } from "./mfa/invitation.js";
 
 const METHODS = {
 	token: "Token",
@@ -20,22 +21,23 @@ const METHODS = {
 export function openLogin(purpose) {
 	const { choice = "token", mount, namespace } = preferences.load("lastLogin") ?? {};
 	if (namespace && !purpose && !location.hash) setNamespace(namespace);
-	const state = { choice, advertised: {}, values: { mount }, mfa: null, error: "", isBusy: false };
+	const state = { choice, advertised: {}, values: { mount }, mfaStep: null, error: "", isBusy: false };
 	if (currentRoute().query.with) Object.assign(state, { choice: currentRoute().query.with, values: {} });
 	document.title = "Log in · Strongroom";
 	loadMethods(state);
 	return () =>
+		state.mfaStep?.() ??
 		Standalone(
-			state.mfa ? "Verify your identity" : "Log in",
+			"Log in",
 			purpose && h("p", { class: "muted" }, purpose),
 			session.notice && Notice("info", session.notice),
+			invitation.secret && Notice("info", "Log in to add your passkey."),
 			h(
 				"form",
 				{ onsubmit: () => submit(state) },
-				state.mfa ? MFAFields(state) : MethodFields(state),
-				Button({ kind: "primary", type: "submit", busy: state.isBusy }, state.mfa ? "Verify" : "Log in"),
+				MethodFields(state),
+				Button({ kind: "primary", type: "submit", busy: state.isBusy }, "Log in"),
 				state.isBusy && state.popup && Button({ onclick: () => state.popup.abort() }, "Cancel"),
-				state.mfa && Button({ onclick: () => Object.assign(state, { mfa: null, error: "" }) }, "Back"),
 			),
 		);
 }
@@ -92,54 +94,9 @@ function MethodFields(state) {
 // Arrow keys change a focused `select`, so moving the focus then would make the next options unreachable.
 const focusUnlessChoosing = (input) => document.activeElement.id !== "method" && input.focus();
 
-// Any one method satisfies a constraint, and every constraint must be satisfied.
-function listMFAChoices({ mfa, values }) {
-	return Object.entries(mfa.mfa_constraints).map(([name, { any }]) => {
-		return { name, any, method: any.find(({ id }) => id === values[`mfa-${name}`]) ?? any[0] };
-	});
-}
-
-function MFAFields(state) {
-	const describe = (method) => method.name || method.type.toUpperCase();
-	const choices = listMFAChoices(state);
-	const methods = [...new Set(choices.map(({ method }) => method.id))].map(
-		(id) => choices.find(({ method }) => method.id === id).method,
-	);
-	return [
-		choices
-			.filter(({ any }) => any.length > 1)
-			.map(({ name, any, method }) =>
-				Field(
-					{
-						id: `mfa-${name}`,
-						label: `Method for ${name}`,
-						tag: "select",
-						value: method.id,
-						onchange: (event) => (state.values[`mfa-${name}`] = event.target.value),
-					},
-					Options(any.map((each) => [each.id, describe(each)])),
-				),
-			),
-		methods.map((method, index) =>
-			method.uses_passcode
-				? Input(state, method.id, `Passcode (${describe(method)})`, {
-						autocomplete: "one-time-code",
-						inputmode: "numeric",
-						oncreate: index ? null : focus,
-					})
-				: Notice("info", `Choose Verify, then approve the ${describe(method)} notification on your device.`),
-		),
-		state.error && Notice("danger", state.error),
-	];
-}
-
 async function authenticate(state) {
-	const { values, choice, mfa } = state;
+	const { values, choice } = state;
 	const post = async (path, body) => (await send({ method: "POST", path, body, token: "" })).auth;
-	if (mfa) {
-		const passcodes = listMFAChoices(state).map(({ method: { id } }) => [id, values[id] ? [values[id].trim()] : []]);
-		return post("sys/mfa/validate", { mfa_request_id: mfa.mfa_request_id, mfa_payload: Object.fromEntries(passcodes) });
-	}
 	const mount = (values.mount?.trim() || choice).replace(/^\/?(auth\/)?|\/$/g, "");
 	if (findType(state) !== "oidc") {
 		return post(`auth/${mount}/login/${values.username.trim()}`, { password: values.password });
@@ -157,10 +114,11 @@ async function submit(state) {
 	try {
 		if (isToken && /[^ -~]/.test(state.values.token.trim())) throw new Error("A token has only ASCII characters.");
 		const auth = isToken ? { client_token: state.values.token.trim() } : await authenticate(state);
-		if (!state.mfa)
-			preferences.save("lastLogin", { choice: state.choice, mount: state.values.mount, namespace: currentNamespace() });
-		if (auth.mfa_requirement) Object.assign(state, { mfa: auth.mfa_requirement, values: {} });
-		else await logIn(auth.client_token, { isOwned: !isToken });
+		preferences.save("lastLogin", { choice: state.choice, mount: state.values.mount, namespace: currentNamespace() });
+		if (!auth.mfa_requirement) return await logIn(auth.client_token, { isOwned: !isToken });
+		const { openMFAStep } = await import("./mfa/login_step.js");
+		state.mfaStep = await openMFAStep(auth.mfa_requirement, () => (state.mfaStep = null));
+		state.values.password = "";
 	} catch (error) {
 		const isRejected = isToken && error.status === 403;
 		state.error = isRejected ? "This token is invalid or expired, or may not look itself up." : error.message;

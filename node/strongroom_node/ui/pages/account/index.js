@@ -1,4 +1,4 @@
-// The caller's own token, password and MFA devices.
+// The caller's own token, password, passkeys and MFA devices.
 
 import { loadCapabilities, read } from "../../api.js";
 import { Badge, Button, Muted } from "../../components/basics.js";
@@ -17,6 +17,7 @@ import { formatMethod, TOTP } from "../mfa/coverage.js";
 import { enroll } from "../mfa/enroll.js";
 import { ENTITY, findUserPath, formatName } from "../people/directory.js";
 import { createPasswordForm } from "../people/password_form.js";
+import { openOwnPasskeys } from "./passkeys.js";
 
 const MFA_RULES = { [`${TOTP}status`]: "read", [`${TOTP}generate`]: "update", [`${TOTP}verify`]: "update" };
 
@@ -32,7 +33,11 @@ export default async function openAccount({ path }) {
 	const entity = token.entity_id && can(entityPath, "read") ? await read(entityPath) : null;
 	const users = entity?.aliases.filter(findUserPath) ?? [];
 	const alias = users.find((user) => token.path.startsWith(user.mount_path)) ?? users[0];
-	const [password, mfa] = await Promise.all([alias && openPassword(alias), token.entity_id && openMFA(can)]);
+	const [password, passkeys, mfa] = await Promise.all([
+		alias && openPassword(alias),
+		token.entity_id ? openOwnPasskeys() : null,
+		token.entity_id && openMFA(can),
+	]);
 	const policies = [...new Set([...token.policies, ...(token.identity_policies ?? [])])];
 	const canRenew = token.renewable && can("auth/token/renew-self", "update");
 	const title = entity ? formatName(entity) : token.display_name;
@@ -47,7 +52,8 @@ export default async function openAccount({ path }) {
 				]),
 			),
 			password && Section({ title: "Password" }, password()),
-			mfa && Section({ title: "MFA" }, mfa()),
+			passkeys?.(),
+			mfa && Section({ title: "Authenticator apps" }, mfa()),
 			!token.entity_id && Muted("This token belongs to no person, so it has no password and no MFA device."),
 		);
 }

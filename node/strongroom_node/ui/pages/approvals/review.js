@@ -9,6 +9,7 @@ import { maskAll, SecretValue } from "../../components/secret_value.js";
 import { announce } from "../../components/status.js";
 import { Properties } from "../../components/table.js";
 import { isObject } from "../../diff.js";
+import { findObstacle, getAssertion, listOwnMethods } from "../../passkey.js";
 import { h } from "../../render.js";
 import { hasGeneratedName } from "../people/directory.js";
 
@@ -52,6 +53,13 @@ function Data({ request_data: data, request_secret_fields: secretFields = Object
 	];
 }
 
+async function signApproval(accessor) {
+	const methods = (await listOwnMethods()).filter(({ passkeys }) => passkeys.length);
+	if (!methods.length) throw new Error("You have no passkey. Add one on your account page, under Password and MFA.");
+	const { id } = methods.find((method) => !findObstacle(method.allowed_origins)) ?? methods[0];
+	return { [id]: [await getAssertion({ method_id: id, purpose: "approval", accessor })] };
+}
+
 /** Show everything that the caller may see of a request, and approve it after a confirmation. */
 export async function approve(listed) {
 	const body = { accessor: listed.accessor };
@@ -59,13 +67,15 @@ export async function approve(listed) {
 	const canRead = (await loadCapabilities([path]))(path, "update");
 	const request = canRead ? (await send({ method: "POST", path, body, isExact: true })).data : listed;
 	async function run() {
-		const { data, warnings } = await write(`${BASE}authorize`, body);
+		const proof = request.require_passkey && { mfa_payload: await signApproval(listed.accessor) };
+		const { data, warnings } = await write(`${BASE}authorize`, { ...body, ...proof });
 		if (warnings?.length) throw new Error(warnings.join("\n"));
 		announce(data.approved ? "Approved. The request can run now." : "Approved. The request needs further approvals.");
 	}
 	const text = () => [
 		Summary(request),
 		request.request_data && Data(request),
+		request.require_passkey && h("p", null, "This approval needs your passkey."),
 		!canRead && h("p", { class: "help" }, `To see what it sends, your token needs update on ${path}.`),
 	];
 	await confirmAction({ title: "Approve this request?", text, action: "Approve", kind: "primary", run });

@@ -8,16 +8,16 @@ import { JobForm, TextField } from "../../components/job_form.js";
 import { Page } from "../../components/page.js";
 import { createPicker } from "../../components/picker.js";
 import { announce } from "../../components/status.js";
-import { formatLabel } from "../../format.js";
 import { GROUPS, mountSource } from "../../references.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
 import { requireUnchanged } from "../../undo.js";
 import { listAll, PEOPLE } from "../people/directory.js";
-import { ENFORCEMENTS, formatMethod, METHODS, TOTP } from "./coverage.js";
+import { ENFORCEMENTS, formatMethod, formatType, METHODS, TOTP, WEBAUTHN } from "./coverage.js";
 import { countPeople, openReview } from "./review.js";
 
 const CREATE_TOTP = TOTP.slice(0, -1);
+const INVITE = `${WEBAUTHN}admin-invite`;
 const NEW_METHOD = "new";
 const hasLogin = (mount) => mount.isAuth && mount.type !== "token";
 
@@ -49,12 +49,19 @@ export async function openEnforcement(page) {
 	const [stored, methods, can] = await Promise.all([
 		isNew ? null : read(path),
 		listAll(METHODS),
-		loadCapabilities([path, CREATE_TOTP, `${TOTP}admin-generate`]),
+		loadCapabilities([path, CREATE_TOTP, `${TOTP}admin-generate`, INVITE]),
 	]);
 	if (!isNew && !stored) throw new Error("This enforcement does not exist.");
 	const canCreate = can(CREATE_TOTP, "update");
 	const defaults = methods.length === 1 ? [methods[0].id] : !methods.length && canCreate ? [NEW_METHOD] : [];
-	const flow = { stored, methods, canCreate, signal, canEnroll: can(`${TOTP}admin-generate`, "update") };
+	const flow = {
+		stored,
+		methods,
+		canCreate,
+		signal,
+		canEnroll: can(`${TOTP}admin-generate`, "update"),
+		canInvite: can(INVITE, "update"),
+	};
 	const state = { name: stored?.name ?? "", issuer: "Strongroom", review: null, isDirty: false };
 	state.methodIDs = stored?.mfa_method_ids ?? defaults;
 	const onchange = () => Object.assign(state, { review: null, isDirty: true });
@@ -113,21 +120,33 @@ function MethodChoices(state, { methods, canCreate }, onchange) {
 		"fieldset",
 		{ class: "people-choices" },
 		h("legend", null, "Method"),
-		methods.map((method) => Choice(method.id, `${formatMethod(method)} (${formatLabel(method.type)})`)),
+		methods.map((method) =>
+			Choice(method.id, `${formatMethod(method)} (${method.type === "totp" ? "TOTP" : formatType(method)})`),
+		),
 		canCreate &&
 			Choice(NEW_METHOD, "A new authenticator app method", "Created at the check, so that people can enroll."),
 		state.methodIDs.includes(NEW_METHOD) && TextField(state, "issuer", "Name in the app", { required: true }),
+		state.methodIDs.includes(NEW_METHOD) &&
+			Field({
+				id: "self-enrollment",
+				type: "checkbox",
+				label: "People enroll themselves at their next login",
+				help: "Until they have, someone who knows their password could enroll instead.",
+				checked: Boolean(state.canSelfEnroll),
+				onchange: ({ target }) => (state.canSelfEnroll = target.checked),
+			}),
 		state.methodIDs.length > 1 && h("p", { class: "help" }, "A login must pass any one of them."),
 	);
 }
 
-async function createMethod(issuer) {
+async function createMethod({ issuer, canSelfEnroll }) {
 	// A write with the name of an existing method would replace its settings.
 	const names = new Set((await listAll(METHODS)).map(({ name }) => name));
 	let name = "authenticator";
 	for (let number = 2; names.has(name); number++) name = `authenticator-${number}`;
-	const { data } = await write(CREATE_TOTP, { issuer, method_name: name });
-	return { id: data.method_id, name, type: "totp" };
+	const settings = { issuer: issuer.trim(), enable_self_enrollment: canSelfEnroll };
+	const { data } = await write(CREATE_TOTP, { ...settings, method_name: name });
+	return { ...settings, id: data.method_id, name, type: "totp" };
 }
 
 async function requireCurrent(state, { stored }) {
@@ -142,7 +161,7 @@ async function check(state, flow, buildBody) {
 	if (!Object.values(targets).flat().length) throw new Error("Choose who needs MFA.");
 	await requireCurrent(state, flow);
 	if (methodIDs.includes(NEW_METHOD)) {
-		const method = await createMethod(state.issuer.trim());
+		const method = await createMethod(state);
 		flow.methods.push(method);
 		state.methodIDs = state.methodIDs.map((id) => (id === NEW_METHOD ? method.id : id));
 	}
@@ -153,13 +172,13 @@ async function check(state, flow, buildBody) {
 
 async function save(state, flow, body) {
 	const name = state.name.trim();
-	const { lockedOut } = state.review;
+	const { lockedOut, canSelfEnroll } = state.review;
 	async function run() {
 		await requireCurrent(state, flow);
 		await write(ENFORCEMENTS + name, body);
 	}
-	if (lockedOut?.length) {
-		const text = "Their logins fail until an operator enrolls them. Their existing tokens stay valid.";
+	if (lockedOut?.length && !canSelfEnroll) {
+		const text = "Their logins fail until they are enrolled. Their existing tokens stay valid.";
 		if (!(await confirmAction({ title: `Lock out ${countPeople(lockedOut)}?`, text, action: "Require anyway", run })))
 			return;
 	} else await run();

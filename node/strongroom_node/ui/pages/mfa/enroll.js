@@ -4,11 +4,10 @@ import { loadCapabilities, send, write } from "../../api.js";
 import { Button } from "../../components/basics.js";
 import { openDialog } from "../../components/dialog.js";
 import { JobForm, TextField } from "../../components/job_form.js";
-import { QRCode, SecretValue } from "../../components/secret_value.js";
 import { announce } from "../../components/status.js";
-import { h } from "../../render.js";
 import { currentNamespace } from "../../router.js";
 import { TOTP } from "./coverage.js";
+import { SetupCode } from "./setup_code.js";
 
 const PASSCODE = { required: true, inputmode: "numeric", help: "The test uses it up: log in with the next one." };
 
@@ -38,7 +37,7 @@ export async function enroll(methodID, person) {
 				submit: () => submit(close),
 				others: canTest && Button({ onclick: () => close(true) }, "Finish without a test"),
 			},
-			Secret(data),
+			SetupCode(data),
 			canTest && TextField(state, "passcode", "Passcode from the app", PASSCODE),
 		),
 	);
@@ -50,16 +49,3 @@ export async function enroll(methodID, person) {
 	} else announce("The secret was saved but not tested. If no device has it, an operator must reset it.", "warning");
 	return true;
 }
-
-const Secret = ({ barcode, url }) =>
-	h(
-		"div",
-		{ class: "people-code" },
-		barcode && QRCode(barcode),
-		h(
-			"div",
-			{ class: "stack tight" },
-			h("p", null, "Scan the code with an authenticator app, or enter the setup key. They are shown only once."),
-			h("div", null, h("h3", null, "Setup key"), SecretValue("setup key", new URL(url).searchParams.get("secret"))),
-		),
-	);

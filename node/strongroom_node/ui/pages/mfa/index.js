@@ -8,17 +8,22 @@ import { Table } from "../../components/table.js";
 import { formatLabel } from "../../format.js";
 import { authAccessorSource, GROUPS } from "../../references.js";
 import { h } from "../../render.js";
-import { link } from "../../router.js";
+import { link, reload } from "../../router.js";
 import { listAll, PEOPLE } from "../people/directory.js";
-import { ENFORCEMENTS, formatMethod, METHODS } from "./coverage.js";
+import { ENFORCEMENTS, formatMethod, formatType, METHODS } from "./coverage.js";
 import { openEnforcement } from "./enforcement.js";
+import { createPasskeyMethod } from "./passkey_admin.js";
 
 const TARGETS_MAX = 8;
 
 export default async function openMFA(page) {
 	if (page.path !== ENFORCEMENTS) return openEnforcement(page);
 	const services = ["duo", "okta", "pingid"];
-	const can = await loadCapabilities([METHODS, `${ENFORCEMENTS}name`, ...services.map((type) => METHODS + type)]);
+	const can = await loadCapabilities([
+		METHODS,
+		`${ENFORCEMENTS}name`,
+		...[...services, "webauthn"].map((type) => METHODS + type),
+	]);
 	const [enforcements, methods] = await Promise.all([
 		listAll(ENFORCEMENTS),
 		can(METHODS, "list") ? listAll(METHODS) : [],
@@ -29,6 +34,8 @@ export default async function openMFA(page) {
 		Button({ kind: "primary", icon: "plus", href: link(ENFORCEMENTS.slice(0, -1)) }, "Require MFA");
 	const AddService = (type) =>
 		can(METHODS + type, "update") && Button({ href: link(METHODS + type) }, `Add ${formatLabel(type)}`);
+	const addPasskeys = async () => (await createPasskeyMethod(methods)) && reload();
+	const AddPasskeys = () => can(`${METHODS}webauthn`, "update") && Button({ onclick: addPasskeys }, "Add passkeys");
 	return () =>
 		Page(
 			{
@@ -50,7 +57,7 @@ export default async function openMFA(page) {
 					}),
 			can(METHODS, "list") &&
 				Section(
-					{ title: "Methods", actions: services.map(AddService) },
+					{ title: "Methods", actions: [AddPasskeys(), services.map(AddService)] },
 					methods.length ? Methods(methods) : h("p", { class: "muted" }, "None yet."),
 				),
 		);
@@ -90,6 +97,6 @@ const Methods = (rows) =>
 		rows,
 		columns: [
 			{ title: "Name", cell: (row) => h("a", { href: link(`${METHODS}${row.type}/${row.id}`) }, formatMethod(row)) },
-			{ title: "Type", cell: ({ type }) => (type === "totp" ? "Authenticator app (TOTP)" : formatLabel(type)) },
+			{ title: "Type", cell: formatType },
 		],
 	});

@@ -9,8 +9,19 @@ import { Table } from "../../components/table.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
 import { formatName, listAll } from "../people/directory.js";
-import { coversAlias, ENFORCEMENTS, formatEnrolledPath, formatMethod, isEnrolled, METHODS, TOTP } from "./coverage.js";
+import {
+	coversAlias,
+	ENFORCEMENTS,
+	formatEnrolledPath,
+	formatMethod,
+	isEnrolled,
+	isPasskeyMethod,
+	isService,
+	METHODS,
+	TOTP,
+} from "./coverage.js";
 import { enroll } from "./enroll.js";
+import { openPersonPasskeys } from "./passkey_admin.js";
 
 function coversEntity(enforcement, entity) {
 	const ids = new Set([entity.id, ...(entity.merged_entity_ids ?? []), ...entity.group_ids]);
@@ -26,14 +37,19 @@ export async function openPersonMFA(entity) {
 	if (!can(METHODS, "list") || !can(ENFORCEMENTS, "list")) return { Warning: () => null, Section: () => null };
 	const [methods, enforcements] = await Promise.all([listAll(METHODS), listAll(ENFORCEMENTS)]);
 	const required = enforcements.filter((enforcement) => coversEntity(enforcement, entity));
-	const canList = await loadCapabilities(methods.map(({ id }) => formatEnrolledPath(id)));
-	const known = methods.filter(({ id, type }) => type === "totp" && canList(formatEnrolledPath(id), "list"));
+	const canList = await loadCapabilities(methods.map(formatEnrolledPath));
+	const known = methods.filter((method) => method.type === "totp" && canList(formatEnrolledPath(method), "list"));
 	const enrolled = new Map(); // has no entry for a method whose state is unknown
-	await Promise.all(known.map(async ({ id }) => enrolled.set(id, await isEnrolled(id, entity.id))));
+	await Promise.all(known.map(async (method) => enrolled.set(method.id, await isEnrolled(method, entity.id))));
 	const person = { id: entity.id, title: formatName(entity) };
-	function State({ id, type }) {
-		if (!enrolled.has(id)) return Muted(type === "totp" ? "Unknown" : "Managed by the service");
-		return enrolled.get(id) ? Badge("ok", "Enrolled") : Badge("", "Not enrolled");
+	const loadPasskeys = async (method) => /** @type {const} */ ([method.id, await openPersonPasskeys(method, person)]);
+	const passkeys = new Map(await Promise.all(methods.filter(isPasskeyMethod).map(loadPasskeys)));
+	const getState = (id) => passkeys.get(id)?.isEnrolled() ?? enrolled.get(id);
+	const isBlocked = (id) =>
+		getState(id) === false && !methods.find((method) => method.id === id).enable_self_enrollment;
+	function State(method) {
+		if (getState(method.id) === undefined) return Muted(isService(method) ? "Managed by the service" : "Unknown");
+		return getState(method.id) ? Badge("ok", "Enrolled") : Badge("", "Not enrolled");
 	}
 	function Action(method) {
 		if (method.type !== "totp") return null;
@@ -55,9 +71,12 @@ export async function openPersonMFA(entity) {
 	];
 	return {
 		Warning: () =>
-			required.some((enforcement) => enforcement.mfa_method_ids.every((id) => enrolled.get(id) === false)) &&
+			required.some((enforcement) => enforcement.mfa_method_ids.every(isBlocked)) &&
 			Notice("warning", "This person is not enrolled in a required MFA method, so the logins that need it fail."),
-		Section: () => methods.length > 0 && Section({ title: "MFA" }, Table({ label: "MFA", rows: methods, columns })),
+		Section: () => [
+			methods.length > 0 && Section({ title: "MFA" }, Table({ label: "MFA", rows: methods, columns })),
+			[...passkeys.values()].map((section) => section?.view()),
+		],
 	};
 }
 

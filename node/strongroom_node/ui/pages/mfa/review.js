@@ -6,13 +6,14 @@ import { reportErrors } from "../../components/status.js";
 import { pluralize } from "../../format.js";
 import { session } from "../../session.js";
 import { createFilteredTable, formatSearchText, Logins, PersonLink } from "../people/common.js";
-import { computeCoverage } from "./coverage.js";
+import { computeCoverage, isPasskeyMethod } from "./coverage.js";
 import { enroll } from "./enroll.js";
+import { invite } from "./passkey_admin.js";
 
 export const countPeople = (people) => pluralize(people.length, "person", "people");
 
 /** Compute the effect of an enforcement, and return `{view, lockedOut}`. `lockedOut` is null if the token cannot know. */
-export async function openReview(enforcement, { methods, canEnroll, signal }) {
+export async function openReview(enforcement, { methods, canEnroll, canInvite, signal }) {
 	const coverage = await computeCoverage(enforcement, methods, signal).catch((error) => {
 		if (error.status !== 403) throw error;
 		return { deniedPath: error.request.path };
@@ -21,12 +22,17 @@ export async function openReview(enforcement, { methods, canEnroll, signal }) {
 		const text = `Your token may not list ${coverage.deniedPath}, so this page cannot show who is locked out.`;
 		return { lockedOut: null, view: () => Notice("warning", text) };
 	}
-	const review = { lockedOut: coverage.lockedOut, view: null };
+	const review = { lockedOut: coverage.lockedOut, canSelfEnroll: coverage.canSelfEnroll, view: null };
+	const chosen = methods.filter(({ id }) => enforcement.mfa_method_ids.includes(id));
+	const totp = chosen.find(({ type }) => type === "totp");
 	function Action(person) {
 		if (!person.id) return Badge("", "Needs an entity first");
+		if (!totp) {
+			const onclick = reportErrors(() => invite(chosen.find(isPasskeyMethod), person));
+			return canInvite && Button({ "aria-label": `Invite ${person.title}`, onclick }, "Invite");
+		}
 		const onclick = reportErrors(async () => {
-			if (await enroll(enforcement.mfa_method_ids[0], person))
-				review.lockedOut = review.lockedOut.filter((other) => other !== person);
+			if (await enroll(totp.id, person)) review.lockedOut = review.lockedOut.filter((other) => other !== person);
 		});
 		return canEnroll && Button({ "aria-label": `Enroll ${person.title}`, onclick }, "Enroll");
 	}
@@ -48,15 +54,21 @@ export async function openReview(enforcement, { methods, canEnroll, signal }) {
 				Notice("warning", "Your token may not read all of the groups, so people are missing here."),
 			coversMounts &&
 				!coverage.hasService &&
+				!coverage.canSelfEnroll &&
 				Notice("info", "People who have never logged in to these auth methods must be added and enrolled first."),
 			review.lockedOut.length > 0 && table(review.lockedOut),
 		);
 	return review;
 }
 
-function Summary({ covered, hasService }, lockedOut) {
+function Summary({ covered, hasService, canSelfEnroll }, lockedOut) {
 	if (hasService) return Notice("info", "The MFA service knows who is enrolled. Check there who would be locked out.");
 	if (!lockedOut.length) return covered.length > 0 && Notice("ok", "All of them are enrolled.");
+	if (canSelfEnroll)
+		return Notice(
+			"info",
+			`Not enrolled: ${countPeople(lockedOut)}. Those without any second factor enroll at their next login.`,
+		);
 	const hasSelf = lockedOut.some(({ id }) => id && id === session.token.entity_id);
 	return Notice(
 		"warning",

@@ -1,0 +1,65 @@
+// The page that signs a challenge for the CLI. It needs no login.
+//
+// Anyone can send a link to this page. The assertion therefore goes only to this computer's loopback address, and in
+// a form's body: in the page or in a URL, the sender could ask the user to copy it.
+
+import { Button, focus, Notice, Standalone } from "../../components/basics.js";
+import { decodeJSON, signChallenge } from "../../passkey.js";
+import { h } from "../../render.js";
+import { currentRoute } from "../../router.js";
+
+const PORT_MAX = 65535;
+const PURPOSES = new Map([
+	["login", "log in"],
+	["approval", "approve a request"],
+	["request", "send a request"],
+]);
+
+function parseLink() {
+	const { port, state, purpose, challenge } = currentRoute().query;
+	if (!/^[1-9]\d*$/.test(port) || Number(port) > PORT_MAX || !state || !PURPOSES.has(purpose)) return null;
+	try {
+		const options = decodeJSON(challenge);
+		return { port, state, purpose, challenge: { options, allowed_origins: [location.origin] } };
+	} catch {
+		return null;
+	}
+}
+
+function postToTerminal({ port, state }, fields) {
+	const action = `http://127.0.0.1:${port}/passkey/callback`;
+	const form = Object.assign(document.createElement("form"), { method: "POST", action, hidden: true });
+	for (const [name, value] of Object.entries({ state, ...fields }))
+		form.append(Object.assign(document.createElement("input"), { name, value }));
+	document.body.append(form);
+	form.submit();
+	form.remove();
+}
+
+/** Return the view of the link in the address bar. */
+export function openTerminalRequest() {
+	const link = parseLink();
+	const state = { error: "", isBusy: false };
+	document.title = "Confirm with a passkey · Strongroom";
+	if (!link)
+		return () =>
+			Standalone("This link does not work", Notice("warning", "It is incomplete. Copy all of it from your terminal."));
+	async function sign() {
+		Object.assign(state, { isBusy: true, error: "" });
+		try {
+			postToTerminal(link, { assertion: await signChallenge(link.challenge) });
+		} catch (error) {
+			state.error = error.message;
+		}
+		state.isBusy = false;
+	}
+	return () =>
+		Standalone(
+			"Confirm with a passkey",
+			h("p", null, `A command in your terminal wants to ${PURPOSES.get(link.purpose)} as you.`),
+			h("p", { class: "muted" }, "Continue only if you have just run it. If someone sent you this link, cancel."),
+			state.error && Notice("danger", state.error),
+			Button({ kind: "primary", busy: state.isBusy, onclick: sign, oncreate: focus }, "Verify with passkey"),
+			Button({ onclick: () => postToTerminal(link, { error: "canceled" }) }, "Cancel"),
+		);
+}
