@@ -50,6 +50,9 @@ class SyncClient:
 
     `on_pending` is called with the client, the path and the response of a request that needs approval. It returns the
     response to use instead, or raises. Without it, such a request raises ResponseInvalid.
+
+    `on_denied` is called with the client, the request and the response of a 403. It returns the MFA credentials with
+    which to send the request once more, or an empty string.
     """
 
     def __init__(
@@ -60,8 +63,10 @@ class SyncClient:
         is_dry_run: bool = False,
         sleep: Callable[[float], None] = time.sleep,
         on_pending: "Callable[[SyncClient, str, Response], Response] | None" = None,
+        on_denied: "Callable[[SyncClient, Request, Response], str] | None" = None,
     ) -> None:
         self._on_pending = on_pending
+        self._on_denied = on_denied
         self.settings = settings._replace(address=redact_address(settings.address))
         self.is_dry_run = is_dry_run
         self._token = token
@@ -79,13 +84,21 @@ class SyncClient:
     def with_token(self, token: str) -> "SyncClient":
         """Create a client with the same settings, another token and no response wrapping."""
         settings = self.settings._replace(address=self._endpoint.address.geturl(), wrap_ttl="")
-        return SyncClient(settings, token, is_dry_run=self.is_dry_run, sleep=self._sleep, on_pending=self._on_pending)
+        return self._copy(settings, token)
 
     def with_settings(self, **changes: Any) -> "SyncClient":
         """Create a client with the same token and some settings replaced. Raises SettingsInvalid."""
         settings = self.settings._replace(**{"address": self._endpoint.address.geturl(), **changes})
+        return self._copy(settings, self._token)
+
+    def _copy(self, settings: Settings, token: str) -> "SyncClient":
         return SyncClient(
-            settings, self._token, is_dry_run=self.is_dry_run, sleep=self._sleep, on_pending=self._on_pending
+            settings,
+            token,
+            is_dry_run=self.is_dry_run,
+            sleep=self._sleep,
+            on_pending=self._on_pending,
+            on_denied=self._on_denied,
         )
 
     @contextlib.contextmanager
@@ -124,6 +137,9 @@ class SyncClient:
         if self.is_dry_run and not ignore_dry_run:
             raise DryRun(request)
         response = self._send_with_retries(request)
+        if response.status == 403 and self._on_denied and (factors := self._on_denied(self, request, response)):
+            request.headers["X-Vault-MFA"] = ",".join(filter(None, (request.headers.get("X-Vault-MFA"), factors)))
+            response = self._send_with_retries(request)
         if response.get_header(APPROVAL_HEADER):
             if self._on_pending is None:
                 raise ResponseInvalid(_APPROVAL_REQUIRED_MESSAGE)

@@ -58,7 +58,10 @@ async def send_login(session: "Session", request: LoginRequest, wrap_ttl: str) -
     if envelope is not None and (envelope.wrap_info if wrap_ttl else (envelope.auth or {}).get("client_token")):
         return envelope
     if envelope is not None and (envelope.auth or {}).get("mfa_requirement"):
-        raise CredentialsUnavailable(f"the login at {request.path} requires MFA, which needs an interactive client")
+        raise CredentialsUnavailable(
+            f"the login at {request.path} requires MFA, such as a passcode or a passkey, which needs an interactive "
+            "client: use the token from `strongroom login`, or an auth method for machines"
+        )
     raise ResponseInvalid(f"the response from {request.path} contains no token")
 
 

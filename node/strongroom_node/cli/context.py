@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 
 from strongroom_client.environment import get_variable
 from strongroom_client.errors import ClientError, ContentInvalid
-from strongroom_client.request import Query
+from strongroom_client.request import Query, Request
 from strongroom_client.response import Response
 from strongroom_client.sync_client import DryRun, SyncClient
 from strongroom_node.cli.errors import SERVER_ERROR, CommandFailed, UsageFailed
@@ -57,7 +57,8 @@ class Context(NamedTuple):
             token = self.resolve_token() if use_token else ""
             is_dry_run = self.flags.get_bool("output-curl-string") or self.flags.get_bool("output-policy")
             on_pending = None if self.is_completion else self._handle_pending_request
-            return SyncClient(settings, token, is_dry_run=is_dry_run, on_pending=on_pending)
+            on_denied = None if self.is_completion else self._sign_denied_request
+            return SyncClient(settings, token, is_dry_run=is_dry_run, on_pending=on_pending, on_denied=on_denied)
         except ClientError as error:
             raise CommandFailed(str(error), SERVER_ERROR) from error
 
@@ -65,6 +66,12 @@ class Context(NamedTuple):
         module = import_module("strongroom_node.cli.pending_request")  # rarely needed, and a circular import
         result: Response = module.handle_pending_request(self, client, path, response)
         return result
+
+    def _sign_denied_request(self, client: SyncClient, request: Request, denial: Response) -> str:
+        if b":ASSERTION" not in denial.body:
+            return ""
+        values: str = import_module("strongroom_node.cli.commands.passkey").sign_request(self, client, request, denial)
+        return values
 
     def call(
         self,

@@ -19,6 +19,7 @@ EXIT_INTERRUPTED = 130
 PROGRAM_NAMES = frozenset({"bao", "strongroom", "vault"})
 NO_ACTIVE_NODE_ERRORS = ("cannot reach a majority", "no active Vault instance found", "no node is active")
 SELF_EXPLANATORY_DENIALS = ("request was denied by", "this path requires MFA", "permission denied: MFA method")
+PASSKEY_REMEDY = "\nA passkey is confirmed in the browser. Omit -non-interactive, and pass other factors with -mfa."
 ARGUMENT_COUNT_ERRORS = ("Not enough arguments", "Too many arguments", "Incorrect arguments")
 HELP_FLAGS = frozenset({"-h", "-help", "--help"})
 VERSION_FLAGS = frozenset({"-v", "-version", "--version"})
@@ -236,7 +237,7 @@ def _suggest_remedy(reason: str, program: str, match: CommandMatch, command: Com
         )
     if "unsupported path" in reason and not all(_is_ascii_without_spaces(word) for word in match.remaining_words):
         return 'Many names, such as user and role names, allow ASCII letters, digits, ".", "-", "_" and "@" only.'
-    return ""
+    return PASSKEY_REMEDY if ":ASSERTION" in reason else ""
 
 
 def _is_ascii_without_spaces(word: str) -> bool:

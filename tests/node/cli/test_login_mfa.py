@@ -36,7 +36,7 @@ def run_interactive_login(vault: FakeVault, home: Path, *words: str) -> tuple[in
     code = run(
         [*LOGIN, *words],
         {"VAULT_ADDR": vault.address, "HOME": str(home)},
-        PasscodeTerminal(io.BytesIO(), out, err),
+        PasscodeTerminal(TerminalInput(), out, err),
         "v",
     )
     return code, out.getvalue(), err.getvalue()
@@ -63,6 +63,28 @@ def test_non_interactive_login_prints_the_mfa_request_id(strongroom, vault: Fake
         assert "sys/mfa/validate" in outcome.err
     assert len(vault.requests) == 2
     assert not (tmp_path / ".vault-token").exists()
+
+
+class TerminalInput(io.BytesIO):
+    def isatty(self) -> bool:
+        return True
+
+
+def test_first_login_shows_a_qr_code_and_setup_key_before_the_passcode_prompt(vault: FakeVault, tmp_path: Path) -> None:
+    require_mfa(vault, one=[{**PHONE, "self_enrollment_enabled": True}])
+    vault.add_response("PUT", "identity/mfa/method/totp/self-enroll", {"data": {"url": "otpauth://totp/a?secret=ABC"}})
+    code, out, err = run_interactive_login(vault, tmp_path)
+    assert code == 0
+    assert vault.requests[1].json == {"mfa_request_id": "r-1", "mfa_method_id": "m-1"}
+    assert vault.requests[2].json["mfa_payload"] == {"m-1": ["123456"]}
+    assert err.index("█") < err.index("Setup key: ABC") < err.index("Passcode of")
+    assert "ABC" not in out
+
+
+def test_login_without_a_terminal_prints_no_totp_secret(strongroom, vault: FakeVault) -> None:
+    require_mfa(vault, one=[{**PHONE, "self_enrollment_enabled": True}])
+    assert "mfa_request_id" in strongroom(*LOGIN).out
+    assert len(vault.requests) == 1
 
 
 def test_login_prints_an_mfa_constraint_with_several_methods_instead_of_prompting(

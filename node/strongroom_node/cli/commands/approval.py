@@ -2,8 +2,10 @@
 
 from typing import Final
 
+from strongroom_client.errors import APIError
 from strongroom_client.json_text import write_json
-from strongroom_client.response import Body
+from strongroom_client.response import Body, Response
+from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR
@@ -73,8 +75,8 @@ def _read_request(context: Context) -> Body:
 
 
 def _approve_request(context: Context) -> int:
-    body = {"accessor": context.arguments[0]}
-    response = context.call("Error approving the request", "PUT", _API_PREFIX + "authorize", body)
+    client = context.create_client()
+    response = context.run_request("Error approving the request", lambda: _send_approval(context, client))
     if response.json().get("warnings"):  # the approval does not count
         print_response_warnings(context, response)
         return SERVER_ERROR
@@ -83,6 +85,19 @@ def _approve_request(context: Context) -> int:
     state = "can now be run" if response.data()["approved"] else "needs further approval"
     context.streams.print_line(f"Success! Your approval was recorded. The request {state}.")
     return OK
+
+
+def _send_approval(context: Context, client: SyncClient) -> Response:
+    body: Body = {"accessor": context.arguments[0]}
+    try:
+        return client.call("PUT", _API_PREFIX + "authorize", body)
+    except APIError as error:
+        if not any("passkey" in message for message in error.errors):
+            raise
+    from strongroom_node.cli.commands.passkey import sign_approval
+
+    body["mfa_payload"] = sign_approval(context, client, context.arguments[0])
+    return client.call("PUT", _API_PREFIX + "authorize", body)
 
 
 def _deny_request(context: Context) -> int:
@@ -114,7 +129,8 @@ secret are redacted, except those of a KV secret that you can read.
 APPROVE: Final = Command(
     "[options] ACCESSOR",
     """Approves a request. Needs update on sys/control-group/authorize. The exit code is 2 if
-the approval does not count, because you are in none of the request's groups.
+the approval does not count, because you are in none of the request's groups. If it
+needs a passkey, the command opens a browser.
 
     $ vault approval approve 4Xb1mA...""",
     _approve_request,

@@ -143,7 +143,8 @@ LOGIN: Final = Command(
     """Authenticates to the server and stores the token for later commands.
 
 Without -method, the argument is a token. If you omit it, the command prompts for the
-token and does not echo it. Other methods take key=value arguments.
+token and does not echo it. Other methods take key=value arguments. If the login needs a
+passkey, the command opens a browser.
 
     $ vault login
     $ vault login -method=userpass username=ann

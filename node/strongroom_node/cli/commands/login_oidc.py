@@ -3,28 +3,19 @@
 In the callback modes `direct` and `device` there is no listener, and the command polls the server.
 """
 
-import os
 import secrets
-import shutil
-import sys
-import threading
 import time
-from contextlib import suppress
-from http.server import BaseHTTPRequestHandler
-from queue import Empty, Full, Queue
-from socketserver import TCPServer, ThreadingMixIn
 from typing import Any, Final
 from urllib.parse import parse_qs, quote, urlsplit
 
 from strongroom_client.errors import APIError, ConnectionFailed
 from strongroom_client.response import ResponseEnvelope
 from strongroom_client.sync_client import SyncClient
+from strongroom_node.cli.commands.browser import DEFAULT_PORT, CallbackListener, open_browser
 from strongroom_node.cli.commands.credentials import LoginCredentials, LoginFailed
 
-DEFAULT_PORT: Final = "8250"
 CALLBACK_TIMEOUT_SECONDS: Final = 600.0
 """How long to wait for the user to log in. The server expires a pending login after the same time."""
-FORM_BYTES_MAX: Final = 1 << 20
 CALLBACK_PATH: Final = "/oidc/callback"
 
 SLOW_DOWN_SECONDS: Final = 5
@@ -35,71 +26,6 @@ _FALSE_WORDS: Final = frozenset({"", "0", "f", "false"})
 _LOGIN_PROMPT: Final = (
     "Complete the login via your OIDC provider. {instruction}\n\n    {url}\n\n\nWaiting for the login to complete..."
 )
-_PAGE_TEMPLATE: Final = "<!doctype html><meta charset=utf-8><title>Login</title><p>{text}</p>\n"
-
-
-class _CallbackListener(ThreadingMixIn, TCPServer):
-    """A listener for the callback with the expected `state`. Other requests are rejected and cannot block the login."""
-
-    allow_reuse_address = True
-    daemon_threads = True
-    block_on_close = False
-
-    def __init__(self, address: tuple[str, int]) -> None:
-        super().__init__(address, _CallbackHandler)
-        self.state = ""
-        self.callbacks: Queue[dict[str, str]] = Queue(1)
-
-    def wait(self) -> dict[str, str]:
-        """Wait for the provider's callback and return its parameters. Raises LoginFailed on timeout."""
-        threading.Thread(target=self.serve_forever, kwargs={"poll_interval": 0.1}, daemon=True).start()
-        try:
-            return self.callbacks.get(timeout=CALLBACK_TIMEOUT_SECONDS)
-        except Empty:
-            raise LoginFailed(_TIMEOUT_MESSAGE) from None
-        finally:
-            self.shutdown()
-
-
-class _CallbackHandler(BaseHTTPRequestHandler):
-    server: _CallbackListener
-    timeout = 10.0
-
-    def do_GET(self) -> None:
-        """Handle a callback with its parameters in the query string."""
-        self._handle_callback(urlsplit(self.path).query)
-
-    def do_POST(self) -> None:
-        """Handle a callback in the `form_post` response mode."""
-        length = self.headers.get("Content-Length", "")
-        size = int(length) if length.isascii() and length.isdigit() and len(length) < 9 else 0
-        self._handle_callback(self.rfile.read(min(size, FORM_BYTES_MAX)).decode("latin-1"))
-
-    def _handle_callback(self, encoded_parameters: str) -> None:
-        parameters = {name: values[0] for name, values in parse_qs(encoded_parameters).items()}
-        received_state = parameters.get("state", "")
-        expected_state = self.server.state
-        is_expected = urlsplit(self.path).path == CALLBACK_PATH and secrets.compare_digest(
-            received_state.encode(), expected_state.encode()
-        )
-        page = _PAGE_TEMPLATE.format(
-            text="Return to your terminal to finish the login."
-            if is_expected
-            else "No login is waiting for this callback."
-        )
-        self.send_response(200 if is_expected else 400)
-        self.send_header("Content-Type", "text/html; charset=utf-8")
-        self.send_header("Content-Length", str(len(page)))
-        self.send_header("Referrer-Policy", "no-referrer")
-        self.send_header("Cache-Control", "no-store")
-        self.end_headers()
-        self.wfile.write(page.encode())
-        if is_expected:
-            with suppress(Full):  # the browser reloaded the page
-                self.server.callbacks.put_nowait({**parameters, "method": self.command})
-
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002  -- the base class's name
-        """Suppress request logging, because the URL contains the authorization code."""
 
 
 def authenticate(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
@@ -119,8 +45,10 @@ def authenticate(client: SyncClient, credentials: LoginCredentials) -> ResponseE
 def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> ResponseEnvelope | None:
     values = credentials.values
     try:
-        listener = _CallbackListener(
-            (values.get("listenaddress") or "localhost", int(values.get("port") or DEFAULT_PORT))
+        listener = CallbackListener(
+            (values.get("listenaddress") or "localhost", int(values.get("port") or DEFAULT_PORT)),
+            CALLBACK_PATH,
+            "Return to your terminal to finish the login.",
         )
     except (OSError, ValueError, OverflowError) as error:
         raise LoginFailed(f"cannot start the callback listener: {error}") from error
@@ -137,7 +65,9 @@ def _log_in_with_listener(client: SyncClient, credentials: LoginCredentials) -> 
             raise LoginFailed("the role uses a different callback_mode; add callbackmode=direct or callbackmode=device")
         listener.state = parse_qs(urlsplit(data["auth_url"]).query).get("state", [""])[0]
         _send_user_to_provider(credentials, data)
-        parameters = listener.wait()
+        parameters = listener.wait(CALLBACK_TIMEOUT_SECONDS)
+    if parameters is None:
+        raise LoginFailed(_TIMEOUT_MESSAGE)
     return _complete_login(client, f"{path}/callback", parameters, nonce)
 
 
@@ -165,7 +95,8 @@ def _start_login(client: SyncClient, credentials: LoginCredentials, redirect_uri
 
 def _send_user_to_provider(credentials: LoginCredentials, data: dict[str, Any]) -> None:
     url = data["auth_url"]
-    is_opened = credentials.values.get("skip_browser", "").lower() in _FALSE_WORDS and _open_browser(url, credentials)
+    should_open = credentials.values.get("skip_browser", "").lower() in _FALSE_WORDS
+    is_opened = should_open and open_browser(url, credentials.environment)
     instruction = "Launching browser to:" if is_opened else "Open this URL in a browser:"
     if user_code := data.get("user_code"):
         instruction = f"Your code is {user_code}. {instruction}"
@@ -208,21 +139,3 @@ def _complete_login(client: SyncClient, path: str, parameters: dict[str, str], n
     if parameters["method"] == "POST":
         client.call("POST", path, {**query, "id_token": parameters.get("id_token", "")}, is_wrapped=False)
     return client.call("GET", path, query=query).envelope()
-
-
-def _open_browser(url: str, credentials: LoginCredentials) -> bool:
-    """Open a URL in the user's browser, and return whether a launcher was found."""
-    if sys.platform == "win32":
-        if not url.startswith(("https://", "http://")):  # the server chose it, and Windows would also start a program
-            return False
-        try:
-            os.startfile(url)  # noqa: S606 -- only a web address
-        except OSError:
-            return False
-        return True
-    program = shutil.which("open" if sys.platform == "darwin" else "xdg-open", path=credentials.environment.get("PATH"))
-    if program is None:
-        return False
-    file_actions = [(os.POSIX_SPAWN_OPEN, descriptor, os.devnull, os.O_RDWR, 0) for descriptor in (0, 1, 2)]
-    os.posix_spawn(program, [program, url], os.environ, file_actions=file_actions)  # the browser may outlive the CLI
-    return True

@@ -1,0 +1,161 @@
+"""Commands that need a passkey, with a scripted server and browser. tests/ui/passkeys has the real ones."""
+
+import http.client
+import socket
+import threading
+from urllib.parse import parse_qsl, urlencode, urlsplit
+
+import pytest
+
+from strongroom_node.cli.commands import passkey
+
+LOGIN = ("login", "-method=userpass", "username=ann", "password=pw")
+PASSKEY = {"type": "webauthn", "id": "m-1", "name": "key"}
+PUSH = {"type": "duo", "id": "m-2"}
+CHALLENGE = "sys/mfa/webauthn/challenge"
+ORIGIN = "http://localhost:8200"
+
+
+class ScriptedBrowser:
+    """Posts `fields` to the listener that a link names, after a post with another state."""
+
+    def __init__(self):
+        self.fields = {"assertion": "signed"}
+        self.urls = []
+        self.threads = []
+
+    def open(self, url, _environment):
+        self.urls.append(url)
+        if self.fields:
+            self.threads.append(threading.Thread(target=self._post, args=(dict(parse_qsl(url.partition("#?")[2])),)))
+            self.threads[-1].start()
+        return bool(self.fields)
+
+    def _post(self, link):
+        for fields in ({"state": "other", "assertion": "forged"}, {"state": link["state"], **self.fields}):
+            connection = http.client.HTTPConnection("127.0.0.1", int(link["port"]))
+            connection.request("POST", passkey.CALLBACK_PATH, urlencode(fields))
+            connection.getresponse().read()
+            connection.close()
+
+
+@pytest.fixture
+def browser(monkeypatch):
+    scripted = ScriptedBrowser()
+    monkeypatch.setattr(passkey, "open_browser", scripted.open)
+    monkeypatch.setattr(passkey, "DEFAULT_PORT", 0)
+    yield scripted
+    for thread in scripted.threads:
+        thread.join()
+
+
+def add_challenge(vault, origin=ORIGIN):
+    vault.add_response("PUT", CHALLENGE, {"data": {"options": {"challenge": "c"}, "allowed_origins": [origin]}})
+
+
+def require_login_mfa(vault, *methods):
+    requirement = {"mfa_request_id": "r-1", "mfa_constraints": {"staff": {"any": methods}}}
+    vault.add_response("PUT", "auth/userpass/login/ann", {"auth": {"mfa_requirement": requirement}})
+    vault.add_response("PUT", "sys/mfa/validate", {"auth": {"client_token": "hvs.new"}})
+
+
+def deny_without_mfa(vault, method, path, hints):
+    message = f"permission denied: this path requires MFA; send {hints} in X-Vault-MFA, or with -mfa"
+    vault.add_response(method, path, {"errors": [message]}, 403)
+
+
+def test_login_prefers_a_passkey_and_uses_another_port_if_the_default_is_taken(strongroom, vault, browser, monkeypatch):
+    require_login_mfa(vault, PUSH, PASSKEY)
+    add_challenge(vault)
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        monkeypatch.setattr(passkey, "DEFAULT_PORT", taken.getsockname()[1])
+        outcome = strongroom(*LOGIN)
+    assert outcome.code == 0, outcome.err
+    assert vault.requests[-1].json == {"mfa_request_id": "r-1", "mfa_payload": {"m-1": ["signed"]}}
+    (url,) = browser.urls
+    assert urlsplit(url)._replace(fragment="").geturl() == f"{ORIGIN}/ui/vault/passkey"
+    assert "r-1" not in url
+
+
+def test_login_without_a_passkey_uses_the_other_method_or_explains_how_to_enroll(strongroom, vault, browser):
+    vault.add_response("PUT", CHALLENGE, {"errors": ["no passkey is enrolled for this method"]}, 400)
+    require_login_mfa(vault, PASSKEY, PUSH)
+    require_login_mfa(vault, PASSKEY)
+    assert strongroom(*LOGIN).code == 0
+    assert vault.requests[-1].json["mfa_payload"] == {"m-2": []}
+    assert "you have no passkey yet" in strongroom(*LOGIN).err
+    assert not browser.urls
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [({}, "within five minutes"), ({"error": "canceled"}, "canceled"), ({"assertion": "a,b:1"}, "canceled")],
+)
+def test_login_fails_without_an_assertion(strongroom, vault, browser, monkeypatch, fields, message):
+    require_login_mfa(vault, PASSKEY)
+    add_challenge(vault)
+    browser.fields = fields
+    if not fields:
+        monkeypatch.setattr(passkey, "CALLBACK_TIMEOUT_SECONDS", 0)
+    outcome = strongroom(*LOGIN)
+    assert (outcome.code, len(vault.requests)) == (2, 2)
+    assert message in outcome.err
+    assert browser.urls[0] in outcome.err
+
+
+def test_server_cannot_get_an_assertion_for_another_host(strongroom, vault, browser):
+    require_login_mfa(vault, PASSKEY)
+    add_challenge(vault, "https://vault.example")
+    assert "set VAULT_ADDR to" in strongroom(*LOGIN).err
+    assert not browser.urls
+
+
+@pytest.mark.parametrize(
+    ("address", "allowed", "selected"),
+    [
+        ("https://v.example:8200", ["https://v.example", "https://v.example:8200"], "https://v.example:8200"),
+        ("https://V.example:8200", ["https://a.example", "https://v.example"], "https://v.example"),
+        ("http://127.0.0.1:8200", [ORIGIN], ORIGIN),
+        ("https://evil.v.example", ["https://v.example"], ""),
+        ("http://v.example", ["https://v.example"], ""),
+        ("https://evil.example", ["https://v.example\\@evil.example"], ""),
+        ("https://v.example", ["file://v.example"], ""),
+    ],
+)
+def test_origin_has_the_host_name_of_the_server(address, allowed, selected):
+    assert passkey.select_origin(address, allowed) == selected
+
+
+@pytest.mark.parametrize(
+    ("command", "method", "operation"),
+    [("read", "GET", "read"), ("list", "GET", "list"), ("delete", "DELETE", "delete")],
+)
+def test_request_is_repeated_with_the_assertion_and_the_other_factors(
+    strongroom, vault, browser, command, method, operation
+):
+    path = "a/b"
+    target = f"{path}?list=true" if command == "list" else path
+    deny_without_mfa(vault, method, target, "key:ASSERTION")
+    vault.add_response(method, target, {"data": {"keys": ["c"]}})
+    add_challenge(vault)
+    outcome = strongroom(command, "-mfa=phone:123456", path)
+    assert outcome.code == 0, outcome.err
+    _, challenge, repeated = vault.requests
+    assert challenge.json == {"method_id": "key", "purpose": "request", "operation": operation, "path": path}
+    assert repeated.headers["X-Vault-MFA"] == "phone:123456,key:signed"
+
+
+@pytest.mark.parametrize(
+    ("flags", "hints"), [(["-non-interactive"], "key:ASSERTION"), ([], "key:ASSERTION,a:PASSCODE")]
+)
+def test_request_that_cannot_be_completed_opens_no_browser(strongroom, vault, browser, flags, hints):
+    deny_without_mfa(vault, "GET", "a/b", hints)
+    outcome = strongroom("read", *flags, "a/b")
+    assert (outcome.code, browser.urls) == (2, [])
+    assert "A passkey is confirmed in the browser" in outcome.err
+
+
+def test_non_interactive_login_prints_the_requirement_and_opens_no_browser(strongroom, vault, browser):
+    require_login_mfa(vault, PASSKEY)
+    assert "mfa_constraint_staff_webauthn_id" in strongroom("login", "-non-interactive", *LOGIN[1:]).out
+    assert (len(vault.requests), browser.urls) == (1, [])
