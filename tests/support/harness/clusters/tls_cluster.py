@@ -12,8 +12,8 @@ from support.samples.certificates import SERVER, SampleCA
 
 
 class TLSCluster(SecuredNodes):
-    def __init__(self, folder: Path) -> None:
-        super().__init__(folder)
+    def __init__(self, folder: Path, extra: str = "") -> None:
+        super().__init__(folder, more=extra)
         self.ca = SampleCA("Intermediate", root := SampleCA(now=time.time() - 60), now=time.time() - 60)
         leaf = self.ca.issue("nodes", names=[x509.DNSName("localhost")], usages=(SERVER,))
         (folder / "crt.pem").write_text(leaf.pem + self.ca.pem)
@@ -26,8 +26,8 @@ class TLSCluster(SecuredNodes):
 
 
 @contextmanager
-def running_tls_cluster(folder: Path) -> Iterator[TLSCluster]:
-    cluster = TLSCluster(folder)
+def running_tls_cluster(folder: Path, extra: str = "") -> Iterator[TLSCluster]:
+    cluster = TLSCluster(folder, extra)
     try:
         cluster.bootstrap()
         yield cluster
