@@ -56,6 +56,9 @@ READ_INDEX_RESPONSE_TAG: Final = b"a"
 READ_INDEX_RESPONSE: Final = Struct(">cq")
 """To a worker: the tag and the store generation (its replacement count), or -1 if the read index was not confirmed."""
 
+DISK_HUNG_GENERATION: Final = -2
+"""Takes the place of -1 in `READ_INDEX_RESPONSE` if the reason is a hung disk, so that clients are told at once."""
+
 CONNECTION: Final = Struct(">cBH")
 """In both directions: `c`, the listener index, and the client's port and address. The socket is attached."""
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.errors import ProposalDiskHung, ProposalRejected
 from strongroom_cluster.forwarding.link import LOCAL_PEER
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.port import OrderedLog
@@ -20,6 +20,7 @@ from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.workers.channel import Channel, create_socket_pair
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.messages import (
+    DISK_HUNG_GENERATION,
     READ_INDEX_REQUEST,
     READ_INDEX_RESPONSE,
     READ_INDEX_RESPONSE_TAG,
@@ -189,11 +190,13 @@ class WorkerProcess:
     async def _confirm_read_index(self) -> None:
         """Confirm a read index for all requests that are waiting in the worker.
 
-        The response holds the store generation (how often the store was replaced), or -1 if the confirmation failed.
+        The response holds the store generation (how often the store was replaced), or is negative on failure.
         """
         try:
             await self._replicated_log.read_index()
             store_generation = self._replicated_log.store_generation
+        except ProposalDiskHung:
+            store_generation = DISK_HUNG_GENERATION
         except ProposalRejected:
             store_generation = -1
         if not self._channel.send(READ_INDEX_RESPONSE.pack(READ_INDEX_RESPONSE_TAG, store_generation)):

@@ -3,7 +3,8 @@
 import asyncio
 from collections.abc import Callable
 
-from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.errors import ProposalDiskHung, ProposalRejected
+from strongroom_node.workers.messages import DISK_HUNG_GENERATION
 
 
 class WorkerReadIndex:
@@ -33,14 +34,16 @@ class WorkerReadIndex:
         return await future
 
     def on_response(self, store_generation: int) -> None:
-        """Complete the request in flight with the store generation, or fail it if `store_generation` is -1."""
+        """Complete the request in flight with the store generation, or fail it if `store_generation` is negative."""
         completed, self._in_flight = self._in_flight, []
         if self._queued:
             self._send_next_request()
         for future in completed:
             if future.done():
                 continue
-            if store_generation < 0:
+            if store_generation == DISK_HUNG_GENERATION:
+                future.set_exception(ProposalDiskHung("this node's disk is not responding, so it cannot serve reads"))
+            elif store_generation < 0:
                 future.set_exception(ProposalRejected("the core process cannot get a read index"))
             else:
                 future.set_result(store_generation)

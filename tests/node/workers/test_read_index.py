@@ -5,7 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.errors import ProposalDiskHung, ProposalRejected
+from strongroom_node.workers.messages import DISK_HUNG_GENERATION
 from strongroom_node.workers.pool import WorkerPool
 from strongroom_node.workers.read_index import WorkerReadIndex
 
@@ -66,3 +67,13 @@ def test_workers_skip_the_read_index_only_on_an_unsealed_single_node(
     WorkerPool(core, None, None, shared_memory, 1)
     listeners[0]()
     assert shared_memory.single_node_store_generation == single_node_store_generation
+
+
+async def test_hung_disk_of_the_node_is_reported_as_the_reason() -> None:
+    def send() -> bool:
+        read_index.on_response(DISK_HUNG_GENERATION)
+        return True
+
+    read_index = WorkerReadIndex(send)
+    with pytest.raises(ProposalDiskHung, match="disk is not responding"):
+        await read_index.request_read_index()
