@@ -30,7 +30,8 @@ def log_in(cluster):
 
 def upgrade(cluster, node):
     cluster.binary = BINARY
-    cluster.stop(node)
+    if node.is_running:
+        cluster.stop(node)
     cluster.start(node)
     cluster.wait(lambda: cluster.health(node) in {200, 429}, f"{node.name} is unsealed")
 
@@ -51,7 +52,7 @@ def check_mixed_cluster(cluster, new, old, token):
     payload = {totp_id: [Authenticator(url, time.time).passcode()]}
     assert call(cluster, "sys/mfa/validate", mfa_request_id=login_id, mfa_payload=payload).status == 403
     call(cluster, "sys/policies/acl/people", cluster.token, policy=policy)
-    for node in cluster:
+    for node in (old, new):
         response = node.request("GET", "sys/auth", token=token, seconds=60)
         assert response.status == 403, node.name
 
@@ -94,6 +95,7 @@ def test_no_factor_is_skipped_during_an_upgrade_or_replayed_after_a_failover(tmp
         auth = log_in(cluster)
         first, second, third = cluster
         upgrade(cluster, third)
+        cluster.stop(second)  # so that each step-down has only one possible successor
         check_mixed_cluster(cluster, third, first, auth["client_token"])
         for node in (second, first):
             upgrade(cluster, node)
