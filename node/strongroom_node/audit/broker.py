@@ -18,7 +18,7 @@ from strongroom_node.audit.options import parse_entry_format
 from strongroom_node.audit.table import AuditDevice, DeviceTable
 from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut, RecordWriter
 from strongroom_node.sdk.errors import Internal, RequestError, TooManyRequests, Unavailable
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.errors import BarrierSealed, NotActive, StorageError
@@ -161,7 +161,7 @@ class AuditBroker:
     def _get_timestamp(self) -> str:
         """Return the RFC 3339 timestamp, which all entries of a batch share."""
         if self._batch_future is None:
-            self._batch_time = format_micros(seconds_to_micros(self._now()))
+            self._batch_time = format_rfc3339(self._now())
         return self._batch_time
 
     def _queue_entries(self, audit_state: _RequestAuditState, request: Request) -> WriteFuture:

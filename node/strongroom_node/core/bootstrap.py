@@ -4,7 +4,7 @@ import msgspec
 
 from strongroom_node.core.mounts.table import Mount, MountTable, build_default_mounts, generate_accessor
 from strongroom_node.core.settings import ClusterSettings
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.version import VAULT_VERSION, read_build_version
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 
@@ -25,7 +25,7 @@ async def write_initial_records(mounts: MountTable, settings: ClusterSettings, c
     history = settings.read("versions")
     if PRODUCT_VERSION not in history:
         previous_version = next(reversed(history), None)
-        install_time = format_micros(seconds_to_micros(now))
+        install_time = format_rfc3339(now)
         entry = {"build_date": "", "previous_version": previous_version, "timestamp_installed": install_time}
         await settings.write("versions", {**history, PRODUCT_VERSION: entry})
     return is_new

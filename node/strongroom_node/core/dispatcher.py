@@ -12,7 +12,7 @@ from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_node.core.components import Components
 from strongroom_node.ha.forwarder import RequestForwarder, RequestRunner
 from strongroom_node.sdk.errors import NotFound, RequestError
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.errors import StorageError, WriteFenced
@@ -62,7 +62,7 @@ class RequestDispatcher:
         """Return the in-flight requests by ID."""
         return {
             request_id: {
-                "start_time": format_micros(seconds_to_micros(started_at)),
+                "start_time": format_rfc3339(started_at),
                 "client_remote_address": request.remote_address,
                 "request_path": "/v1/" + _get_full_path(request),
                 "request_method": request.operation.value,

@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.audit.entry import ShareEvent
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -31,7 +31,7 @@ class Share(msgspec.Struct, frozen=True):
 
     def build_event(self, operation: str) -> ShareEvent:
         """Build what the audit record of an operation on the link says about it."""
-        return ShareEvent(operation, self.path, self.shared_by, format_micros(seconds_to_micros(self.shared_at)))
+        return ShareEvent(operation, self.path, self.shared_by, format_rfc3339(self.shared_at))
 
 
 class ShareIndex:

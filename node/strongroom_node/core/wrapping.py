@@ -30,7 +30,7 @@ from strongroom_node.core.shares import OPEN_SHARES_MAX, Share, ShareIndex
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo
 from strongroom_node.sdk.token import TokenEntry
@@ -405,7 +405,7 @@ def _build_wrap_info(token: str, entry: TokenEntry, record: WrapRecord) -> WrapI
         token=token,
         accessor=entry.accessor,
         ttl=int(record.creation_ttl),
-        creation_time=format_micros(seconds_to_micros(record.creation_time)),
+        creation_time=format_rfc3339(record.creation_time),
         creation_path=record.creation_path,
         wrapped_accessor=record.wrapped_accessor,
     )

@@ -10,7 +10,7 @@ from strongroom_node.ha.index_header import format_index_header
 from strongroom_node.plugin_host.backend.messages import EventData
 from strongroom_node.sdk.parsing.protobuf_messages import encode_message
 from strongroom_node.sdk.parsing.protobuf_struct import encode_struct
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 
 
 @dataclass
@@ -50,7 +50,7 @@ def encode_json(logged_event: LoggedEvent, cluster_id: str) -> bytes:
             "type": "*",
             "data": _omit_empty(data),
             "datacontentype": "application/cloudevents",  # Vault's spelling
-            "time": format_micros(seconds_to_micros(event.time)),
+            "time": format_rfc3339(event.time),
         }
     )
 

@@ -21,7 +21,7 @@ from strongroom_cluster.raft.log import RaftLog
 from strongroom_node.ha.members import Membership
 from strongroom_node.ha.node_records import NodeRecordStore
 from strongroom_node.sdk.errors import BadRequest, RequestError
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import StorageError
 from strongroom_storage.transaction import Transaction
@@ -136,7 +136,7 @@ class Autopilot:
             "last_term": self._raft_log.core.raft.term,
             "last_index": peer.last_index,
             "healthy": health.is_healthy,
-            "stable_since": format_micros(seconds_to_micros(stable_since)),
+            "stable_since": format_rfc3339(stable_since),
             "status": status,
             "meta": None,
             "version": record.version,

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 
 CHANGES_MAX: Final = 20
 """Number of changes retained: enough to show a rolling restart of five nodes, or that leadership is unstable."""
@@ -24,7 +24,7 @@ class LeaderHistory:
     def record(self, leader: str | None) -> None:
         """Record the current leader's ID. A period without a known leader is not a change."""
         if leader not in {None, self._leader}:
-            time = format_micros(seconds_to_micros(self._now()))
+            time = format_rfc3339(self._now())
             self._changes.appendleft({"time": time, "node_id": leader, "previous_node_id": self._leader})
             self._leader = leader
 

@@ -12,7 +12,7 @@ from msgspec import DecodeError, Struct, field, msgpack
 from msgspec.structs import replace
 
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_storage.barrier.barrier import Barrier
 
 NODES_MAX: Final = 128
@@ -66,7 +66,7 @@ def format_node(record: NodeRecord, last_echo_at: float | None, *, is_active: bo
         "api_address": record.api_address,
         "cluster_address": record.cluster_address,
         "active_node": is_active,
-        "last_echo": None if last_echo_at is None else format_micros(seconds_to_micros(last_echo_at)),
+        "last_echo": None if last_echo_at is None else format_rfc3339(last_echo_at),
         "version": record.version,
         "upgrade_version": record.version,
         "redundancy_zone": "",

@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from strongroom_node.sdk.parsing.protobuf_messages import Timestamp
-from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_rfc3339, seconds_to_micros
 from strongroom_node.takeover.formats.go_json import ZERO_TIME
 
 _NANOSECONDS_PER_MICROSECOND: Final = 1000
@@ -22,7 +22,7 @@ def to_nanoseconds(seconds: float) -> int:
 
 def format_time(seconds: float) -> str:
     """Format Unix seconds as a `time.Time`; 0 is Go's zero time."""
-    return format_micros(seconds_to_micros(seconds)) if seconds else ZERO_TIME
+    return format_rfc3339(seconds) if seconds else ZERO_TIME
 
 
 def to_protobuf_time(microseconds: int) -> Timestamp | None:

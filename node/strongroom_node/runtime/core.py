@@ -36,7 +36,7 @@ from strongroom_node.runtime.host import HostServices
 from strongroom_node.runtime.request_path import build_request_dispatcher
 from strongroom_node.runtime.usage_service import UsageService
 from strongroom_node.sdk.errors import Sealed
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.service import ReplicationService
 from strongroom_node.watch.protocol import NO_LONGER_ACTIVE, RESTORED, SEALED, NodeState
@@ -459,7 +459,7 @@ class Core:
         """Return the body of `sys/leader`. Raises Sealed."""
         if self.seal_manager.is_sealed:
             raise Sealed
-        status = self.cluster.get_leader_status(format_micros(seconds_to_micros(self.active_since)))
+        status = self.cluster.get_leader_status(format_rfc3339(self.active_since))
         if self.cluster.are_reads_failing and not status["is_self"]:  # the last known leader is now unreachable
             status |= {"leader_address": "", "leader_cluster_address": ""}
         if self.replication.store.state.is_secondary:

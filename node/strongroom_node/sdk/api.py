@@ -36,6 +36,7 @@ from strongroom_node.sdk.intents import Creation, Intent
 from strongroom_node.sdk.login import Login, Renewal
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.usernames import UsernameTemplate
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import Records, apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Operation, Request
@@ -104,6 +105,7 @@ __all__ = [
     "Where",  # selects which node of a cluster handles a path
     "apply_request_fields",
     "create_tls_context",
+    "format_rfc3339",
     "listing",  # builds a LIST response
     "parse_base_url",
     "parse_token_params",

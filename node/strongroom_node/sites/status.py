@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterator
 from typing import Any, Final
 
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.receiver import DIVERGED_MESSAGE
 from strongroom_node.sites.state import Link, Phase
@@ -71,7 +71,7 @@ def _describe_link(context: SiteContext, link: Link) -> dict[str, Any]:
         "node_id": link.id,
         "api_address": link_status.address or next(iter(link.addresses), ""),
         "connection_status": "connected" if is_connected else "disconnected",
-        "last_heartbeat": format_micros(seconds_to_micros(link_status.time)) if link_status.time else "",
+        "last_heartbeat": format_rfc3339(link_status.time) if link_status.time else "",
         "last_error": link_status.error,
     }
     return description if context.store.state.is_secondary else description | {"last_remote_wal": link_status.index}

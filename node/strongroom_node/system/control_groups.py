@@ -15,7 +15,7 @@ from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Field, Text
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -79,8 +79,8 @@ class _Reviewer:
             "is_requester_unknown": pending.is_requester_unknown,
             "request_display_name": pending.display_name,
             "reason": pending.requester.reason,
-            "creation_time": format_micros(seconds_to_micros(pending.requester.time)),
-            "expire_time": format_micros(seconds_to_micros(pending.expire_time)),
+            "creation_time": format_rfc3339(pending.requester.time),
+            "expire_time": format_rfc3339(pending.expire_time),
             "authorizations": [_describe_participant(approver) for approver in tally.approvers],
             "factors": [
                 {
@@ -118,7 +118,7 @@ def may_see_event(components: Components, entry: TokenEntry, authorizer: Authori
 
 
 def _describe_participant(participant: Participant) -> dict[str, str]:
-    time = format_micros(seconds_to_micros(participant.time))
+    time = format_rfc3339(participant.time)
     return {"entity_id": participant.entity_id, "entity_name": participant.entity_name, "time": time}
 
 

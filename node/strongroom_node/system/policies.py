@@ -10,7 +10,7 @@ from strongroom_node.policy.rules import Policy, PolicySettings
 from strongroom_node.policy.store import StoredPolicy
 from strongroom_node.sdk.errors import BadRequest, NotFound, format_multierror
 from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Bool, CasePreservingName, Duration, Ignored, Int, Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_top_level_response, listing
@@ -54,7 +54,7 @@ def _describe_policy(policy: StoredPolicy, text_key: str) -> dict[str, Any]:
         "cas_required": policy.settings.is_cas_required,
     }
     if policy.settings.expires_at:
-        data["expiration"] = format_micros(seconds_to_micros(policy.settings.expires_at))
+        data["expiration"] = format_rfc3339(policy.settings.expires_at)
     return data
 
 

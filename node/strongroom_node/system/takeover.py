@@ -14,7 +14,7 @@ from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -50,8 +50,8 @@ async def read_takeover(engine: "SystemEngine", request: Request) -> Response:
     return Response(
         data={
             "state": "active" if state.activated_at else "held",
-            "converted_at": format_micros(seconds_to_micros(int(state.converted_at))),
-            "activated_at": format_micros(seconds_to_micros(int(state.activated_at))) if state.activated_at else None,
+            "converted_at": format_rfc3339(int(state.converted_at)),
+            "activated_at": format_rfc3339(int(state.activated_at)) if state.activated_at else None,
             "activated_mounts": sorted(state.activated_mounts.values()),
             "trial_mounts": sorted(state.trial_mounts.values()),
             **report,

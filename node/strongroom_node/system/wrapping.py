@@ -6,7 +6,7 @@ import msgspec
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -49,7 +49,7 @@ async def lookup_wrapping_token(engine: "SystemEngine", request: Request) -> Res
     return Response(
         data={
             "creation_path": record.creation_path,
-            "creation_time": format_micros(seconds_to_micros(record.creation_time)),
+            "creation_time": format_rfc3339(record.creation_time),
             "creation_ttl": int(record.creation_ttl),
         }
     )

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
 
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,4 +88,4 @@ def escape_path(path: str) -> str:
 
 
 def _format_time(seconds: float) -> str | None:
-    return format_micros(seconds_to_micros(int(seconds))) if seconds else None
+    return format_rfc3339(int(seconds)) if seconds else None

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from strongroom_node.sdk.fields import Duration, Field, Map, StringList, Text, UnixTime
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.response import Auth
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.policies import sanitize_policies
@@ -70,7 +70,7 @@ def describe_token(entry: TokenEntry, token: str, identity_policies: tuple[str, 
 
 def format_timestamp(seconds: float) -> str | None:
     """Format Unix seconds as RFC 3339. Return None for 0."""
-    return format_micros(seconds_to_micros(seconds)) if seconds else None
+    return format_rfc3339(seconds) if seconds else None
 
 
 TOKEN_DETAILS: Final[dict[str, Field]] = {

@@ -14,7 +14,7 @@ from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, Verific
 from strongroom_node.ha.snapshots.verifier import ExportMessage, ExportQuery, KeyResponse
 from strongroom_node.namespaces.store import NamespaceStore
 from strongroom_node.sdk.errors import NotFound
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.verification.bundle import load_bundle
 from strongroom_node.verification.checks import VerificationOptions, build_storage_prefix, load_mounts, unseal_snapshot
 from strongroom_node.verification.scratch import ScratchStore, open_scratch_store
@@ -33,7 +33,7 @@ def export_secrets(
         with open_scratch_store(options.scratch, options.free_bytes_min) as store:
             if archive.peek(1)[:1] == MAGIC[:1]:
                 time = load_bundle(store, options.scratch, archive, get_current_keys)
-                created = format_micros(seconds_to_micros(time))
+                created = format_rfc3339(time)
             else:
                 contents = store.load(archive, lambda _read_bytes: None)
                 unseal_snapshot(store.barrier, contents, options.unwrap)

@@ -12,7 +12,7 @@ from strongroom_node.events.event import Event
 from strongroom_node.events.formats import encode_json
 from strongroom_node.events.log import LoggedEvent
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 
 FORMATS: Final = ("standard", "text")
 
@@ -71,9 +71,7 @@ def encode_body(logged: LoggedEvent, body_format: str, cluster_name: str, cluste
     if body_format == "text":
         return msgspec.json.encode({"text": format_text(event, cluster_name)})
     cloud_event = msgspec.Raw(encode_json(logged, cluster_id))
-    return msgspec.json.encode(
-        {"type": event.type, "timestamp": format_micros(seconds_to_micros(event.time)), "data": cloud_event}
-    )
+    return msgspec.json.encode({"type": event.type, "timestamp": format_rfc3339(event.time), "data": cloud_event})
 
 
 def format_text(event: Event, cluster_name: str) -> str:

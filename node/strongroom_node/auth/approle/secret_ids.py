@@ -17,7 +17,7 @@ from strongroom_node.auth.approle.secret_id_store import (
 from strongroom_node.sdk.errors import BadRequest, BadRequestAs500, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Duration, Field, Int, KeyValue, Map, StringList, Text
 from strongroom_node.sdk.parsing.cidr import is_within, parse_cidr_blocks
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -189,9 +189,9 @@ def _find_key_by_accessor(engine: AppRoleEngine, request: Request) -> str:
 def _describe_secret_id(secret: SecretID) -> dict[str, Any]:
     return {
         "cidr_list": list(secret.bound_cidrs),
-        "creation_time": format_micros(seconds_to_micros(secret.created)),
-        "expiration_time": format_micros(seconds_to_micros(secret.expires)) if secret.expires else _GO_ZERO_TIME,
-        "last_updated_time": format_micros(seconds_to_micros(secret.updated)),
+        "creation_time": format_rfc3339(secret.created),
+        "expiration_time": format_rfc3339(secret.expires) if secret.expires else _GO_ZERO_TIME,
+        "last_updated_time": format_rfc3339(secret.updated),
         "metadata": secret.metadata,
         "secret_id_accessor": secret.accessor,
         "secret_id_num_uses": secret.uses_left,

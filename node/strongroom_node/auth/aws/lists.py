@@ -12,7 +12,7 @@ from strongroom_node.auth.aws.engine import AWSAuthEngine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Text
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64, decode_base64url, encode_base64url
-from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_rfc3339, seconds_to_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -149,15 +149,15 @@ async def _read_entry(list_name: str, engine: AWSAuthEngine, request: Request) -
     if entry is None:
         return None
     data = {
-        "creation_time": format_micros(seconds_to_micros(entry.created)),
-        "expiration_time": format_micros(seconds_to_micros(entry.expires)),
+        "creation_time": format_rfc3339(entry.created),
+        "expiration_time": format_rfc3339(entry.expires),
     }
     if list_name == ACCESS_LIST:
         data |= {
             "role": entry.role,
             "client_nonce": entry.nonce,
             "pending_time": entry.pending_time,
-            "last_updated_time": format_micros(seconds_to_micros(entry.updated)),
+            "last_updated_time": format_rfc3339(entry.updated),
         }
         return Response(data={**data, "disallow_reauthentication": entry.disallow_reauthentication})
     return Response(data=data)

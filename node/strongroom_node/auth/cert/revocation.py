@@ -12,7 +12,7 @@ from strongroom_node.auth.cert.records import CRLS, StoredCRL, encode_serial, no
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.web import WebRequestFailed, send_request
@@ -38,7 +38,7 @@ async def read(engine: CertEngine, request: Request) -> Response | None:
         raise BadRequest(f"no such CRL {CRLS.key(request)[:64]}")
     data: dict[str, Any] = {"serials": {str(int.from_bytes(serial)): {} for serial in sorted(crl.serials)}}
     if crl.url:
-        data["cdp"] = {"url": crl.url, "valid_until": format_micros(seconds_to_micros(crl.next_update))}
+        data["cdp"] = {"url": crl.url, "valid_until": format_rfc3339(crl.next_update)}
     return Response(data=data)
 
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.seals.seal_set import list_members
 
 
@@ -63,7 +63,7 @@ def build_backend_status(states: Collection[SealState], now: float) -> dict[str,
     """Return the body of `sys/seal-backend-status`, which is unauthenticated. `now` is Unix time."""
 
     def build_since_field(seconds: float | None) -> dict[str, str]:
-        return {} if seconds is None else {"unhealthy_since": format_micros(seconds_to_micros(now - seconds))}
+        return {} if seconds is None else {"unhealthy_since": format_rfc3339(now - seconds)}
 
     outages = [state.unhealthy_seconds for state in states if state.unhealthy_seconds is not None]
     backends = [

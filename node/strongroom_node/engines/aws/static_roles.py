@@ -17,7 +17,7 @@ from strongroom_node.sdk.cloud.aws.client import NO_SUCH_ENTITY, AWSErrorRespons
 from strongroom_node.sdk.cloud.aws.rotation import KEYS_MAX
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Duration, Int, Text, Unsupported
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import ROLES_MAX, Records, apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
@@ -215,7 +215,7 @@ async def _read_static_credentials(engine: AWSSecretsEngine, request: Request) -
         return None
     if not role.access_key:
         raise Unavailable("the first key of this role has not been created yet")
-    expiration = format_micros(seconds_to_micros(role.changed_at + role.rotation_period))
+    expiration = format_rfc3339(role.changed_at + role.rotation_period)
     return Response(data={"access_key": role.access_key, "secret_key": role.secret_key, "expiration": expiration})
 
 

@@ -20,7 +20,7 @@ from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, Unavailabl
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.ldap import settings
 from strongroom_node.sdk.ldap.entries import normalize_dn
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -112,7 +112,7 @@ def _describe_config(config: Config) -> dict[str, Any]:
     if not config.length:
         del data["length"]
     if config.passwords.changed_at:
-        data["last_bind_password_rotation"] = format_micros(seconds_to_micros(config.passwords.changed_at))
+        data["last_bind_password_rotation"] = format_rfc3339(config.passwords.changed_at)
     return data
 
 

@@ -11,7 +11,7 @@ from strongroom_node.ha.log_archive.errors import ArchiveError, ArchiveGap
 from strongroom_node.ha.log_archive.selection import RecoveryPlan, RecoveryTarget, find_plans
 from strongroom_node.ha.object_stores.store import ObjectStore
 from strongroom_node.ha.snapshots.layout import Series, StoredSnapshot, list_snapshots
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339, seconds_to_micros
 
 _LISTED_BACKUPS_MAX: Final = 50
 _FLAT_SUFFIX: Final = re.compile(r"-\d{8}T\d{6}Z-\d+\.snap$")
@@ -58,7 +58,7 @@ async def choose_backup(store: ObjectStore, target: RecoveryTarget, name_part: s
         raise _build_choice_error(f"{store.url} has backups that may be of different clusters", backups)
     usable = [backup for backup in backups if target.includes(0, seconds_to_micros(backup.first_time))]
     if not usable:
-        earliest = _format_time(min(backup.first_time for backup in backups))
+        earliest = format_rfc3339(min(backup.first_time for backup in backups))
         raise ArchiveError(f"{store.url} has no snapshot that precedes the target; the earliest is of {earliest}")
     if len(usable) == 1:
         return usable[0], []
@@ -123,11 +123,8 @@ async def _assess_backup(store: ObjectStore, backup: Backup, target: RecoveryTar
 
 def _build_choice_error(problem: str, backups: list[Backup]) -> ArchiveError:
     lines = [
-        f"\n  -backup={backup.name} (snapshots {_format_time(backup.first_time)} to {_format_time(backup.last_time)})"
+        f"\n  -backup={backup.name} "
+        f"(snapshots {format_rfc3339(backup.first_time)} to {format_rfc3339(backup.last_time)})"
         for backup in backups[:_LISTED_BACKUPS_MAX]
     ]
     return ArchiveError(f"{problem}. Choose one:{''.join(lines)}")
-
-
-def _format_time(seconds: int) -> str:
-    return format_micros(seconds_to_micros(seconds))

@@ -1,6 +1,6 @@
 """The errors of reading a log archive. A failure of the object store itself remains a `RequestError`."""
 
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 
 
 class ArchiveError(Exception):
@@ -18,7 +18,7 @@ class ArchiveGap(ArchiveError):
         advice = (
             "no earlier time can be reached"
             if reachable_time is None
-            else f"the last time that can be reached is {format_micros(seconds_to_micros(reachable_time))}"
+            else f"the last time that can be reached is {format_rfc3339(reachable_time)}"
         )
         super().__init__(f"{reason}; {advice}")
         self.reachable_time = reachable_time

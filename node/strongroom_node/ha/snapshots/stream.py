@@ -14,7 +14,7 @@ from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.port import ClusterStore
 from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_node.sdk.errors import Unavailable
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_storage.errors import StoreCorrupt
 
 _log = structlog.get_logger("core.snapshot")
@@ -72,7 +72,7 @@ class SnapshotStreamer:
         authenticator, key_term = ChecksumAuthenticator(barrier.keys.root_key()), barrier.keyring.status().term
         archive_origin = ArchiveOrigin(
             metadata.product,
-            format_micros(seconds_to_micros(int(now))),
+            format_rfc3339(int(now)),
             int(now),
             metadata.cluster_id,
             metadata.cluster_name,

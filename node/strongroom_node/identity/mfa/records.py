@@ -14,7 +14,7 @@ import msgspec
 
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.namespace import Namespace
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 
 METHOD_PREFIX: Final = "method/"
 ENFORCEMENT_PREFIX: Final = "enforcement/"
@@ -216,8 +216,8 @@ class Passkey(msgspec.Struct, frozen=True, kw_only=True):
             "id": self.id,
             "name": self.name,
             "synced": self.is_synced,
-            "creation_time": format_micros(seconds_to_micros(self.creation_time)),
-            "last_used_time": format_micros(seconds_to_micros(self.last_used_time)) if self.last_used_time else None,
+            "creation_time": format_rfc3339(self.creation_time),
+            "last_used_time": format_rfc3339(self.last_used_time) if self.last_used_time else None,
         }
 
 

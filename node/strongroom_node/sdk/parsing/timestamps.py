@@ -23,6 +23,11 @@ def format_micros(value: int) -> str:
     return f"{_format_seconds(seconds)}.{str(fraction).zfill(6).rstrip('0')}Z"
 
 
+def format_rfc3339(seconds: float) -> str:
+    """Format a timestamp in seconds since the epoch, as `format_micros` does."""
+    return format_micros(seconds_to_micros(seconds))
+
+
 @lru_cache(maxsize=1024)
 def _format_seconds(seconds: int) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))

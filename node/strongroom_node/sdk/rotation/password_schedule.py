@@ -25,7 +25,7 @@ from msgspec.structs import replace
 from strongroom_node.sdk.deprecation import renamed_members, renamed_parameters
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest, Unavailable
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.records import Records, Struct
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -131,7 +131,7 @@ def describe_rotation(record: RotatedRecord) -> dict[str, Any]:
         if schedule
         else {"rotation_period": int(period)}
     )
-    return {**times, "last_vault_rotation": format_micros(seconds_to_micros(record.passwords.changed_at))}
+    return {**times, "last_vault_rotation": format_rfc3339(record.passwords.changed_at)}
 
 
 R = TypeVar("R", bound=RotatedRecord)

@@ -6,7 +6,7 @@ from strongroom_node.audit.table import PATH_CHARACTERS_MAX, AuditDevice, create
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_top_level_response, listing
@@ -92,7 +92,7 @@ def _describe_anchor(anchor: "Anchor") -> dict[str, Any]:
         "node": anchor.node,
         "number": anchor.number,
         "hash": anchor.hash,
-        "time": format_micros(seconds_to_micros(anchor.time)),
+        "time": format_rfc3339(anchor.time),
     }
 
 

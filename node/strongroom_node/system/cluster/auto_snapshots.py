@@ -8,7 +8,7 @@ from strongroom_node.ha.snapshots.opener import PAUSED_MESSAGE
 from strongroom_node.ha.snapshots.schedule import compute_next_start
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Text, Unsupported
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -91,13 +91,13 @@ def _describe_archive(status: ArchiveStatus) -> dict[str, int | str]:
     }
     return {
         "archived_index": status.archived_index,
-        **{name: format_micros(seconds_to_micros(time)) if time else "" for name, time in times.items()},
+        **{name: format_rfc3339(time) if time else "" for name, time in times.items()},
         "last_archive_error": status.error,
     }
 
 
 def _format_time(timestamp: float) -> str:
-    return format_micros(seconds_to_micros(int(timestamp))) if timestamp else ""
+    return format_rfc3339(int(timestamp)) if timestamp else ""
 
 
 _NAME = {"name": Text("Name of the schedule.")}

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Final
 
 from strongroom_node.ha.cluster_ca import find_signing_ca
 from strongroom_node.sdk.names._equivalents import Equivalent
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -26,7 +26,7 @@ async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response
     descriptions = [
         {
             "name": ca.fingerprint,
-            _CREATION_TIME_FIELD: format_micros(seconds_to_micros(ca.created_at)),
+            _CREATION_TIME_FIELD: format_rfc3339(ca.created_at),
             "signs": ca is find_signing_ca(cas),  # whether this CA issues new certificates
         }
         for ca in cas

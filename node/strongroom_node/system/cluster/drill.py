@@ -19,7 +19,7 @@ from strongroom_node.ha.drill_record import (
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.names._equivalents import Equivalent
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -89,8 +89,8 @@ def _describe_drill(drills: DrillManager, record: DrillRecord) -> dict[str, Any]
         "state": record.state,
         "abort_reason": record.abort_reason,
         "mount": MOUNT_PATH if drills.find_mount(record) else "",
-        "start_time": format_micros(seconds_to_micros(record.start_time)),
-        "expire_time": format_micros(seconds_to_micros(record.expire_time)),
+        "start_time": format_rfc3339(record.start_time),
+        "expire_time": format_rfc3339(record.expire_time),
     }
 
 

@@ -9,7 +9,7 @@ from strongroom_node.ha.log_archive.drill import RecoveryDrillResult, RecoveryDr
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Number, StringList, Text
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -40,7 +40,7 @@ async def read_result(engine: "SystemEngine", _request: Request) -> Response:
     result = _open_store(engine).get_result()
     if result is None:
         return Response(data={"latest": None})
-    end_time = format_micros(seconds_to_micros(result.end_time))
+    end_time = format_rfc3339(result.end_time)
     return Response(data={"latest": asdict(result) | {"end_time": end_time, "passed": not result.problems}})
 
 

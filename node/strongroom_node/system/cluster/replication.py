@@ -14,7 +14,7 @@ from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Handler, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo, build_top_level_response
@@ -82,9 +82,7 @@ async def issue_secondary_token(engine: "SystemEngine", request: Request) -> Res
     token = await activation.issue_token(
         engine.core.replication.context, request.get("id", ""), ttl, connection_settings
     )
-    return Response(
-        wrap_info=WrapInfo(token, "", int(ttl), format_micros(seconds_to_micros(engine.components.now())), request.path)
-    )
+    return Response(wrap_info=WrapInfo(token, "", int(ttl), format_rfc3339(engine.components.now()), request.path))
 
 
 async def revoke_secondary(engine: "SystemEngine", request: Request) -> None:
@@ -186,7 +184,7 @@ def _format_report(report: LossReport) -> dict[str, Any]:
     return {
         "exact": report.is_exact,
         "last_index": report.last_index,
-        "last_time": format_micros(seconds_to_micros(report.last_time)) if report.last_time else "",
+        "last_time": format_rfc3339(report.last_time) if report.last_time else "",
         "changes": list(map(loss_report.format_change, report.changes)),
         "unrevoked_leases": [asdict(lease) for lease in report.unrevoked],
         "snapshot": report.snapshot,

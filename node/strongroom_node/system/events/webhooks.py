@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Int, StringList, Text
 from strongroom_node.sdk.names._equivalents import Equivalent, Reach
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Operation, Request
@@ -174,7 +174,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
             "state": "held" if engine.components.takeover_hold.is_on_hold() else delivery_state,
             **{name: getattr(state, name) for name in ("queued", "delivered", "dropped", "gaps", "last_error")},
             "consecutive_failures": state.failures,
-            **{name: format_micros(seconds_to_micros(seconds)) if seconds else "" for name, seconds in times.items()},
+            **{name: format_rfc3339(seconds) if seconds else "" for name, seconds in times.items()},
         }
     )
 

@@ -10,7 +10,7 @@ from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Duration, Map, Text
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -74,8 +74,8 @@ async def list_shares(engine: "SystemEngine", request: Request) -> Response:
         {
             "accessor": entry.accessor,
             "path": share.path.removeprefix(components.namespace.path),
-            "shared_at": format_micros(seconds_to_micros(share.shared_at)),
-            "expire_time": format_micros(seconds_to_micros(entry.expire_time)),
+            "shared_at": format_rfc3339(share.shared_at),
+            "expire_time": format_rfc3339(entry.expire_time),
         }
         for entry, share in components.wrapping.list_shares(_identify_sender(components, request))
     ]

@@ -11,7 +11,7 @@ from strongroom_node.core.task_backup import delete_scheduled_task_backup, resto
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, MountPath, Text
 from strongroom_node.sdk.names._equivalents import Equivalent
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -34,7 +34,7 @@ def _select_entry(engine: "SystemEngine", request: Request) -> TrashedMount:
     entries = [entry for entry in _list_restorable(engine) if entry.mount.path == path]
     selected = [entry for entry in entries if accessor in {"", entry.mount.accessor}]
     if len(selected) > 1:
-        choices = ", ".join(f"{entry.mount.accessor} ({_format_time(entry.disabled_at)})" for entry in selected[:10])
+        choices = ", ".join(f"{entry.mount.accessor} ({format_rfc3339(entry.disabled_at)})" for entry in selected[:10])
         raise BadRequest(f"{len(selected)} mounts were disabled at {path}; select one by its accessor: {choices}")
     if not selected:
         reason = (
@@ -46,10 +46,6 @@ def _select_entry(engine: "SystemEngine", request: Request) -> TrashedMount:
     return selected[0]
 
 
-def _format_time(timestamp: float) -> str:
-    return format_micros(seconds_to_micros(timestamp))
-
-
 def _describe_entry(entry: TrashedMount) -> dict[str, Any]:
     mount = entry.mount
     return {
@@ -57,8 +53,8 @@ def _describe_entry(entry: TrashedMount) -> dict[str, Any]:
         "type": mount.legacy_type or mount.type,
         "accessor": mount.accessor,
         "description": mount.description,
-        "disabled_time": _format_time(entry.disabled_at),
-        "expire_time": _format_time(entry.expires_at),
+        "disabled_time": format_rfc3339(entry.disabled_at),
+        "expire_time": format_rfc3339(entry.expires_at),
     }
 
 

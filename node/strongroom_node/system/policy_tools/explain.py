@@ -28,7 +28,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Bool, Duration, Map, StringList, Text
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.namespace import Namespace
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
@@ -322,7 +322,7 @@ def _describe_expiries(subject: _Subject, namespace: Namespace, explanation: Exp
     """Return a hint for each expiring policy that has one of the deciding rules, which belong to `namespace`."""
     names = {name for name, _, _ in explanation.rules}
     return [
-        f"The policy {name} expires at {format_micros(seconds_to_micros(stored.settings.expires_at))}."
+        f"The policy {name} expires at {format_rfc3339(stored.settings.expires_at)}."
         for layer in subject.layers
         for name, stored in layer.policies.items()
         if layer.namespace == namespace and name in names and stored.settings.expires_at

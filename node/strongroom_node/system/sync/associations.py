@@ -17,7 +17,7 @@ from strongroom_node.engines.kv.upgrade import finish_upgrade
 from strongroom_node.sdk.errors import BadRequest, NotFound, TooManyRequests
 from strongroom_node.sdk.fields import AnyValue, Text
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
@@ -76,7 +76,7 @@ async def _iter_keys(store: SyncStore, prefix: str) -> AsyncIterator[str]:
 def _describe_status(association: Association) -> dict[str, str]:
     status = {
         "sync_status": association.status.value,
-        "updated_at": format_micros(seconds_to_micros(association.updated_at)),
+        "updated_at": format_rfc3339(association.updated_at),
     }
     if not association.error:
         return status

@@ -12,7 +12,7 @@ from strongroom_node.sdk.concurrency.pacing import SLICE_RECORDS, iter_time_slic
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, KeyValue, Placeholder, StringList, Text
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
@@ -88,7 +88,7 @@ def _describe_destination(destination: Destination) -> dict[str, Any]:
     }
     data = {"name": destination.name, "type": destination.type, "connection_details": details, "options": options}
     if destination.purged_at:
-        data["purge_initiated_at"] = format_micros(seconds_to_micros(destination.purged_at))
+        data["purge_initiated_at"] = format_rfc3339(destination.purged_at)
     return data
 
 

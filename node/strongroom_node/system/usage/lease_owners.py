@@ -22,7 +22,7 @@ from strongroom_node.policy.visibility import get_folder
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -230,8 +230,8 @@ def _describe_lease(lease: OwnedLease) -> dict[str, Any]:
         "lease_id": lease.id,
         "path": lease.path,
         "type": "token" if lease.is_token else "secret",
-        "issue_time": format_micros(seconds_to_micros(lease.issue_time)),
-        "expire_time": format_micros(seconds_to_micros(lease.expire_time)) if lease.expire_time else None,
+        "issue_time": format_rfc3339(lease.issue_time),
+        "expire_time": format_rfc3339(lease.expire_time) if lease.expire_time else None,
     }
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Text
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.scans import SLICE_SECONDS
 from strongroom_node.system.usage.lease_owners import describe_owner
@@ -37,7 +37,7 @@ def declare_since_field(default_seconds: float, *, query: bool = False) -> Field
 
 def format_time(seconds: float) -> str | None:
     """Format Unix seconds as RFC 3339, and 0 as None."""
-    return format_micros(seconds_to_micros(seconds)) if seconds else None
+    return format_rfc3339(seconds) if seconds else None
 
 
 async def iter_cooperatively(engine: "SystemEngine", items: Iterable[T]) -> AsyncIterator[T]:

@@ -20,7 +20,7 @@ from strongroom_node.ha.log_archive.selection import RecoveryTarget
 from strongroom_node.ha.object_stores.address import open_object_store
 from strongroom_node.ha.snapshots.verdict import Verdict, VerificationFailed
 from strongroom_node.sdk.errors import RequestError
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.server.seals import create_offline_seals
 from strongroom_node.takeover.destination import Destination, DiskSpace, measure_free_bytes
 from strongroom_node.takeover.recovery.detach import detach_from_old_cluster, wrap_for_new_seal
@@ -195,12 +195,12 @@ def _build_report(rebuilt: RebuiltState, later_log: LaterLog | None) -> dict[str
             "snapshot": rebuilt.snapshot_url,
             "segments": 0 if rebuilt.reader is None else rebuilt.reader.segments_read,
         },
-        "recovered": {"time": _format_time(rebuilt.time), "index": rebuilt.index},
+        "recovered": {"time": format_rfc3339(rebuilt.time), "index": rebuilt.index},
         "later": None,
         "warnings": list(rebuilt.warnings),
     }
     if later_log is not None:
-        report["later"] = {"time": _format_time(later_log.time), "index": later_log.index, "exact": not later_log.gap}
+        report["later"] = {"time": format_rfc3339(later_log.time), "index": later_log.index, "exact": not later_log.gap}
         if later_log.gap:
             time = report["later"]["time"]
             report["warnings"].append(f"changes and revocations after {time} are not known: {later_log.gap}")
@@ -222,10 +222,6 @@ def _verify_state(store: ScratchStore, options: RecoveryOptions, report: dict[st
         report["warnings"].append(f"the recovered state fails verification: {failure}")
     report["recovered"] |= {"records": verdict.records, "secrets": verdict.secrets, "mounts": verdict.mounts}
     return verdict
-
-
-def _format_time(seconds: float) -> str:
-    return format_micros(seconds_to_micros(seconds))
 
 
 @contextmanager

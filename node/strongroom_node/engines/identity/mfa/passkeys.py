@@ -9,7 +9,7 @@ from strongroom_node.identity.mfa.records import MFAMethod, WebAuthnSettings
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Duration, Field, Text
 from strongroom_node.sdk.names._equivalents import Equivalent
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
@@ -26,7 +26,7 @@ async def invite(engine: IdentityEngine, request: Request) -> Response:
         raise BadRequest("ttl must be at most 7 days")
     expire_time = engine.store.mfa.now() + ttl
     code = await _open_passkeys(engine, request).invite(expire_time)
-    return Response(data={"invitation": code, "expire_time": format_micros(seconds_to_micros(expire_time))})
+    return Response(data={"invitation": code, "expire_time": format_rfc3339(expire_time)})
 
 
 async def revoke_invitation(engine: IdentityEngine, request: Request) -> None:
@@ -47,7 +47,7 @@ async def read_passkeys(engine: IdentityEngine, request: Request) -> Response:
     return Response(
         data={
             "passkeys": [passkey.describe() for passkey in passkeys.list_all()],
-            "invitation_expire_time": invitation and format_micros(seconds_to_micros(invitation.expire_time)),
+            "invitation_expire_time": invitation and format_rfc3339(invitation.expire_time),
         }
     )
 

@@ -12,7 +12,7 @@ from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Ignored, Int, Text, Unsupported
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.records import Records, apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -92,7 +92,7 @@ class AzureConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         """Return the fields of a config read response that the secrets engine and the auth method have in common."""
         data = {name: getattr(self, name) for name in ("tenant_id", "client_id", "environment", "root_password_ttl")}
         if self.rotated is not None:
-            data["root_password_expiration_date"] = format_micros(seconds_to_micros(int(self.rotated.expires_at)))
+            data["root_password_expiration_date"] = format_rfc3339(int(self.rotated.expires_at))
         return data | self.schedule.describe() | {"identity_token_audience": "", "identity_token_ttl": 0}
 
 

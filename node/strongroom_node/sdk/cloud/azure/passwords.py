@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 from strongroom_node.sdk.cloud.azure.client import CONFLICT_CODE, AzureClient, quote_segment, require_text
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.deprecation import keep_released_names
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 
 CONFLICT_TIMEOUT_SECONDS: Final = 20.0
 """How long a removal is retried while another change of the application is in progress."""
@@ -36,7 +36,7 @@ def is_conflict(error: CloudError) -> bool:
 
 async def add_password(client: AzureClient, object_id: str, name: str, expires_at: float) -> NewPassword:
     """Add a password to an application, without retries. `expires_at` is in Unix seconds."""
-    password = {"displayName": name, "endDateTime": format_micros(seconds_to_micros(int(expires_at)))}
+    password = {"displayName": name, "endDateTime": format_rfc3339(int(expires_at))}
     path = f"/applications/{quote_segment(object_id)}/addPassword"
     response = await client.call_graph("POST", path, operation="add a password", json={"passwordCredential": password})
     return NewPassword(require_text(response, "keyId"), require_text(response, "secretText"))
