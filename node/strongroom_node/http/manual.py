@@ -12,8 +12,8 @@ from typing import Final
 import msgspec
 import structlog
 
-from strongroom_node.ha.snapshots.verifier import build_child_environment
 from strongroom_node.http.errors import encode_error_body
+from strongroom_node.process.environment import build_child_environment
 from strongroom_node.sdk.response import EncodedResponse
 
 ROOT: Final = "/ui/manual/"

@@ -13,7 +13,8 @@ import msgspec
 from msgspec import Struct
 
 from strongroom_node.ha.catch_up.ledger import CatchUpSource
-from strongroom_node.ha.snapshots.verifier import TIMEOUT_SECONDS, build_child_environment
+from strongroom_node.ha.snapshots.verifier import TIMEOUT_SECONDS
+from strongroom_node.process.environment import build_child_environment
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 

@@ -8,7 +8,6 @@ For `kv undo -from`, the process sends the decrypted records of one KV folder in
 """
 
 import asyncio
-import os
 import shutil
 import socket
 import subprocess
@@ -25,6 +24,7 @@ from strongroom_cluster.snapshots import staging
 from strongroom_node.ha.join.admission import ClusterSealInfo
 from strongroom_node.ha.snapshots.restorer import UPLOAD_BYTES_MAX
 from strongroom_node.ha.snapshots.verdict import FailureReason, Verdict, VerificationFailed
+from strongroom_node.process.environment import build_child_environment
 from strongroom_node.sdk.errors import RequestTooLarge, Unavailable
 from strongroom_node.sdk.request import Upload
 from strongroom_storage.errors import BarrierSealed, NotActive
@@ -35,7 +35,6 @@ TIMEOUT_SECONDS: Final = 3600.0
 
 _MESSAGE_BYTES_MAX: Final = 4 << 20  # the largest record, in base64
 # The node's environment may hold the seal's key or credentials, so only what the interpreter needs is passed on.
-_INHERITED_ENV_PREFIXES: Final = ("PYTHON", "LD_LIBRARY_PATH", "HOME", "LANG", "LC_")
 _SHAMIR: Final = "shamir"
 
 
@@ -114,11 +113,6 @@ class VerifierMessage(Struct, frozen=True, kw_only=True):
     verdict: Verdict | None = None
     part: ExportMessage | None = None
     needs_current_keys: bool = False
-
-
-def build_child_environment() -> dict[str, str]:
-    """Return the environment of a child process that runs this interpreter."""
-    return {name: value for name, value in os.environ.items() if name.startswith(_INHERITED_ENV_PREFIXES)}
 
 
 def encode_line(message: VerifierTask | VerifierMessage | KeyResponse) -> bytes:

@@ -1,0 +1,11 @@
+"""The environment of the server's child processes."""
+
+import os
+from typing import Final
+
+_INHERITED_PREFIXES: Final = ("PYTHON", "LD_LIBRARY_PATH", "HOME", "LANG", "LC_")
+
+
+def build_child_environment() -> dict[str, str]:
+    """Return the variables that a child needs to run this interpreter, without the server's credentials."""
+    return {name: value for name, value in os.environ.items() if name.startswith(_INHERITED_PREFIXES)}
