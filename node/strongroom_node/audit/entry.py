@@ -11,6 +11,7 @@ import msgspec
 
 from strongroom_client.common.inline_auth import PARAMETER_PREFIX
 from strongroom_node.audit.hashing import Hasher
+from strongroom_node.sdk.internal._scim import SCIMWrite
 from strongroom_node.sdk.mount import RUNNING_VERSION, Mount
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros
@@ -258,6 +259,8 @@ class EntryBuilder:
                 members["data"] = self._format_raw_response(response.raw)
             if isinstance(response.source, ShareEvent):
                 members["share"] = response.source
+            elif isinstance(response.source, SCIMWrite):
+                members["scim"] = response.source
         if response.auth is not None:
             members["auth"] = self._format_issued_token(response.auth)
         if response.secret is not None and response.secret.lease_id:

@@ -80,6 +80,8 @@ async def _write_entity(
         base = before or entities.build_entity(tx, now, changes.get("name", ""))
         after = msgspec.structs.replace(base, **changes, updated=now)
         scim.check_entity_change(tx, before, after)
+        if changes.get("disabled"):  # a SCIM client that had deactivated the user could otherwise enable it again
+            scim.clear_deactivation(tx, after.id)
         entities.put(tx, before, after)
     await tx.commit()
     return None if before is not None else Response(data={"aliases": None, "id": base.id, "name": base.name})

@@ -2,6 +2,8 @@
 
 from typing import Final
 
+import msgspec
+
 from strongroom_node.sdk.errors import BadRequest, CodedError
 from strongroom_node.sdk.request import Request
 
@@ -27,6 +29,17 @@ class SCIMConflict(CodedError):
 
     def __init__(self, message: str) -> None:
         super().__init__(409, message)
+
+
+class SCIMWrite(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What an auditor needs of a write whose body is hashed or omitted.
+
+    As the `source` of a raw response, it becomes the audit entry's `response.scim`, in plaintext.
+    """
+
+    id: str
+    active: bool | None = None
+    """The value that the request assigned to a user's `active`, or None."""
 
 
 def is_scim_request(request: Request) -> bool:

@@ -11,7 +11,7 @@ Document = dict[str, Any]
 USER_BODY_BYTES_MAX: Final = 64 << 10
 """Limit on a request that writes a user, and on the stored attributes. A full profile has about 2 KiB."""
 GROUP_BODY_BYTES_MAX: Final = 8 << 20
-"""Limit on a request that writes a group: 80,000 members with their display names."""
+"""Limit on a request that writes a group. The listener's limit on JSON strings allows 60,000 named members."""
 EXPRESSION_CHARACTERS_MAX: Final = 1500
 """Limit on a filter, a patch path or a list of attributes. It fits a comparison with the longest name."""
 EXPRESSION_BRACKETS_MAX: Final = 16

@@ -3,6 +3,7 @@
 Import this module on first use, and call it in a thread: the import takes half a second, and a call milliseconds.
 """
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -16,7 +17,7 @@ from scim2_models.path import CompareOperator, Comparison, FilterNode, LogicalEx
 from strongroom_node.engines.identity.engine import NAME_BYTES_MAX
 from strongroom_node.engines.identity.scim import messages
 from strongroom_node.engines.identity.scim.messages import Change, Document, get_attribute
-from strongroom_node.engines.identity.scim.schemas import MODELS, POLICY, build_discovery_documents
+from strongroom_node.engines.identity.scim.schemas import MODELS, POLICY, EnterpriseUser, build_discovery_documents
 from strongroom_node.identity.scim import Kind
 from strongroom_node.sdk.internal._scim import SCIMInvalid
 
@@ -26,6 +27,11 @@ _NAME_ATTRIBUTES: Final = {"user": "userName", "group": "displayName"}
 _DISCARDED_ATTRIBUTES: Final = frozenset({"schemas", "id", "meta", "groups", "password"})
 """Read-only attributes, which clients send back, and the password. The library's errors could quote a password."""
 _DETAIL_CHARACTERS_MAX: Final = 300
+_MANAGER: Final = f"{EnterpriseUser.__schema__}:manager"
+_STRING_OR_MANAGER: Final = re.compile(
+    rf'("(?:[^"\\]|\\.)*")|(?<![\w:.])(?:manager|{re.escape(_MANAGER)})(?= +eq )', re.IGNORECASE
+)
+"""Finds a comparison of `manager` outside a filter's strings. Entra ID omits its schema, and means its `value`."""
 
 
 @contextmanager
@@ -106,6 +112,9 @@ def apply_patch(kind: Kind, name: str, attributes: Document, body: Document) -> 
         path = _normalize_path(kind, operation["path"])
         if kind == "group" and path.partition("[")[0].partition(".")[0] == "members":
             replaces_members |= _apply_member_operation(operation, members)
+        elif kind == "user" and path in {"manager", _MANAGER.lower()}:
+            value = None if operation["op"] == "remove" else operation["value"]
+            operations.append({**operation, "path": _MANAGER, "value": value})
         elif path not in _DISCARDED_ATTRIBUTES:
             operations.append(operation)
     change = _patch_attributes(kind, name, attributes, operations) if operations else Change(name, attributes)
@@ -206,8 +215,10 @@ class Filter:
 
 def parse_filter(kind: Kind, text: str) -> Filter:
     """Parse the filter of a query. Raises SCIMInvalid."""
+    messages.check_expression(text, "invalidFilter")
+    text = _STRING_OR_MANAGER.sub(lambda match: match[1] or f"{_MANAGER}.value", text)
     with _translate_errors("invalid filter", "invalidFilter"):
-        expression = _bind(ScimFilter, kind)(messages.check_expression(text, "invalidFilter"))
+        expression = _bind(ScimFilter, kind)(text)
         member_ids = []
         for term in _iter_terms(expression.ast):
             binding = expression.resolve(term.attr_path)  # raises for an unknown attribute

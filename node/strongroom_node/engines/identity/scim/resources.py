@@ -1,5 +1,6 @@
 """The handlers of `Users` and `Groups`."""
 
+import asyncio
 import importlib
 from collections.abc import Callable
 from dataclasses import replace
@@ -17,7 +18,7 @@ from strongroom_node.identity.groups import RecordReader
 from strongroom_node.identity.scim import Kind, SCIMClient
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import NotFound, PermissionDenied, Unavailable
-from strongroom_node.sdk.internal._scim import MEDIA_TYPE
+from strongroom_node.sdk.internal._scim import MEDIA_TYPE, SCIMWrite
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.transaction import Transaction
@@ -127,20 +128,22 @@ async def write_resource(kind: Kind, engine: IdentityEngine, request: Request) -
     directory = Directory(engine, require_client(engine.store.view, request), kind)
     projection = await _parse_projection(engine, request, kind)
     for _ in range(_WRITE_ATTEMPTS_MAX):
-        resource_id = await _try_write(directory, request)
-        if resource_id:
+        write = await _try_write(directory, request)
+        if write is not None:
             break
     else:
         raise Unavailable(f"other requests keep changing this {kind}; try again")
     if kind == "group" and request.operation is Operation.PATCH and projection is None:
         return None
-    document = await _render(directory, resource_id, projection)
-    location = build_location(engine, f"{kind.title()}s/{resource_id}")
-    return build_response(document, 200 if request.fields.get("id") else 201, {"Location": location})
+    document = await _render(directory, write.id, projection)
+    location = build_location(engine, f"{kind.title()}s/{write.id}")
+    response = build_response(document, 200 if request.fields.get("id") else 201, {"Location": location})
+    response.source = write
+    return response
 
 
-async def _try_write(directory: Directory, request: Request) -> str:
-    """Write a resource and return its ID. Return "" if it changed while the request was parsed in a thread."""
+async def _try_write(directory: Directory, request: Request) -> SCIMWrite | None:
+    """Write a resource. Return None if it changed while the request was parsed in a thread."""
     engine, client, kind = directory.engine, directory.client, directory.kind
     resource_id = request.fields.get("id", "")
     with engine.store.view.transaction() as tx:
@@ -152,13 +155,14 @@ async def _try_write(directory: Directory, request: Request) -> str:
     with engine.store.view.transaction() as tx:
         _require_same_client(tx, request, client)
         if resource_id and _require_state(tx, client, kind, resource_id) != state:
-            return ""
+            return None
         put = users.put_user if kind == "user" else groups.put_group
         resource_id = put(engine, tx, client, resource_id, change)
         member_changes = groups.list_member_changes(tx, resource_id, change)
         groups.change_members(tx, client, resource_id, member_changes[: groups.MEMBERSHIP_BATCH_SIZE])
     await tx.commit()
     for start in range(groups.MEMBERSHIP_BATCH_SIZE, len(member_changes), groups.MEMBERSHIP_BATCH_SIZE):
+        await asyncio.sleep(0)  # a batch that changes nothing commits without yielding
         with engine.store.view.transaction() as tx:
             _require_same_client(tx, request, client)
             _require_state(tx, client, kind, resource_id)
@@ -166,7 +170,7 @@ async def _try_write(directory: Directory, request: Request) -> str:
         await tx.commit()
     if change.active is False:
         await _await_offboarding(engine, resource_id)
-    return resource_id
+    return SCIMWrite(resource_id, change.active)
 
 
 async def _await_offboarding(engine: IdentityEngine, entity_id: str) -> None:

@@ -21,7 +21,7 @@ def put_user(engine: IdentityEngine, tx: Transaction, client: SCIMClient, user_i
             raise SCIMInvalid("mutability", "an administrator has disabled this user, and must enable the entity again")
         scim.clear_deactivation(tx, entity.id)
         entity = msgspec.structs.replace(entity, disabled=False)
-    _claim_name(tx, client, entities.get_by_name(tx, change.name), entity, now)
+    _claim_entity_name(tx, client, change.name, entity.id, now)
     entity = msgspec.structs.replace(entity, name=change.name)
     # A disabled user keeps the alias. Under a new name, a login with the old one would create an enabled entity.
     if before is None or not (entity.disabled or change.active is False):
@@ -44,7 +44,7 @@ def _set_alias(engine: IdentityEngine, tx: Transaction, client: SCIMClient, enti
     mount = engine.find_mount(accessor)
     if mount is None:
         raise SCIMInvalid("invalidValue", "the auth method of the client's alias_mount_accessor no longer exists")
-    _claim_name(tx, client, entities.get_by_alias(tx, accessor, entity.name), entity, now)
+    _claim_alias_name(tx, client, entity.name, entity.id, now)
     if alias is None:
         alias = entities.build_alias(entity.id, accessor, mount.type, entity.name, now)
     else:
@@ -53,18 +53,29 @@ def _set_alias(engine: IdentityEngine, tx: Transaction, client: SCIMClient, enti
     return msgspec.structs.replace(entity, aliases=(*other_aliases, alias))
 
 
-def _claim_name(tx: Transaction, client: SCIMClient, holder: Entity | None, claimant: Entity, now: int) -> None:
-    """Free an entity name or alias name that `holder` has, if it is a user that the client has deleted.
-
-    Raises SCIMConflict for any other holder: the client would otherwise take over its logins or its policies.
-    """
-    if holder is None or holder.id == claimant.id:
+def _claim_entity_name(tx: Transaction, client: SCIMClient, name: str, claimant_id: str, now: int) -> None:
+    """Free an entity name that a user has kept since the client deleted it. Raises SCIMConflict for other holders."""
+    holder = entities.get_by_name(tx, name)
+    if holder is None or holder.id == claimant_id:
         return
     if scim.get_owner(tx, "user", holder.id) is not None or not scim.is_deactivated_by(tx, client, holder.id):
-        raise SCIMConflict("userName is already the name of another entity or of its alias")
+        raise SCIMConflict("userName is already the name of another entity")
+    entities.put(tx, holder, msgspec.structs.replace(holder, name=f"deleted_{holder.id}", updated=now))
+
+
+def _claim_alias_name(tx: Transaction, client: SCIMClient, name: str, claimant_id: str, now: int) -> None:
+    """Free an alias name that a user has kept since the client deactivated it, and then renamed or deleted it.
+
+    Raises SCIMConflict for any other holder: the client would otherwise take over its logins, or evade an administrator
+    who has disabled it.
+    """
+    holder = entities.get_by_alias(tx, client.alias_mount_accessor, name)
+    if holder is None or holder.id == claimant_id:
+        return
+    if not scim.is_deactivated_by(tx, client, holder.id):
+        raise SCIMConflict("userName is already the name of another entity's alias")
     aliases = tuple(alias for alias in holder.aliases if alias.mount_accessor != client.alias_mount_accessor)
-    entities.put(tx, holder, msgspec.structs.replace(holder, name=f"deleted_{holder.id}", aliases=aliases, updated=now))
-    scim.clear_deactivation(tx, holder.id)
+    entities.put(tx, holder, msgspec.structs.replace(holder, aliases=aliases, updated=now))
 
 
 def _deactivate(engine: IdentityEngine, tx: Transaction, client: SCIMClient, entity: Entity) -> None:

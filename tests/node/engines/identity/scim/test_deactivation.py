@@ -72,7 +72,13 @@ async def test_deactivation_is_not_acknowledged_while_tokens_remain(okta, node, 
 
 
 @pytest.mark.parametrize(
-    "steps", [(offboard,), (disable,), (offboard, None), (disable, None), (None, offboard), (None, offboard, None)]
+    "steps",
+    [
+        *((step,) for step in (offboard, disable)),
+        *((step, None) for step in (offboard, disable)),
+        *((None, step) for step in (offboard, disable)),
+        *((None, step, None) for step in (offboard, disable)),
+    ],
 )
 async def test_client_cannot_undo_what_an_administrator_has_disabled(okta, node, steps):
     user_id = await okta.create_user("ann")
@@ -98,7 +104,7 @@ async def test_administrator_enables_only_a_user_that_an_administrator_disabled(
     assert await is_valid(node, token)
     await okta.replace(f"Users/{user_id}", active=False)
     assert "deactivated the user" in (await node.expect_error("update", path, disabled=False)).messages[0]
-    await node.request("update", path, disabled=True, policies=["ops"])
+    await node.request("update", path, policies=["ops"])
     for _ in range(2):
         await okta.replace(f"Users/{user_id}", active=False)
     assert (await okta.replace(f"Users/{user_id}", active=True)).json["active"] is True
@@ -157,3 +163,37 @@ async def test_user_can_be_deactivated_in_a_namespace_that_is_full(okta, node):
     await node.request("update", "sys/quotas/namespace/team", max_bytes=1)
     assert describe_failure(await tenant.replace(path, title="Engineer")) == (429, None)
     assert (await tenant.replace(path, active=False)).status == 200
+
+
+@pytest.mark.parametrize("attribute", ["emails", "phoneNumbers", "ims", "addresses"])
+async def test_user_with_a_type_that_is_not_canonical_can_be_deactivated(okta, node, attribute):
+    user_id = await okta.create_user("ann", **{attribute: [{"type": "private"}]})
+    assert (await okta.replace(f"Users/{user_id}", active=False)).json[attribute] == [{"type": "private"}]
+    assert await is_disabled(node, user_id)
+
+
+async def test_new_user_gets_the_name_of_a_deactivated_user_that_was_renamed(entra, node):
+    old_id = await entra.create_user("ann")
+    await node.request("update", f"identity/entity/id/{old_id}", policies=["admin"])
+    await entra.replace(f"Users/{old_id}", userName="3f2a-ann", active=False)
+    new_id = await entra.create_user("ann")
+    auth = await entra.log_in("ann")
+    assert (auth.entity_id, auth.identity_policies) == (new_id, [])
+    assert describe_failure(await entra.replace(f"Users/{old_id}", userName="ann", active=True)) == (409, "uniqueness")
+    await entra.replace(f"Users/{old_id}", userName="ann.lee", active=True)
+    assert (await entra.log_in("ann.lee")).entity_id == old_id
+
+
+async def test_client_cannot_free_the_login_of_a_disabled_user_by_renaming_it(okta, node):
+    user_id = await okta.create_user("ann")
+    await disable(node, user_id)
+    await okta.replace(f"Users/{user_id}", userName="other", active=False)
+    assert describe_failure(await okta.send("POST", "Users", {"userName": "ann"})) == (409, "uniqueness")
+
+
+async def test_login_of_a_deleted_user_stays_blocked_when_only_its_entity_name_is_taken(okta):
+    await okta.send("DELETE", f"Users/{await okta.create_user('ann')}")
+    inactive_id = await okta.create_user("bob", active=False)
+    assert (await okta.replace(f"Users/{inactive_id}", userName="ann")).status == 200
+    with pytest.raises(RequestError):
+        await okta.log_in("ann")

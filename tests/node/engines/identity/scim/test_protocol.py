@@ -10,6 +10,7 @@ from support.harness.clients.scim import describe_failure, register_provider
 from support.harness.edge import edge, message
 
 from strongroom_node.engines.identity.scim import documents
+from strongroom_node.engines.identity.scim import groups as scim_groups
 from strongroom_node.identity import groups
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.transaction import Transaction
@@ -211,3 +212,34 @@ async def test_password_is_neither_stored_nor_audited_nor_returned(tmp_path, log
     assert "ann-lee" not in json.dumps(entries)
     assert "password" not in json.dumps([entry["request"].get("data") for entry in entries[:-2]]).lower()
     assert "invalid user" in [entry.get("error") for entry in entries]
+
+
+async def test_audit_log_shows_which_user_was_created_deactivated_and_reactivated(tmp_path):
+    async with run_audited_node(tmp_path) as node, edge(node.core) as server:
+        okta = await register_provider(node, server)
+        user_id = await okta.create_user("ann", active=True)
+        await okta.replace(f"Users/{user_id}", active=False, password="hunter2")
+        await okta.replace(f"Users/{user_id}", title="Engineer")
+        await okta.send("PUT", f"Users/{user_id}", {"userName": "ann", "active": "True"})
+        await wait_for_entries(node, tmp_path)
+    responses = [entry.get("response", {}) for entry in read_audit_entries(tmp_path / "audit.log")]
+    assert [response["scim"] for response in responses if "scim" in response] == [
+        {"id": user_id, "active": True},
+        {"id": user_id, "active": False},
+        {"id": user_id},
+        {"id": user_id, "active": True},
+    ]
+
+
+async def test_removal_of_many_absent_members_yields_between_batches(okta, monkeypatch):
+    group_id = await okta.create_group("own")
+    has_yielded = [True]
+
+    def check_batch(*_arguments):
+        assert has_yielded.pop()
+        asyncio.get_running_loop().call_soon(has_yielded.append, True)
+
+    monkeypatch.setattr(scim_groups, "MEMBERSHIP_BATCH_SIZE", 1)
+    monkeypatch.setattr(scim_groups, "change_members", check_batch)
+    removal = {"op": "remove", "path": "members", "value": [{"value": name} for name in "abc"]}
+    assert (await okta.patch(f"Groups/{group_id}", removal)).status == 204

@@ -132,3 +132,24 @@ async def test_entra_id_manages_members_without_reading_them(entra):
     assert await entra.find("Groups", 'externalId eq "g1"') == [group_id]
     reply = await entra.patch(path, {"op": "remove", "path": "members"}, attributes="displayName,members")
     assert reply.json == {"schemas": [GROUP], "id": group_id, "displayName": "Retail", "members": []}
+
+
+async def test_entra_id_checks_and_sets_the_manager_without_its_schema(entra):
+    user_id = await entra.create_user("ann", title="a manager eq b")
+    path = f"Users/{user_id}?aadOptscim062020"  # the flag of a tenant URL
+    manager = {"$ref": "https://idp.test/scim/Users/boss", "value": "boss"}
+    expression = f'id eq "{user_id}" and manager eq "boss"'
+    assert await entra.find("Users", expression) == []
+    reply = await entra.patch(path, {"op": "Add", "path": "manager", "value": [manager]})
+    assert reply.json[ENTERPRISE] == {"manager": manager}
+    assert await entra.find("Users", expression) == [user_id]
+    assert await entra.find("Users", 'title eq "a manager eq b"') == [user_id]
+    assert (await entra.patch(path, {"op": "Remove", "path": "manager", "value": [manager]})).status == 200
+    assert await entra.find("Users", expression) == []
+
+
+async def test_entra_id_replaces_the_primary_role(entra):
+    path = f"Users/{await entra.create_user('ann')}"
+    for verb, role in (("Add", "reader"), ("Replace", "writer")):
+        reply = await entra.patch(path, {"op": verb, "path": 'roles[primary eq "True"].value', "value": role})
+        assert reply.json["roles"] == [{"primary": True, "value": role}]
