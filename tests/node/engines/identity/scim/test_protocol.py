@@ -243,3 +243,25 @@ async def test_removal_of_many_absent_members_yields_between_batches(okta, monke
     monkeypatch.setattr(scim_groups, "change_members", check_batch)
     removal = {"op": "remove", "path": "members", "value": [{"value": name} for name in "abc"]}
     assert (await okta.patch(f"Groups/{group_id}", removal)).status == 204
+
+
+async def test_limits_count_discarded_attributes_and_the_items_of_earlier_patches(okta):
+    reply = await okta.send("POST", "Users", {"userName": "ann", **dict.fromkeys(map(str, range(1000)))})
+    assert "limit of 1000 values" in reply.json["detail"]
+    user_id = await okta.create_user("ann", roles=[{"value": str(number)} for number in range(100)])
+    reply = await okta.patch(f"Users/{user_id}", {"op": "add", "path": "roles", "value": [{"value": "more"}]})
+    assert "limit of 100 items" in reply.json["detail"]
+
+
+async def test_malformed_removal_removes_no_member(okta):
+    user_id = await okta.create_user("ann")
+    group_id = await okta.create_group("own", user_id)
+    for path, scim_type in (
+        ("members.value", "invalidPath"),
+        (f'members[value eq "{user_id}"].value', "invalidPath"),
+        ("members[value eq 1]", "invalidFilter"),
+    ):
+        reply = await okta.patch(f"Groups/{group_id}", {"op": "remove", "path": path})
+        assert describe_failure(reply) == (400, scim_type)
+    assert describe_failure(await okta.send("PATCH", f"Groups/{group_id}", {"Operations": 1})) == (400, "invalidSyntax")
+    assert await okta.list_members(group_id) == {user_id}
