@@ -72,9 +72,10 @@ class Observer:
     async def start(self) -> "Observer":
         await self.log.read_index()
         self.barrier.unseal(self._core.components.barrier.keys.root_key())
+        audit_writer = self._core.audit_manager.writer
         with mock.patch.object(pipeline, "NodeServices", partial(NodeServices, now=self._core.now)):
             worker_pipeline = pipeline.build_pipeline(
-                self, self._core.config, self, pipeline.WorkerMetrics(), RateLimitBuckets()
+                self, self._core.config, self, pipeline.WorkerMetrics(), RateLimitBuckets(), audit_writer
             )
         self.dispatcher = worker_pipeline.dispatcher
         self.namespaces = worker_pipeline.namespaces
