@@ -99,8 +99,15 @@ class EntryPipeline:
             self._reject_overwritten()
 
     def evict_old_entries(self) -> None:
-        """Evict from memory the entries that were applied before the previous call, unless a follower lacks them."""
-        followers = self._configuration.progress.values() if self._raft.is_leader else ()
+        """Evict from memory the entries that were applied before the previous call, unless a follower lacks them.
+
+        A follower evicts nothing while it cannot reach a member: it may become the leader before that node returns.
+        """
+        configuration = self._configuration
+        unreachable = configuration.members.addresses.keys() - configuration.connected.keys() - {self._context.name}
+        if unreachable and not self._raft.is_leader:
+            return
+        followers = configuration.progress.values() if self._raft.is_leader else ()
         applied_index = self._raft.applied_index
         self._context.journal.evict_before(
             min(self._swept_index, applied_index, *(follower.match_index for follower in followers))

@@ -45,3 +45,16 @@ def test_leader_retains_the_entries_that_a_stopped_follower_lacks():
     follower.start()
     world.heal()
     world.check()
+
+
+def test_follower_retains_the_entries_that_a_stopped_node_lacks_because_it_may_become_the_leader():
+    world = build_fault_free_world(trailing=1000)
+    leader = wait_for_leader(world)
+    write_many(world, leader)
+    stopped, follower = (node for node in world.nodes.values() if node.core is not leader)
+    last_index = stopped.core.journal.last_index
+    stopped.crash(is_power_cut=False)
+    write_many(world, leader)
+    for _ in range(2):
+        follower.core.entries.evict_old_entries()
+    assert follower.core.journal.base_index <= last_index
