@@ -12,9 +12,6 @@ _SMALL_HEAP_BLOCKS: Final = 750_000
 Half of them exist from the start, and `gc.freeze` excludes those.
 """
 
-_GROWTH_FACTOR: Final = 1.25
-"""A larger heap is collected only after it has grown by this factor, which is also CPython's rule."""
-
 
 def release_free_pages() -> None:
     """Return the pages that the C library keeps for later allocations. Only glibc needs this, and offers it."""
@@ -22,15 +19,11 @@ def release_free_pages() -> None:
         malloc_trim(0)
 
 
-class HeapTrimmer:
-    """Frees reference cycles, such as closed namespaces, which `GC_THRESHOLDS` would leave for hours."""
+def trim_heap() -> None:
+    """Free reference cycles, such as closed namespaces, and release the C library's free pages.
 
-    def __init__(self) -> None:
-        self._collected_blocks = 0
-
-    def trim(self) -> None:
-        """Collect garbage if that is quick or overdue, and release the C library's free pages."""
-        if not _SMALL_HEAP_BLOCKS < sys.getallocatedblocks() < self._collected_blocks * _GROWTH_FACTOR:
-            gc.collect()
-            self._collected_blocks = sys.getallocatedblocks()
-        release_free_pages()
+    The cycles of a large heap are left to `GC_THRESHOLDS`, because the pause of a collection grows with the heap.
+    """
+    if sys.getallocatedblocks() <= _SMALL_HEAP_BLOCKS:
+        gc.collect()
+    release_free_pages()

@@ -6,7 +6,7 @@ from typing import Final
 
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.process import memo_budget
-from strongroom_node.process.heap import HeapTrimmer
+from strongroom_node.process.heap import trim_heap
 from strongroom_storage.cache_budget import CacheGroup
 
 SWEEP_INTERVAL_SECONDS: Final = 120.0
@@ -40,13 +40,12 @@ class CacheSweeper:
 
     async def run(self) -> None:
         """Sweep periodically, and return the freed memory to the system. Runs until canceled."""
-        heap = HeapTrimmer()
         memo_budget.budget.bytes_max = self._memo_bytes_max
         try:
             while True:
                 await asyncio.sleep(SWEEP_INTERVAL_SECONDS)
                 await self.sweep()
-                heap.trim()
+                trim_heap()
         finally:
             memo_budget.budget.bytes_max = memo_budget.RESULTS_BYTES_MAX  # this budget outlives the node
 
