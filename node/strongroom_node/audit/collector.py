@@ -20,11 +20,15 @@ RETRY_BACKOFF: Final = Backoff(0.5, 30.0)
 _log = structlog.get_logger("audit")
 
 
+class WorkerRecordsMissing(Exception):
+    """The spool of a running worker lacks records that the worker has synced: it was deleted, or is corrupt."""
+
+
 class WorkerSpoolCollector:
     """Collects the spools of running workers on request, and those of exited workers in the background.
 
     The position up to which a spool was collected, its *cursor*, is stored in the same write as its records. A restart
-    therefore skips none, and repeats some only if a crash interrupts that write.
+    therefore neither skips nor repeats a record.
     """
 
     def __init__(self, spool: Spool, writer: SpoolWriter) -> None:
@@ -47,9 +51,14 @@ class WorkerSpoolCollector:
             self.release_directory(directory)
 
     async def collect(self, directory: Path, end: SpoolPosition | None) -> None:
-        """Collect a spool up to `end`, or entirely if its worker has exited. Raises AuditWriteFailed or OSError."""
+        """Collect a spool up to `end`, which is the end of a write, or entirely if its worker has exited.
+
+        Raises AuditWriteFailed, WorkerRecordsMissing or OSError.
+        """
         while await self._collect_chunk(directory, end):
             pass
+        if end is not None and self._spool.get_cursor(directory.name) < end:
+            raise WorkerRecordsMissing
 
     def release_directory(self, directory: Path) -> None:
         """Start collecting the rest of a spool whose worker has exited, and then delete the spool."""
@@ -57,13 +66,17 @@ class WorkerSpoolCollector:
         self._final_tasks.add(task)
         task.add_done_callback(self._final_tasks.discard)
 
+    async def wait_for_released(self, timeout_seconds: float) -> None:
+        """Wait until the spools of exited workers are collected, or until the timeout."""
+        if self._final_tasks:
+            await asyncio.wait(self._final_tasks, timeout=timeout_seconds)
+
     async def close(self, timeout_seconds: float) -> None:
         """Wait for the spools of exited workers. Those that are left are collected at the next start."""
-        if self._final_tasks:
-            _, pending = await asyncio.wait(self._final_tasks, timeout=timeout_seconds)
-            for task in pending:
-                task.cancel()
-            await asyncio.gather(*pending, return_exceptions=True)
+        await self.wait_for_released(timeout_seconds)
+        for task in self._final_tasks:
+            task.cancel()
+        await asyncio.gather(*self._final_tasks, return_exceptions=True)
 
     async def _collect_and_delete(self, directory: Path) -> None:
         retry_seconds = 0.0

@@ -138,6 +138,7 @@ class AuditManager:
 
     async def prepare_for_seal(self) -> None:
         """Send the latest hash chain links and drop the cached salts before the barrier is sealed."""
+        await self.worker_spools.wait_for_released(MAINTENANCE_INTERVAL_SECONDS)
         with suppress(TimeoutError, StorageError, RequestError):
             self._pending_links = self._collect_latest_links()
             async with asyncio.timeout(MAINTENANCE_INTERVAL_SECONDS):

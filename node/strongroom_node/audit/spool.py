@@ -8,6 +8,7 @@ which is truncated at the next start, together with the zeros that pad the lates
 
 A *cursor* is the position up to which a worker's spool was moved into this one. It is stored as the sequence number of
 a record for a device that does not exist, so it is recovered like any chain head, and earlier releases ignore it.
+That record starts its write and states the length of the rest, so that recovery retains all of the write or none of it.
 """
 
 import os
@@ -83,8 +84,14 @@ def list_segments(directory: Path) -> dict[int, Path]:
 
 
 def build_cursor_record(name: str, position: SpoolPosition) -> tuple[str, bytes]:
-    """Return the record that sets a cursor. It must follow the records that it covers."""
-    return _CURSOR_PREFIX + name, b'{"cursor":%d}' % (position.segment * _CURSOR_SEGMENT_FACTOR + position.offset)
+    """Return the record that sets a cursor. It must be in the same write as the records that it covers."""
+    return _CURSOR_PREFIX + name, b"%d" % (position.segment * _CURSOR_SEGMENT_FACTOR + position.offset)
+
+
+def _is_collection_torn(raw: bytes, cursor_line: bytes, start: int, data_end: int) -> bool:
+    """Return whether the write that follows a cursor's line from `start` on is the last one, and lacks a part."""
+    end = start + msgspec.json.decode(cursor_line)["bytes"]
+    return bool(end > data_end or (end == data_end and raw.find(b"\x00", start, end) >= 0))
 
 
 def _copy_lines(raw: bytes, line_prefix: bytes) -> bytes:
@@ -155,11 +162,15 @@ class Spool:
             heads = {}  # a corrupt header must not lose the records after it
         # No record contains a zero byte. After a power failure, pages of an unacknowledged write may follow the zeros.
         padding_start = raw.find(b"\x00", max(len(raw) - PADDING_BYTES, 0))
-        while end := raw.find(b"\n", offset, len(raw) if padding_start < 0 else padding_start) + 1:
+        data_end = len(raw) if padding_start < 0 else padding_start
+        while end := raw.find(b"\n", offset, data_end) + 1:
             device, _, line = raw[offset : end - 1].partition(b" ")
             record = chain.parse_chain_fields(line)
             if record is not None and chain.is_hash_valid(line, record):
-                heads[device.decode("ascii", "replace")] = ChainHead(record.chain, record.link)
+                device_id = device.decode("ascii", "replace")
+                if device_id.startswith(_CURSOR_PREFIX) and _is_collection_torn(raw, line, end, data_end):
+                    break  # the worker's spool still has these records
+                heads[device_id] = ChainHead(record.chain, record.link)
                 valid_end = end
             offset = end
         if valid_end < len(raw):
@@ -204,16 +215,23 @@ class Spool:
             bodies.setdefault(device, []).append(body)
         heads: dict[str, ChainHead] = {}
         data: list[bytes] = []
+        cursor_device = ""
         for device, device_bodies in bodies.items():
-            head = self.heads.get(device) or ChainHead(random_bytes(8).hex())
             if device.startswith(_CURSOR_PREFIX):
-                cursor = msgspec.json.decode(device_bodies[-1])["cursor"]
-                head = ChainHead(head.id, ChainLink(cursor - len(device_bodies)))
+                cursor_device = device  # the collector has only one write in flight
+                continue
+            head = self.heads.get(device) or ChainHead(random_bytes(8).hex())
             lines, link = chain.extend_chain(head.id, head.link, device_bodies)
             heads[device] = ChainHead(head.id, link)
             line_prefix = device.encode() + b" "
             for line in lines:
                 data += line_prefix, line, b"\n"
+        if cursor_device:
+            chain_id = random_bytes(8).hex()
+            previous = ChainLink(int(bodies[cursor_device][-1]) - 1)
+            (line,), link = chain.extend_chain(chain_id, previous, [b'{"bytes":%d}' % sum(map(len, data))])
+            heads[cursor_device] = ChainHead(chain_id, link)
+            data.insert(0, b"%b %b\n" % (cursor_device.encode(), line))
         return EncodedRecords(b"".join(data), heads)
 
     def write(self, encoded: EncodedRecords) -> None:

@@ -72,6 +72,7 @@ def read_worker_spool(directory: Path, position: SpoolPosition, end: SpoolPositi
 
     `end` is what a running worker has synced. It is None once the worker has exited; a torn last frame is then ignored.
     """
+    skipped_bytes = 0  # only the last segment may end with padding or a torn frame
     for number, path in list_segments(directory).items():
         if number < position.segment or (end is not None and number > end.segment):
             continue
@@ -82,9 +83,11 @@ def read_worker_spool(directory: Path, position: SpoolPosition, end: SpoolPositi
                 file.seek(position.offset)
             else:
                 file.readline()  # the segment's header
+            unread_bytes = end_offset - file.tell()
             chunk = _read_frames(file, number, end_offset)
             if chunk is not None:
-                return chunk
+                return chunk._replace(corrupt_bytes=chunk.corrupt_bytes + skipped_bytes)
+            skipped_bytes += unread_bytes
     return WorkerChunk([], position)
 
 

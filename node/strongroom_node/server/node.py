@@ -190,7 +190,9 @@ class ServerNode:
             lambda: collect_certificate_metrics(self.listeners),
         ]
         self.core.cluster.register_metrics(self.metrics)
-        register_audit_metrics(self.core.audit_manager, self.metrics)
+        register_audit_metrics(
+            self.core.audit_manager, self.metrics, lambda: 0 if self.workers is None else self.workers.sum_spool_bytes()
+        )
 
     def _collect_cache_metrics(self) -> list[MetricReading]:
         worker_bytes = 0 if self.workers is None else self.workers.sum_cache_bytes()

@@ -12,10 +12,17 @@ from msgspec import msgpack
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.sender import LocalProcessSender
+from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.audit.delivery import DeliveryRateLimiter
 from strongroom_node.audit.worker_spool import WorkerSpool
 from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut, SpoolWriter
-from strongroom_node.workers.messages import AUDIT_RECORDS, AUDIT_SPOOL_END, RECORDS_LOST_FIELD, RECORDS_TIMED_OUT_FIELD
+from strongroom_node.workers.messages import (
+    AUDIT_RECORDS,
+    AUDIT_SPOOL_END,
+    RECORDS_LOST_FIELD,
+    RECORDS_TIMED_OUT_FIELD,
+    WorkerAuditReport,
+)
 from strongroom_node.workers.shared_memory import NodeSharedMemory
 from strongroom_storage.write_future import WriteFuture
 
@@ -35,8 +42,8 @@ AuditBatch = Sequence[tuple[str, bytes]]
 class WorkerAuditWriter:
     """A worker's `RecordWriter`. `run` must be active for the core process to collect the worker's spool.
 
-    While this spool or the node's is failing, records go to the core process. That rejects them as it does its own, so
-    a full spool stops the whole node, and the health status shows it.
+    While this spool, its collection or the node's spool is failing, records go to the core process. That rejects them
+    as it does its own, so a full spool stops the whole node, and the health status shows it.
     """
 
     def __init__(self, directory: Path, sender: LocalProcessSender, shared_memory: NodeSharedMemory) -> None:
@@ -44,13 +51,16 @@ class WorkerAuditWriter:
         self._shared_memory = shared_memory
         self._spool = WorkerSpool(directory)
         self._has_new_records = asyncio.Event()
+        self._synced_end = self._spool.end
+        self._is_collection_failing = False
+        self._reported_write_count = 0
         self._disk_watch = DiskWatch(self._has_cluster_deadline)
-        self._writer = SpoolWriter(self._spool, self._has_new_records.set, self._disk_watch)
+        self._writer = SpoolWriter(self._spool, self._record_sync, self._disk_watch)
         self._forwarder = AuditForwarder(self._send_records)
 
     def record(self, records: AuditBatch, *, is_urgent: bool = False) -> WriteFuture:  # noqa: ARG002  -- always False here
         """See `RecordWriter`."""
-        if self._shared_memory.is_audit_rejecting or self._writer.is_rejecting:
+        if self._shared_memory.is_audit_rejecting or self._is_collection_failing or self._writer.is_rejecting:
             return self._forwarder.record(records)
         return self._writer.record(records)
 
@@ -60,21 +70,41 @@ class WorkerAuditWriter:
         while True:
             await self._has_new_records.wait()
             self._has_new_records.clear()
-            end = self._spool.end
+            end = self._synced_end
             try:
                 await self._send_message(AUDIT_SPOOL_END, msgpack.encode(end))
                 self._spool.delete_before(end)
             except (AuditWriteFailed, ClusterError, OSError) as error:
                 _log.warning("audit spool of a worker was not collected; retrying", reason=str(error)[:200])
+                self._is_collection_failing = True
                 self._has_new_records.set()
                 await asyncio.sleep(HANDOVER_RETRY_SECONDS)
             else:
+                self._is_collection_failing = False
                 await asyncio.sleep(rate_limiter.record_delivery(monotonic()))
+
+    def take_report(self, broker: AuditBroker) -> WorkerAuditReport:
+        """Return what happened since the last report, and reset the failure counts of this worker's broker."""
+        write_seconds = self._writer.write_seconds
+        report = WorkerAuditReport(
+            broker.request_failures,
+            broker.response_failures,
+            write_seconds.get_latest(write_seconds.count - self._reported_write_count),
+            self._spool.size,
+            self._disk_watch.health.is_hung,
+        )
+        broker.request_failures = broker.response_failures = 0
+        self._reported_write_count = write_seconds.count
+        return report
 
     async def close(self) -> None:
         """Flush pending records. The core process collects the rest of the spool when this process has exited."""
         await asyncio.sleep(0)  # let the broker write its queued entries
         await self._writer.close()
+
+    def _record_sync(self) -> None:
+        self._synced_end = self._spool.end  # during the next write, that may be the header of a new segment
+        self._has_new_records.set()
 
     def _has_cluster_deadline(self) -> bool:
         """Return whether a write in flight has the deadline of a node with peers.

@@ -4,11 +4,14 @@ import socket
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
+import structlog
 from msgspec import msgpack
 from multidict import CIMultiDict, CIMultiDictProxy
 
+from strongroom_cluster.disks.health import SINGLE_NODE_DEADLINE_SECONDS
 from strongroom_cluster.forwarding.frames import truncate_reason
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
+from strongroom_node.audit.collector import WorkerRecordsMissing
 from strongroom_node.audit.spool import SpoolPosition
 from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut
 from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD, REDIRECT_FIELD
@@ -34,6 +37,7 @@ from strongroom_node.workers.messages import (
     SETTINGS_REQUEST,
     STARTUP_REQUEST,
     StartupSettings,
+    WorkerAuditReport,
     WorkerLogMessage,
     WorkerReport,
     WorkerSettings,
@@ -49,6 +53,8 @@ if TYPE_CHECKING:
     from strongroom_node.workers.process import WorkerProcess
 
 _EMPTY_RESPONSE: Final = ForwardedResponse({}, b"")
+
+_log = structlog.get_logger("server.workers")
 
 
 class WorkerHandlers:
@@ -109,6 +115,11 @@ class WorkerHandlers:
                 log_message.level, log_message.name, log_message.event, {**log_message.fields, "worker": process.pid}
             )
 
+    def release_spool(self, process: "WorkerProcess") -> None:
+        """Start collecting the rest of an exited worker's audit spool."""
+        self._track_hung_write(process, is_hung=False)
+        self._core.audit_manager.worker_spools.release_directory(process.spool_directory)
+
     # --- handlers by message kind
 
     async def _handle_request(self, _process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
@@ -166,7 +177,13 @@ class WorkerHandlers:
     async def _collect_audit_spool(self, process: "WorkerProcess", payload: bytes) -> ForwardedResponse:
         end = msgpack.decode(payload, type=SpoolPosition)
         collector = self._core.audit_manager.worker_spools
-        return await self._wait_for_audit_write(collector.collect(process.spool_directory, end))
+        try:
+            return await self._wait_for_audit_write(collector.collect(process.spool_directory, end))
+        except WorkerRecordsMissing:
+            if process.is_ready:
+                _log.error("audit records are missing from a worker's spool; replacing the worker", pid=process.pid)
+                process.stop()
+            return ForwardedResponse({RECORDS_LOST_FIELD: "the spool was deleted, or is corrupt"}, b"")
 
     async def _wait_for_audit_write(self, write: Awaitable[object]) -> ForwardedResponse:
         try:
@@ -193,5 +210,24 @@ class WorkerHandlers:
                 self._core.components.metrics.record_request(seconds, mount, operation, is_login)
         for milliseconds in report.stalls:  # event loop stalls
             self._core.components.metrics.summary(STALL_METRIC).observe(milliseconds)
+        self._record_audit_report(process, report.audit)
         await self._core.usage.accept_worker_counters(report.usage)
         return _EMPTY_RESPONSE
+
+    def _record_audit_report(self, process: "WorkerProcess", report: WorkerAuditReport) -> None:
+        audit_manager = self._core.audit_manager
+        audit_manager.broker.request_failures += report.request_failures
+        audit_manager.broker.response_failures += report.response_failures
+        for seconds in report.write_seconds:
+            audit_manager.writer.write_seconds.observe(seconds)
+        process.spool_bytes = report.spool_bytes
+        self._track_hung_write(process, is_hung=report.is_disk_hung)
+
+    def _track_hung_write(self, process: "WorkerProcess", *, is_hung: bool) -> None:
+        """Count a worker's hung write as an overdue operation of the node, because both use the same disk."""
+        disk_watch = self._core.store.disk_watch
+        operation = f"audit spool of worker {process.pid}"
+        if is_hung:
+            disk_watch.track(operation, SINGLE_NODE_DEADLINE_SECONDS)
+        elif operation in disk_watch.health.operations:
+            disk_watch.health.record_end(operation)

@@ -111,6 +111,16 @@ class WorkerLogMessage(msgspec.Struct, array_like=True):
     fields: dict[str, Any]
 
 
+class WorkerAuditReport(msgspec.Struct, array_like=True, frozen=True):
+    """A worker's audit failures and syncs since its last report, and the state of its spool."""
+
+    request_failures: int = 0
+    response_failures: int = 0
+    write_seconds: list[float] = []
+    spool_bytes: int = 0
+    is_disk_hung: bool = False
+
+
 class WorkerReport(msgspec.Struct, array_like=True):
     """A worker's requests since its last report, and those in flight (in the format of `Traffic.in_flight`).
 
@@ -127,6 +137,7 @@ class WorkerReport(msgspec.Struct, array_like=True):
     """The estimated memory of the worker's caches."""
     load: ProcessLoad = ProcessLoad()
     connection_count: int = 0
+    audit: WorkerAuditReport = WorkerAuditReport()
 
 
 def build_worker_config(config: CoreConfig) -> CoreConfig:

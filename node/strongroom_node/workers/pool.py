@@ -112,6 +112,10 @@ class WorkerPool:
         """Return the size of the workers' caches as of their last reports."""
         return sum(process.cache_bytes for process in self.processes)
 
+    def sum_spool_bytes(self) -> int:
+        """Return the size of the workers' audit spools as of their last reports."""
+        return sum(process.spool_bytes for process in self.processes)
+
     def pids(self) -> list[int]:
         """Return the workers' process IDs."""
         return [process.pid for process in self.processes]
@@ -186,7 +190,7 @@ class WorkerPool:
     async def _serve_worker(self, process: WorkerProcess) -> None:
         """Serve a worker until it exits, then release its spool and LMDB reader slots. This outlives the monitor."""
         await process.run()
-        self._core.audit_manager.worker_spools.release_directory(process.spool_directory)
+        self._handlers.release_spool(process)
         self._backend.clear_stale_readers()
 
     def _publish_single_node_store_generation(self) -> None:

@@ -66,6 +66,7 @@ class WorkerProcess:
         self._steps_without_connections = 0
         self.in_flight: dict[str, Any] = {}
         self.cache_bytes = 0
+        self.spool_bytes = 0
         self._handlers = handlers
         self._replicated_log = log
         self._exited = asyncio.Event()
@@ -140,8 +141,12 @@ class WorkerProcess:
         if self._steps_without_connections < RETIREMENT_STEPS_MIN:
             self.release_connections(-1)
         else:
-            self.request_shutdown(SHUTDOWN_TIMEOUT_SECONDS, SHUTDOWN_TIMEOUT_SECONDS)
-            asyncio.get_running_loop().call_later(3 * SHUTDOWN_TIMEOUT_SECONDS, self.kill)
+            self.stop()
+
+    def stop(self) -> None:
+        """Tell the worker to finish its requests and exit while the node keeps running, and kill it if it does not."""
+        self.request_shutdown(SHUTDOWN_TIMEOUT_SECONDS, SHUTDOWN_TIMEOUT_SECONDS)
+        asyncio.get_running_loop().call_later(3 * SHUTDOWN_TIMEOUT_SECONDS, self.kill)
 
     def request_shutdown(self, timeout_seconds: float, idle_seconds: float) -> None:
         """Tell the worker to finish its requests and exit; see `Listener.drain`."""

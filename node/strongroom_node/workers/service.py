@@ -208,6 +208,8 @@ class WorkerService:
         report.usage = [] if self._pipeline is None else self._pipeline.components.usage.process_counters.export()
         report.load = self._load_meter.measure()
         report.connection_count = self._load_meter.connection_count
+        if self._pipeline is not None and self._audit_writer is not None:
+            report.audit = self._audit_writer.take_report(self._pipeline.components.audit)
         try:
             await self._sender.forward("", "", REPORT, msgpack.encode(report), REQUEST_TIMEOUT_SECONDS)
         except ClusterError as error:

@@ -113,13 +113,49 @@ async def test_torn_last_write_of_a_killed_worker_is_ignored(core, lost_bytes):
     assert await CoreProcess(core.spool.directory).read_numbers() == [0, 1]
 
 
-async def test_corrupt_write_is_logged_and_loses_no_other_record(core, monkeypatch):
+@pytest.mark.parametrize("damage", ["none", "truncated", "last byte", "zeros", "hole"])
+async def test_collection_that_a_crash_interrupts_neither_repeats_nor_skips_records(core, monkeypatch, damage):
+    monkeypatch.setattr(worker_spool, "_CHUNK_BYTES", 1 << 20)
+    spool = core.create_worker_spool()
+    append(core.spool, 0)
+    append(spool, *range(1, 1000))
+    await core.collector.collect(spool.directory, spool.end)
+    (path,) = list_segments(core.spool.directory).values()
+    raw = path.read_bytes()
+    contents = {
+        "none": raw,
+        "truncated": raw[:8192],
+        "last byte": raw[:-1],
+        "zeros": raw[:8192] + bytes(8192),
+        "hole": raw[:4096] + bytes(4096) + raw[8192:],
+    }
+    path.write_bytes(contents[damage])
+    restarted = CoreProcess(core.spool.directory)
+    assert restarted.spool.heads[DEVICE].link.number == (1000 if damage == "none" else 1)
+    assert await restarted.read_numbers() == list(range(1000))
+
+
+async def test_corruption_within_an_earlier_collection_does_not_discard_later_records(core, monkeypatch):
+    monkeypatch.setattr(worker_spool, "_CHUNK_BYTES", 1 << 20)
+    core.spool._segment_bytes = 1 << 20
+    spool = core.create_worker_spool()
+    append(spool, *range(999))
+    await core.collector.collect(spool.directory, spool.end)
+    append(core.spool, 999)
+    (path,) = list_segments(core.spool.directory).values()
+    path.write_bytes(path.read_bytes().replace(b'"n":1,', bytes(6)))
+    assert CoreProcess(core.spool.directory).spool.heads == core.spool.heads
+
+
+@pytest.mark.parametrize("segment_bytes", [1, 1 << 20])
+async def test_corrupt_write_is_logged_and_loses_no_other_record(core, monkeypatch, segment_bytes):
     errors = []
     monkeypatch.setattr(collector._log, "error", lambda event, **_: errors.append(event), raising=False)
     spool = core.create_worker_spool()
+    spool._segment_bytes = segment_bytes
     append(spool, 0, 1, 2)
-    (path,) = list_segments(spool.directory).values()
-    path.write_bytes(path.read_bytes().replace(b'{"n":1}', b'{"n":7}'))
+    for path in list_segments(spool.directory).values():
+        path.write_bytes(path.read_bytes().replace(b'{"n":1}', b'{"n":7}'))
     assert await CoreProcess(core.spool.directory).read_numbers() == [0, 2]
     assert errors == ["audit spool of a worker is corrupt; skipping records"]
 

@@ -2,15 +2,21 @@
 
 import asyncio
 import os
+import shutil
+import threading
 from types import SimpleNamespace
 
 import pytest
+from msgspec import msgpack
+from support.harness.faults.hung_disk import reach_deadline, run_tick, wait_for_recovery
 from support.harness.node import running_node
 
 from strongroom_node.audit.spool import SpoolPosition
-from strongroom_node.audit.writer import AuditWriteFailed
+from strongroom_node.audit.table import AuditDevice
+from strongroom_node.audit.writer import AuditWriteFailed, AuditWriteTimedOut
 from strongroom_node.workers.audit import WorkerAuditWriter
 from strongroom_node.workers.handlers import WorkerHandlers
+from strongroom_node.workers.messages import REPORT, WorkerReport
 from strongroom_node.workers.shared_memory import NodeSharedMemory
 
 RECORDS = [("device", b'{"n":1}')]
@@ -22,13 +28,29 @@ async def setup():
         audit_manager = node.core.audit_manager
         shared_memory = NodeSharedMemory.create()
         handlers = WorkerHandlers(node.core, [], None, "", bool, shared_memory)
-        process = SimpleNamespace(spool_directory=audit_manager.worker_spools.allocate_directory())
+        directory = audit_manager.worker_spools.allocate_directory()
+        process = SimpleNamespace(spool_directory=directory, pid=1, is_ready=True, stopped=asyncio.Event())
+        process.stop = process.stopped.set
 
         async def forward(_node, _address, header, payload, _timeout):
             return await handlers.handle_message(process, SimpleNamespace(header=header, payload=payload))
 
         writer = WorkerAuditWriter(process.spool_directory, SimpleNamespace(forward=forward), shared_memory)
-        yield SimpleNamespace(manager=audit_manager, writer=writer)
+        broker = SimpleNamespace(request_failures=0, response_failures=0)
+
+        async def report():
+            payload = msgpack.encode(WorkerReport([], {}, audit=writer.take_report(broker)))
+            assert not (await forward("", "", REPORT, payload, 0)).header
+
+        yield SimpleNamespace(
+            core=node.core,
+            manager=audit_manager,
+            writer=writer,
+            process=process,
+            handlers=handlers,
+            broker=broker,
+            report=report,
+        )
         await writer.close()
         os.close(shared_memory.descriptor)
 
@@ -81,3 +103,56 @@ async def test_worker_whose_spool_fails_rejects_that_write_and_then_uses_the_cor
         await setup.writer.record(RECORDS)
     await setup.writer.record(RECORDS)
     assert count_records(setup.manager) == 1
+
+
+async def test_worker_whose_spool_was_deleted_stops_using_it_and_is_replaced(setup):
+    """The worker would otherwise keep acknowledging records that it writes to a deleted file."""
+    await setup.writer.record(RECORDS)
+    shutil.rmtree(setup.process.spool_directory)
+    task = asyncio.create_task(setup.writer.run())
+    await asyncio.wait_for(setup.process.stopped.wait(), 60)
+    await setup.writer.record(RECORDS)
+    assert count_records(setup.manager) == 1
+    task.cancel()
+
+
+async def test_metrics_of_the_node_include_a_workers_failures_and_syncs(setup):
+    await setup.writer.record(RECORDS)
+    setup.broker.request_failures = 2
+    setup.broker.response_failures = 3
+    for _ in range(2):
+        await setup.report()
+    assert (setup.manager.broker.request_failures, setup.manager.broker.response_failures) == (2, 3)
+    assert setup.manager.writer.write_seconds.count == 1
+    assert setup.process.spool_bytes > 0
+
+
+@pytest.mark.parametrize("does_worker_exit", [False, True])
+async def test_hung_write_of_a_worker_makes_the_node_unhealthy_until_it_ends(setup, monkeypatch, does_worker_exit):
+    gate = threading.Event()
+    monkeypatch.setattr(setup.writer._spool, "write", lambda _encoded: gate.wait(60))
+    setup.writer._writer._sync_speed.is_checkpointing = True
+    write = setup.writer.record(RECORDS)
+    reach_deadline(setup.writer._disk_watch)
+    with pytest.raises(AuditWriteTimedOut):
+        await write
+    node_watch = setup.core.store.disk_watch
+    await setup.report()
+    run_tick(node_watch)
+    is_hung = node_watch.health.is_hung
+    gate.set()
+    assert is_hung
+    await wait_for_recovery(setup.writer._disk_watch)
+    if does_worker_exit:
+        setup.handlers.release_spool(setup.process)
+    else:
+        await setup.report()
+    await wait_for_recovery(node_watch)
+
+
+async def test_records_of_an_exited_worker_are_anchored_before_the_node_seals(setup):
+    await setup.manager.enable(AuditDevice(uuid="a" * 36, path="file/", type="file", options={"file_path": "discard"}))
+    await setup.writer.record([("a" * 36, b'{"n":1}')])
+    setup.handlers.release_spool(setup.process)
+    await setup.manager.prepare_for_seal()
+    assert [anchor.number for anchor in setup.manager.anchors.list_chains().values()] == [1]
