@@ -162,7 +162,7 @@ def test_step_up_passcode_is_accepted_once_across_all_nodes(shared):
     assert [response.status for response in responses] == [200, 403, 403]
 
 
-def test_passkey_challenge_of_one_standby_is_accepted_once_across_all_nodes(shared):
+def test_passkey_challenge_requested_at_a_standby_is_accepted_once_across_all_nodes(shared):
     first, second = shared.standbys()
     policy = 'path "sys/mounts" { capabilities = ["read"]\n mfa_methods = ["passkey"] }'
     shared.root(first, "POST", "sys/policies/acl/passkey", {"policy": policy})

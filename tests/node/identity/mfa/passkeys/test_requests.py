@@ -44,6 +44,22 @@ async def test_assertion_is_bound_to_operation_path_and_token(guarded):
         await send(guarded, assertion)
 
 
+@pytest.mark.parametrize("token_type", ["service", "batch"])
+async def test_child_token_needs_an_assertion_of_its_own(node, guarded, token_type):
+    await node.policy("people", STEP_UP.replace('"*"', '"secret/*"') + rule("auth/token/create", "update"))
+    first, second = [
+        (await node.request("update", "auth/token/create", guarded.token, type=token_type)).auth.client_token
+        for _ in range(2)
+    ]
+    guarded.token = first
+    assertion = await guarded.sign("request", operation="read", path=PATH)
+    guarded.token = second
+    with pytest.raises(PermissionDenied, match="not issued"):
+        await send(guarded, assertion)
+    guarded.token = first
+    assert (await send(guarded, assertion)).data
+
+
 async def test_challenge_expires(node, guarded):
     first, second = [await guarded.sign("request", operation="read", path=PATH) for _ in range(2)]
     node.time += CHALLENGE_TTL_SECONDS - 1
