@@ -50,6 +50,9 @@ ANCHOR_INTERVAL_SECONDS: Final = 5.0
 Records that are not anchored yet can be altered undetected.
 """
 
+FINAL_DELIVERY_SECONDS: Final = 1.0
+"""How long a disabled device still receives records: the delays of a collection and a delivery, with a margin."""
+
 STOP_TIMEOUT_SECONDS: Final = 2.0
 """Timeout for the final delivery at shutdown. Undelivered records stay in the spool."""
 
@@ -115,6 +118,8 @@ class AuditManager:
         self._reconciled_devices: Mapping[str, AuditDevice] = {}
         self._devices_by_id: Mapping[str, AuditDevice] = {}
         """The enabled devices by ID, for delivery, which continues while the barrier is sealed."""
+        self._final_deadlines: dict[str, float] = {}
+        """When the deliveries to disabled devices end, by device ID."""
         self._devices_changed = asyncio.Event()
         self._maintenance_task: asyncio.Task[None] | None = None
         self._pending_links: list[ReportedLink] = []
@@ -189,7 +194,7 @@ class AuditManager:
         _log.info("audit device enabled", device=device.path, type=device.type)
 
     async def disable(self, path: str) -> None:
-        """Disable a device on every node. Its undelivered records are dropped.
+        """Disable a device on every node. Records that it does not accept within a second are dropped.
 
         Raises BadRequest if this node's configuration declares the device.
         """
@@ -250,6 +255,7 @@ class AuditManager:
         """Return whether a record awaits its delivery or its anchor, or a declared device is not enabled yet."""
         return (
             self.spool.is_full
+            or bool(self._final_deadlines)
             or any(delivery.position < self.spool.end for delivery in self.deliveries)
             or (bool(self._pending_links) and self._pending_links != self._reported_links)
             or bool(self.declared.list_missing())
@@ -258,7 +264,14 @@ class AuditManager:
     def _reconcile_deliveries(self, devices: Mapping[str, AuditDevice]) -> None:
         """Start deliveries for newly enabled devices, restart failed ones, and stop those of disabled devices."""
         enabled = {device.uuid: device for device in devices.values()}
-        for uuid in self._deliveries.keys() - enabled.keys():
+        disabled = self._deliveries.keys() - enabled.keys()
+        self._final_deadlines = {
+            uuid: self._final_deadlines.get(uuid, monotonic() + FINAL_DELIVERY_SECONDS) for uuid in disabled
+        }
+        for uuid in disabled:
+            if self._needs_final_delivery(uuid):
+                enabled[uuid] = self._devices_by_id[uuid]
+                continue
             delivery, task = self._deliveries.pop(uuid)
             task.cancel()
             delivery.close(is_disabled=True)
@@ -278,6 +291,13 @@ class AuditManager:
                 self._start_device_delivery(device)
         self._reconciled_devices = devices
         self._trim_spool()
+
+    def _needs_final_delivery(self, uuid: str) -> bool:
+        """Return whether a disabled device may lack records only because collections and deliveries are batched."""
+        delivery, _ = self._deliveries[uuid]
+        is_accepting = not delivery.last_error and not self.spool.is_full
+        may_lack_records = delivery.position < self.spool.end or bool(self.spool.list_cursors())
+        return is_accepting and may_lack_records and monotonic() < self._final_deadlines[uuid]
 
     def _start_device_delivery(self, device: AuditDevice) -> None:
         self.spool.directory.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -111,6 +111,7 @@ async def test_torn_last_write_of_a_killed_worker_is_ignored(core, lost_bytes):
     (path,) = list_segments(spool.directory).values()
     path.write_bytes(path.read_bytes()[: spool.end.offset - lost_bytes])
     assert await CoreProcess(core.spool.directory).read_numbers() == [0, 1]
+    assert not spool.directory.exists()
 
 
 @pytest.mark.parametrize("damage", ["none", "truncated", "last byte", "zeros", "hole"])

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.harness.node import running_node
+from support.harness.polling import wait_until
 from support.servers.loopback import LoopbackServer
 from support.servers.server import free_port
 
@@ -78,6 +79,24 @@ async def test_unreachable_receiver_blocks_no_request_and_catches_up_later(node)
             *(f"secret/data/{number}" for number in range(5)),
         ]
         await node.request("delete", "sys/audit/log")
+
+
+async def test_disabled_device_receives_the_records_that_wait_for_its_next_delivery(node, tmp_path, monkeypatch):
+    monkeypatch.setattr(manager, "FINAL_DELIVERY_SECONDS", 600, raising=False)
+    monkeypatch.setattr(manager, "MAINTENANCE_INTERVAL_SECONDS", 0.01)
+    await enable_device(node, file_path=f"{tmp_path}/a.log")
+    await wait_until_delivered(node)
+    audit_manager = node.core.audit_manager
+    (device_delivery,) = audit_manager.deliveries
+    with monkeypatch.context() as patched:
+        patched.setattr(device_delivery._wake_event, "set", list)  # as in the delay between two deliveries
+        await node.request("read", "sys/mounts")
+        await node.request("delete", "sys/audit/log")
+        await wait_until(lambda: not audit_manager._reconciled_devices)
+    assert audit_manager.deliveries
+    device_delivery.wake()
+    await wait_until(lambda: not audit_manager.deliveries)
+    assert "sys/mounts" in list_response_paths((tmp_path / "a.log").read_bytes())
 
 
 async def test_unreachable_device_can_be_disabled_while_the_spool_is_full(node):
