@@ -85,7 +85,7 @@ def test_file_device_appends_to_a_vault_audit_log_that_starts_with_any_record_ty
     for number, record in enumerate(records):
         (path := tmp_path / f"{number}.log").write_bytes(record)
         sink = create_sink({"file_path": str(path)}, AllowedDirectories((tmp_path,)))
-        sink.write([b'{"time":"now"}'])
+        sink.write(b'{"time":"now"}\n')
         sink.close()
         assert path.read_bytes() == record + b'{"time":"now"}\n'
 
