@@ -24,7 +24,9 @@ from strongroom_node.sdk.token import TokenEntry
 async def test_token_is_invalid_if_its_entity_is_inactive_or_was_imported_after_the_token_was_created(
     node, creation_time, merged_ids, is_active, policies
 ):
-    entity = SimpleNamespace(tokens_valid_from=100.0, merged_ids=merged_ids, is_active=is_active, policies=("p",))
+    entity = SimpleNamespace(
+        tokens_valid_from=100.0, merged_ids=merged_ids, is_active=is_active, policies=("p",), generation=0
+    )
     components = node.core.components
     resolver = ACLResolver(components.policies, SimpleNamespace(resolve={"e": entity}.get), components.tokens)
     assert resolver.get_identity_policies(TokenEntry(key="k", entity_id="e", creation_time=creation_time)) == policies

@@ -29,6 +29,7 @@ MANUAL = Path(__file__).parents[3] / "docs/reference/limits.md"
 SCALAR_KEYS = {
     *("name", "comment", "policy", "min_wrapping_ttl", "max_wrapping_ttl", "pagination_limit", "expiration"),
     *("ttl", "self_auth_allowed", "self_authorization", "approvals", "list_scan_response_keys_filter_path"),
+    "require_passkey",
 }
 
 

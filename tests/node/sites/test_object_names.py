@@ -35,6 +35,7 @@ DECISIONS = {
     "external-keys/keys/hsm/k": "sys/external-keys/configs/hsm/keys/k",
     "identity/entity/id/x": "identity/entity/id/x",
     "lease/id/x": OMITTED,  # repeated
+    "lease/token/x/y": OMITTED,  # an index of leases
     "mfa/method/x": "identity/mfa/method/x",
     "namespaces/due/x": OMITTED,
     "namespaces/ledger/x": OMITTED,
