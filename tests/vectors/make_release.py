@@ -17,6 +17,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
+from support.fakes.passkey import SoftwarePasskey
 from support.samples.stored import CERTIFICATE, LATER_READS, LATER_WRITES, PEM, READS, WRITES, insert_ids
 from support.servers import released
 from support.servers.server import POLL_SECONDS, START_SECONDS_MAX, create_offline_environment, running_production
@@ -88,6 +89,7 @@ def populate(client):
             for write in writes:
                 client.request(*write)
             later_paths += [path for path in group if "sys/mounts/" not in path and "sys/auth/" not in path]
+    later_paths += populate_people(client, ids["userpass"])
     ciphertext = client.request("transit/encrypt/aes", {"plaintext": "b2xk"})["data"]["ciphertext"]
     return [
         *((path, None) for path in READS if not path.startswith("totp/code/")),  # a code depends on the time
@@ -99,6 +101,41 @@ def populate(client):
         ("sys/wrapping/lookup", {"token": responses["sys/wrapping/wrap"]["wrap_info"]["token"]}),
         ("auth/approle/role/web/secret-id/lookup", {"secret_id": "web-secret-id"}),
         ("transit/decrypt/aes", {"ciphertext": ciphertext}),
+    ]
+
+
+def populate_people(client, accessor):
+    """Store a passkey, a SCIM user and group, and an offboarded entity. Return the paths that read them."""
+    origin = "https://vault.example.com"
+    method_path = "identity/mfa/method/webauthn"
+    settings = {"method_name": "passkey", "rp_id": "vault.example.com", "allowed_origins": [origin]}
+    method = {"method_id": client.request(method_path, settings)["data"]["method_id"]}
+    client.request("auth/userpass/users/bob", {"password": "pw-bob-1", "token_policies": ["provision"]})
+    rule = 'path "identity/scim/v2/*" { capabilities = ["read", "update"] }'
+    client.request("sys/policies/acl/provision", {"policy": rule})
+    login = client.request("auth/userpass/login/bob", {"password": "pw-bob-1"})["auth"]
+    entity_id = login["entity_id"]
+    person = Client(client.address)
+    person.token = login["client_token"]
+
+    invitation = client.request(f"{method_path}/admin-invite", method | {"entity_id": entity_id})["data"]["invitation"]
+    options = person.request("sys/mfa/webauthn/challenge", method | {"purpose": "create"})["data"]["options"]
+    credential = SoftwarePasskey(origin).create(options)
+    person.request(
+        "sys/mfa/webauthn/enroll", method | {"name": "key", "credential": credential, "invitation": invitation}
+    )
+
+    client.request("identity/scim/client/idp", {"access_grant_principal": entity_id, "alias_mount_accessor": accessor})
+    schema = "urn:ietf:params:scim:schemas:core:2.0:"
+    user = person.request("identity/scim/v2/Users", {"schemas": [f"{schema}User"], "userName": "eve"})
+    group = {"schemas": [f"{schema}Group"], "displayName": "staff", "members": [{"value": user["id"]}]}
+    person.request("identity/scim/v2/Groups", group)
+    client.request(f"sys/offboard/{user['id']}", {})
+    return [
+        f"{method_path}/{method['method_id']}",
+        f"{method_path}/{method['method_id']}/entities/{entity_id}",
+        *("identity/scim/client/idp", "identity/entity/name/eve", "identity/group/name/staff"),
+        f"sys/offboard/{user['id']}/status",
     ]
 
 

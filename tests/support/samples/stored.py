@@ -220,6 +220,7 @@ LATER_WRITES = (
         "sys/external-keys/configs/remote/keys/k": {"name": "k", "version": 1, "verify": False},
     },
     {"sys/events/webhooks/chat": {"url": f"http://{UNREACHABLE}", "event_types": ["control-group/*"]}},
+    {"sys/policies/acl/guarded": {"policy": 'path "a" { capabilities = ["read"] }', "cas_required": True, "cas": -1}},
 )
 """Groups of writes for features that the first release lacks. A release has a feature if it accepts the first write."""
 
