@@ -42,6 +42,21 @@ PAGE_BY_QUESTION = {
     "migrate from Vault": "moving",
     "single sign-on": "tutorials/single-sign-on",
     "what is Strongroom": "index",
+    "I lost my phone with my passkey and can't log in": "reference/engines/identity",
+    "how do I sync users and groups from Okta automatically": "reference/scim",
+    "the server keeps getting OOM killed": "size",
+    "vault is sealed after a reboot": "operations/initialize",
+    "cluster has no leader": "troubleshooting/lost-quorum",
+    "I deleted a secret by mistake, can I get it back": "deploy/runbooks/index",
+    "my app's token expired overnight": "concepts/tokens-and-leases",
+    "who read this secret yesterday": "operations/access-tools",
+    "x509: certificate signed by unknown authority": "operations/configure",
+    "one node died, how do I replace it": "operations/nodes",
+    "requests are slow": "deploy/runbooks/StrongroomSlow",
+    "clients get 429 too many requests": "reference/limits",
+    "how do I go back to the old version after a bad upgrade": "operations/upgrade",
+    "database passwords are not being revoked": "deploy/runbooks/StrongroomSecretsNotRevoked",
+    "user is locked out after wrong passwords": "reference/auth/userpass",
 }
 
 

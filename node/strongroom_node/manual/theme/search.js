@@ -1,6 +1,8 @@
 // Ranks the manual's sections for a query with BM25. These are classic scripts: a sandboxed page cannot load modules.
 
-const STOP_WORDS = new Set("a an and are can do does for how i in is it my of on the to what why with".split(" "));
+const STOP_WORDS = new Set(
+	"a an and are being can do does for how i in is it my of on s t the to what why with".split(" "),
+);
 const HEADING_WEIGHT = 6;
 const PAGE_TITLE_WEIGHT = 2;
 const PREFIX_WEIGHT = 0.5;
