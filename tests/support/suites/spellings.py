@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from urllib.parse import quote
 
 from support.harness.node import running_node
-from support.suites.acl_oracle import oracle_capabilities
+from support.suites.acl_oracle import oracle_capabilities, oracle_deciding_pattern
 
 from strongroom_node.http.decode import split_target
 from strongroom_node.policy.acl import compile_policies
@@ -120,6 +120,18 @@ def oracle(named_route, written, value, path, operation):
     return oracle_capabilities(table, normalized_path, is_list=operation is Operation.LIST)
 
 
+def is_equivalent_denied(named_route, written, name, operation):
+    """Return whether a `deny` decides a request with the same effect. Only a rule without the name can match one."""
+    mount_path = named_route.before.partition("/")[0] + "/"
+    rules = [(pattern, set(names)) for pattern, names in written]
+    denied_patterns = {pattern for pattern, names in written if "deny" in names}
+    return any(
+        oracle_deciding_pattern(rules, mount_path + equivalent.path.format(path=name), False) in denied_patterns
+        for equivalent in named_route.named.path.equivalents
+        if equivalent.restricts(operation)
+    )
+
+
 class SpellingChecker:
     """Wraps a core to query only its authorization decisions."""
 
@@ -164,6 +176,7 @@ class SpellingChecker:
         path = named_route.before + name + named_route.after + ("/" if operation is Operation.LIST else "")
         names = oracle(named_route, written, value, path, operation)
         expected = NEEDS[operation] in names and ("sudo" in names or not named_route.named.path.sudo)
+        expected &= not is_equivalent_denied(named_route, written, name, operation)
         for target in (spell_target(rng, named_route, name, operation) for _ in range(2)):
             got = self.is_allowed(acl, operation, target)
             assert got == expected, f"seed {seed}: {operation} {target} with m={value!r} and\n{text}"
