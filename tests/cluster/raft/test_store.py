@@ -292,7 +292,7 @@ async def test_queued_writes_are_rejected_immediately_when_the_disk_fills_up(tmp
     assert {type(result) for result in undecided} == {CommitUnknown}
     disk.folders = []
     await wait_until(lambda: not store.log.is_full)
-    assert view.get("w0") is not None
+    await wait_until(lambda: view.get("w0") is not None)  # it is applied a moment after its sync
     await fill(store, 5, start=1)
     assert not view.get("w999")
     await store.close()
