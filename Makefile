@@ -159,7 +159,7 @@ SET ?= all
 
 .PHONY: interop
 interop: $(READY) ## Test against Vault, Terraform, Kubernetes and databases (needs micromamba; SET=ci for CI's part)
-	@$(BIN)/pytest -n 2 --dist worksteal -rs $(ARGS) $(or $(INTEROP_TESTS_$(SET)),$(error SET is `all` or `ci`))
+	@$(BIN)/pytest -n 2 --dist worksteal -rs $(or $(INTEROP_TESTS_$(SET)),$(error SET is `all` or `ci`)) $(ARGS)
 
 .PHONY: ui
 ui: $(READY) ## Test the web UI in a browser (needs Chromium); see also `make lint-ui` and `make screenshot`
