@@ -102,7 +102,7 @@ PATHS = (
         fields=_METHOD_AND_ENTITY,
         update=revoke_invitation,
         reaches=_LIKE_DESTROY,
-        help="Revoke an entity's invitation to enroll a passkey.",
+        help="Revoke an entity's passkey invitation.",
     ),
     Path(
         "mfa/method/webauthn/admin-destroy",
