@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 # `make release VERSION=...` writes these two lines.
-RELEASE = "0.4.0"
-RELEASE_SOURCE_SHA256 = "d8a1a5fa37b6c641d78505a474bda99721f98325d0c917d756f53e93ec65f1c5"
+RELEASE = "0.5.0"
+RELEASE_SOURCE_SHA256 = "826eed4def0323f71b4cb5379e8343c4698accdbdda6a631ff47454bc6704fcd"
 
 SOURCE_DIRECTORIES = ("client", "cluster", "node", "storage")
 
