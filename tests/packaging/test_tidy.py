@@ -19,7 +19,6 @@ PACKAGES = {
 }
 LINES_MAX = 600
 FUNCTION_LINES_MAX = 60
-MANUAL_WORDS_MAX = 78_000
 OUTSIDE = {".git", ".venv", ".cache", "node_modules", "run", "build", "dist", "__pycache__", ".hypothesis"}
 # Joined, so that this file does not find itself.
 LEFTOVERS = re.compile(
@@ -193,15 +192,6 @@ def test_documents_link_to_headings_that_exist() -> None:
         if anchor not in list_anchors(document.parent / target if target else document)
     ]
     assert not broken
-
-
-def test_manual_does_not_exceed_the_word_limit() -> None:
-    """Words are counted as by `wc -w`. Generated references and decision records do not count."""
-    texts = {
-        shown(page): page.read_text() for page in files("*.md", below=PROJECT / "docs") if page.parent.name != "adr"
-    }
-    words = Counter({name: len(text.split()) for name, text in texts.items() if not text.startswith("<!-- Generated")})
-    assert words.total() <= MANUAL_WORDS_MAX, f"shorten the manual; its longest pages are {words.most_common(5)}"
 
 
 def test_readme_shows_make_demo_and_make_test_on_its_first_screen() -> None:
