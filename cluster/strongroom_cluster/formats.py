@@ -14,7 +14,7 @@ import msgspec
 OLDEST_FORMAT: Final = 1
 # The latest format that this version reads. Increment it once per release, with the first change that may be used only
 # when all members can read it.
-LATEST_FORMAT: Final = 5
+LATEST_FORMAT: Final = 6
 
 
 class WireMessage(msgspec.Struct, frozen=True, array_like=True):

@@ -197,7 +197,7 @@ def test_cluster_of_a_release_gains_a_second_seal_once_its_last_node_is_upgraded
     reload_all(cluster, upgraded)
     assert "requires storage format 5" in run_operator(cluster, cluster.leader(), "change-seal", "-init", status=2)
     restart(last, BINARY)
-    cluster.wait(lambda: cluster.format() == 5, "format 5")
+    cluster.wait(lambda: cluster.format() >= 5, "format 5")
     run_ceremony(cluster, ["change-seal"])
     assert all("changed=seals,enable_multiseal" in node.log for node in upgraded)
     cluster.seal = format_static_seals("other")
