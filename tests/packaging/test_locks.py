@@ -53,7 +53,7 @@ def test_every_dependency_is_locked_at_or_above_its_minimum_version() -> None:
     wanted += [item for group in project["dependency-groups"].values() for item in group if isinstance(item, str)]
     locked = uv_lock()
     for requirement in wanted:
-        match = re.fullmatch(r"([A-Za-z0-9._-]+)(?:\[\w+\])?(>=|==)([0-9.]+)(; .+)?", requirement)
+        match = re.fullmatch(r"([A-Za-z0-9._-]+)(?:\[\w+\])?(>=|==)([0-9.]+)(,<[0-9.]+)?(; .+)?", requirement)
         assert match, f"{requirement}: state an exact lower bound"
         version = [int(part) for part in re.findall(r"\d+", locked[normal(match[1])])]
         bound = [int(part) for part in match[3].split(".")]
