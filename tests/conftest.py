@@ -15,7 +15,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
-from support.pytest_plugins import teardown_timeout
+from support.pytest_plugins import request_observer, teardown_timeout
 from support.pytest_plugins.cost_report import CostReport
 from support.pytest_plugins.process_tracker import ProcessTracker
 from support.servers.databases.mariadb import MariaDB, running_mariadb
@@ -59,6 +59,7 @@ def pytest_configure(config: pytest.Config) -> None:
     if config.option.costs:
         config.pluginmanager.register(CostReport(config, tracker))
     config.pluginmanager.register(teardown_timeout)
+    config.pluginmanager.register(request_observer)
     if config.option.quick:
         settings.load_profile("quick")
 
