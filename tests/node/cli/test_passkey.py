@@ -6,6 +6,7 @@ import threading
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import pytest
+from support.fakes.passkey import SoftwarePasskey, encode
 
 from strongroom_node.cli.commands import passkey
 
@@ -14,13 +15,15 @@ PASSKEY = {"type": "webauthn", "id": "m-1", "name": "key"}
 PUSH = {"type": "duo", "id": "m-2"}
 CHALLENGE = "sys/mfa/webauthn/challenge"
 ORIGIN = "http://localhost:8200"
+OPTIONS = {"challenge": "c", "rpId": "localhost"}
+ASSERTION = SoftwarePasskey(ORIGIN).get(OPTIONS)
 
 
 class ScriptedBrowser:
     """Posts `fields` to the listener that a link names, after a post with another state."""
 
     def __init__(self):
-        self.fields = {"assertion": "signed"}
+        self.fields = {"credential": ASSERTION}
         self.urls = []
         self.threads = []
 
@@ -49,8 +52,8 @@ def browser(monkeypatch):
         thread.join()
 
 
-def add_challenge(vault, origin=ORIGIN):
-    vault.add_response("PUT", CHALLENGE, {"data": {"options": {"challenge": "c"}, "allowed_origins": [origin]}})
+def add_challenge(vault, origin=ORIGIN, options=OPTIONS):
+    vault.add_response("PUT", CHALLENGE, {"data": {"options": options, "allowed_origins": [origin]}})
 
 
 def require_login_mfa(vault, *methods):
@@ -71,7 +74,7 @@ def test_login_prefers_a_passkey_and_uses_another_port_if_the_default_is_taken(s
         monkeypatch.setattr(passkey, "DEFAULT_PORT", taken.getsockname()[1])
         outcome = strongroom(*LOGIN)
     assert outcome.code == 0, outcome.err
-    assert vault.requests[-1].json == {"mfa_request_id": "r-1", "mfa_payload": {"m-1": ["signed"]}}
+    assert vault.requests[-1].json == {"mfa_request_id": "r-1", "mfa_payload": {"m-1": [ASSERTION]}}
     (url,) = browser.urls
     assert urlsplit(url)._replace(fragment="").geturl() == f"{ORIGIN}/ui/vault/passkey"
     assert "r-1" not in url
@@ -101,6 +104,53 @@ def test_login_fails_without_an_assertion(strongroom, vault, browser, monkeypatc
     assert (outcome.code, len(vault.requests)) == (2, 2)
     assert message in outcome.err
     assert browser.urls[0] in outcome.err
+
+
+@pytest.fixture(params=["login", "approval", "request"])
+def command(request, vault):
+    """A command for each purpose, which the server accepts after a challenge."""
+    if request.param == "login":
+        require_login_mfa(vault, PASSKEY)
+        return LOGIN
+    if request.param == "request":
+        deny_without_mfa(vault, "GET", "a/b", "key:ASSERTION")
+        vault.add_response("GET", "a/b", {"data": {"c": "d"}})
+        return ("read", "a/b")
+    methods = [{"id": "m-1", "passkeys": [{}], "allowed_origins": [ORIGIN]}]
+    vault.add_response("GET", "sys/mfa/webauthn/passkeys", {"data": {"methods": methods}})
+    vault.add_response("PUT", "sys/control-group/authorize", {"errors": ["this approval needs a passkey"]}, 403)
+    vault.add_response("PUT", "sys/control-group/authorize", {"data": {"approved": True}})
+    return ("approval", "approve", "accessor")
+
+
+@pytest.mark.parametrize("field", ["credential", "assertion"])
+@pytest.mark.parametrize("signed_origin", [ORIGIN, "http://real.localhost:8200", "http://localhost:82000"])
+def test_assertion_reaches_only_the_server_at_whose_origin_it_was_signed(
+    strongroom, vault, browser, command, field, signed_origin
+):
+    add_challenge(vault)
+    assertion = SoftwarePasskey(signed_origin).get(OPTIONS)
+    browser.fields = {field: assertion}
+    outcome = strongroom(*command)
+    is_sent = any(assertion in f"{request.body}{request.headers}" for request in vault.requests)
+    is_honest = signed_origin == ORIGIN
+    assert (is_sent, outcome.code == 0, "impersonating" not in outcome.err) == (is_honest,) * 3, outcome.err
+
+
+@pytest.mark.parametrize("content", [b"\xff", b"[]", b"{}", b'{"response": {"clientDataJSON": 1}}'])
+def test_malformed_assertion_is_not_sent(strongroom, vault, browser, content):
+    require_login_mfa(vault, PASSKEY)
+    add_challenge(vault)
+    browser.fields = {"credential": encode(content)}
+    assert "nothing was sent" in strongroom(*LOGIN).err
+    assert len(vault.requests) == 2
+
+
+@pytest.mark.parametrize("options", [{"rpId": "real.localhost"}, {"rpId": "host"}, {}, None])
+def test_challenge_for_another_relying_party_opens_no_browser(strongroom, vault, browser, command, options):
+    add_challenge(vault, options=options)
+    assert "passkeys of another host" in strongroom(*command).err
+    assert not browser.urls
 
 
 def test_server_cannot_get_an_assertion_for_another_host(strongroom, vault, browser):
@@ -142,7 +192,7 @@ def test_request_is_repeated_with_the_assertion_and_the_other_factors(
     assert outcome.code == 0, outcome.err
     _, challenge, repeated = vault.requests
     assert challenge.json == {"method_id": "key", "purpose": "request", "operation": operation, "path": path}
-    assert repeated.headers["X-Vault-MFA"] == "phone:123456,key:signed"
+    assert repeated.headers["X-Vault-MFA"] == f"phone:123456,key:{ASSERTION}"
 
 
 @pytest.mark.parametrize(

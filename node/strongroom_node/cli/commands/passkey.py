@@ -1,7 +1,8 @@
 """Get a passkey's assertion through the browser, for a login, an approval or a request.
 
 The web UI's page `passkey` signs the challenge and posts the assertion to 127.0.0.1. A link that is sent to someone
-else therefore delivers their assertion to their own computer, and never to the sender.
+else therefore delivers their assertion to their own computer, and never to the sender. The assertion goes on to the
+server only if the browser signed it at that server's origin.
 """
 
 import base64
@@ -28,6 +29,7 @@ _ASSERTION: Final = re.compile(r"[\w-]+", re.ASCII)
 _MISSING_FACTORS: Final = re.compile(r"this path requires MFA; send (.+) in X-Vault-MFA")
 _ORIGIN: Final = re.compile(r"(https://[a-z0-9.-]+|http://([a-z0-9.-]+\.)?localhost)(:[0-9]{1,5})?")
 _OPERATIONS: Final = {"GET": "read", "LIST": "list", "SCAN": "scan", "PATCH": "patch", "DELETE": "delete"}
+_RELAY_ADVICE: Final = "check VAULT_ADDR, because this server may be impersonating another"
 _PROMPT: Final = (
     "Confirm with your passkey. {instruction}\n\n    {url}\n\n"
     "If the browser is on another computer, first forward its port {port} to this one: "
@@ -78,11 +80,31 @@ def sign_challenge(context: Context, client: SyncClient, challenge: Body, purpos
         raise PasskeyFailed(
             f"passkeys do not work at {client.settings.address}; set VAULT_ADDR to one of {allowed_origins}"
         )
-    options = base64.urlsafe_b64encode(json.dumps(challenge.get("options"), separators=(",", ":")).encode())
+    options = challenge.get("options")
+    if not isinstance(options, dict) or not f".{urlsplit(origin).hostname}".endswith(f".{options.get('rpId')}"):
+        raise PasskeyFailed(f"{origin} sent a challenge for the passkeys of another host; {_RELAY_ADVICE}")
+    assertion = _receive_assertion(context, origin, options, purpose)
+    # The server controls the linked page, and can redirect the browser to the page of the server that it impersonates.
+    if _parse_signed_origin(assertion) != origin:
+        raise PasskeyFailed(f"the passkey was not confirmed at {origin}, so nothing was sent; {_RELAY_ADVICE}")
+    return assertion
+
+
+def _parse_signed_origin(assertion: str) -> str:
+    """Return the origin in an assertion's client data, or an empty string if the assertion is malformed."""
+    try:
+        credential = json.loads(base64.urlsafe_b64decode(assertion + "=="))
+        return str(json.loads(base64.urlsafe_b64decode(credential["response"]["clientDataJSON"] + "=="))["origin"])
+    except (ValueError, LookupError, TypeError, RecursionError):
+        return ""
+
+
+def _receive_assertion(context: Context, origin: str, options: Body, purpose: str) -> str:
+    challenge = base64.urlsafe_b64encode(json.dumps(options, separators=(",", ":")).encode()).rstrip(b"=")
     with _start_listener() as listener:
         listener.state = secrets.token_urlsafe(20)
         port = listener.server_address[1]
-        fields = {"purpose": purpose, "port": port, "state": listener.state, "challenge": options.rstrip(b"=")}
+        fields = {"purpose": purpose, "port": port, "state": listener.state, "origin": origin, "challenge": challenge}
         url = f"{origin}/ui/vault/passkey#?{urlencode(fields)}"
         is_opened = open_browser(url, context.environment)
         instruction = "Launching browser to:" if is_opened else "Open this URL in a browser:"
@@ -90,9 +112,10 @@ def sign_challenge(context: Context, client: SyncClient, challenge: Body, purpos
         parameters = listener.wait(CALLBACK_TIMEOUT_SECONDS)
     if parameters is None:
         raise PasskeyFailed("the passkey was not confirmed in the browser within five minutes")
-    if not _ASSERTION.fullmatch(parameters.get("assertion", "")):
+    assertion = parameters.get("credential") or parameters.get("assertion", "")  # the page of 0.5.0 posts the latter
+    if not _ASSERTION.fullmatch(assertion):
         raise PasskeyFailed("the passkey confirmation was canceled in the browser")
-    return parameters["assertion"]
+    return assertion
 
 
 def _start_listener() -> CallbackListener:

@@ -16,14 +16,22 @@ const PURPOSES = new Map([
 ]);
 
 function parseLink() {
-	const { port, state, purpose, challenge } = currentRoute().query;
+	const { port, state, purpose, origin, challenge } = currentRoute().query;
 	if (!/^[1-9]\d*$/.test(port) || Number(port) > PORT_MAX || !state || !PURPOSES.has(purpose)) return null;
 	try {
 		const options = decodeJSON(challenge);
-		return { port, state, purpose, challenge: { options, allowed_origins: [location.origin] } };
+		return { port, state, purpose, origin, challenge: { options, allowed_origins: [location.origin] } };
 	} catch {
 		return null;
 	}
+}
+
+// This only warns early. A false server can rewrite the link, so the CLI checks the origin that the browser signed.
+function findLinkError(link) {
+	if (!link) return "It is incomplete. Copy all of it from your terminal.";
+	if (!link.origin) return "Your CLI is too old to use a passkey safely. Upgrade it, and run the command again.";
+	if (link.origin === location.origin) return "";
+	return `Your command contacted another server, which may be impersonating this one. Set VAULT_ADDR to ${location.origin}.`;
 }
 
 function postToTerminal({ port, state }, fields) {
@@ -41,13 +49,13 @@ export function openTerminalRequest() {
 	const link = parseLink();
 	const state = { error: "", isBusy: false };
 	document.title = "Confirm with a passkey · Strongroom";
-	if (!link)
-		return () =>
-			Standalone("This link does not work", Notice("warning", "It is incomplete. Copy all of it from your terminal."));
+	const linkError = findLinkError(link);
+	if (linkError) return () => Standalone("This link does not work", Notice("warning", linkError));
 	async function sign() {
 		Object.assign(state, { isBusy: true, error: "" });
 		try {
-			postToTerminal(link, { assertion: await signChallenge(link.challenge) });
+			// Never name this field `assertion`: the CLI of 0.5.0 would send it on to any server.
+			postToTerminal(link, { credential: await signChallenge(link.challenge) });
 		} catch (error) {
 			state.error = error.message;
 		}
