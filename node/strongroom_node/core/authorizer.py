@@ -14,8 +14,10 @@ from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.mounts.query_routing import RoutedQuery, apply_declaration, find_route, route_query
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.policy import capability
-from strongroom_node.policy.acl import ACL, INLINE_COMPILE_BYTES_MAX
+from strongroom_node.policy.acl import ACL, INLINE_COMPILE_BYTES_MAX, PolicySet
+from strongroom_node.policy.acl_cache import PolicyLimitExceeded
 from strongroom_node.policy.explain import Reason
+from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.query import (
     Query,
@@ -38,6 +40,9 @@ from strongroom_node.sdk.token import TokenEntry
 T = TypeVar("T")
 
 _DENIED: Final = Decision(allowed=False)
+
+_DENY_ALL: Final = 'path "*" { capabilities = ["deny"] }'
+"""An empty ACL would not do, because reports hide only what a `deny` covers."""
 
 _FILTER_PATH_CHARACTERS_MAX: Final = 4096
 """A list filter hides a key for which it renders a longer path. A storage key has at most 500 bytes."""
@@ -275,6 +280,19 @@ class Authorizers:
     async def load_for_token(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> Authorizer:
         """Return the authorizer of any token, and yield to other requests while its policies are compiled."""
         return Authorizer(await self._resolver.load_acl(entry, identity_policies), self._router, self._resolver)
+
+    async def load_in_subtree(self, entry: TokenEntry | None, identity_policies: tuple[str, ...]) -> Authorizer:
+        """Return a token's authorizer for a request that spans namespaces. Above a policy limit, it denies every path.
+
+        A tenant can give policies to an ancestor's entity, which must not make that request fail in other namespaces.
+        """
+        if entry is None:
+            raise PermissionDenied
+        try:
+            return await self.load_for_token(entry, identity_policies)
+        except PolicyLimitExceeded:
+            acl = PolicySet((parse_policy("deny", _DENY_ALL),)).compile_acl(None, 0)
+            return Authorizer(acl, self._router, self._resolver)
 
     def get(self, request: Request) -> Authorizer:
         """Return the authorizer of a request that has just passed the policy check, which compiled its policies."""

@@ -63,7 +63,7 @@ async def find_denied_paths(descendants: DescendantAccess, request: Request, pat
     for namespace_id, relative_paths in by_namespace.items():
         denied_paths.update(relative_paths)  # fail closed if the namespace is deleted during the request
         with suppress(NotFound), descendants.keep_open(namespace_id) as components:
-            authorizer = await components.authorizers.load(request)
+            authorizer = await components.authorizers.load_in_subtree(request.auth, request.identity_policies)
             async for path, relative in iter_time_sliced(relative_paths.items()):
                 if not is_object_denied(authorizer, relative):
                     denied_paths.remove(path)

@@ -33,7 +33,7 @@ async def list_accessible_paths(
             if entity is not None and list_guest_group_ids(descendants.create_view(child, "identity/"), entity):
                 try:
                     with descendants.keep_open(child.id) as child_components:
-                        child_authorizer = await child_components.authorizers.load_for_token(entry, identity_policies)
+                        child_authorizer = await child_components.authorizers.load_in_subtree(entry, identity_policies)
                         child_base_path = child.path
                         child_entity = _resolve_entity(child_components, entry)
                 except NotFound:  # deleted in the meantime

@@ -64,7 +64,9 @@ async def _build_response(engine: "SystemEngine", entry: TokenEntry, paths: list
             identity_policies = (
                 resolver.get_identity_store(entry).get_policies(entry.entity_id) if entry.entity_id else ()
             )
-            authorizer = await components.authorizers.load_for_token(entry, identity_policies)
+            is_descendant = namespace_id != engine.components.namespace.id
+            load = components.authorizers.load_in_subtree if is_descendant else components.authorizers.load_for_token
+            authorizer = await load(entry, identity_policies)
             await authorizer.compile_rules(Operation.HELP, relative_path)
             data[path] = authorizer.list_capabilities(relative_path)
     if len(paths) == 1:

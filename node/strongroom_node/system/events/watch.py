@@ -134,7 +134,7 @@ def _encode_response(request_id: str, result: Result) -> bytes:
 
 async def _compile_policies(components: Components, request: Request, paths: Iterable[str]) -> None:
     """Compile the token's rules for these paths of a namespace, so that later checks find them in the cache."""
-    authorizer = await components.authorizers.load(request)
+    authorizer = await components.authorizers.load_in_subtree(request.auth, request.identity_policies)
     async for path in iter_time_sliced(paths, KEY_COST):
         await authorizer.compile_rules(_select_operation(path), path)
 

@@ -29,7 +29,9 @@ class Access:
     @classmethod
     async def load(cls, components: Components, request: Request) -> "Access":
         """Load the caller's policies in a namespace."""
-        return cls(components, await components.authorizers.load(request), request)
+        return cls(
+            components, await components.authorizers.load_in_subtree(request.auth, request.identity_policies), request
+        )
 
     async def may_use_entity(
         self, operation: Operation, entity_id: str, entity: Entity | None, parameters: dict[str, Any] | None = None
