@@ -1,6 +1,7 @@
 """Completes an auth method's login: resolves the entity, enforces MFA, and issues the token and its lease."""
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -13,7 +14,7 @@ from strongroom_node.identity.mfa.pending import PendingLogin, PendingLogins
 from strongroom_node.identity.mfa.records import Enforcement
 from strongroom_node.identity.mfa.self_enrollment import store_new_secrets
 from strongroom_node.identity.mfa.services.service import ServiceEnvironment
-from strongroom_node.identity.mfa.validator import LoginUser, MFAValidator, match_enforcements
+from strongroom_node.identity.mfa.validator import LoginUser, MFAValidator, matches_login
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
@@ -60,7 +61,7 @@ class LoginProcessor:
         # The generation is read before any further wait, so that an offboarding during the login invalidates its token.
         generation = self._components.identity.resolve(entity_id).generation if entity_id else 0
         login = _apply_display_name_and_ip_binding(login, mount, request.remote_address)
-        enforcements = self._find_enforcements(mount, entity_id)
+        enforcements = await self._find_enforcements(mount, entity_id)
         if enforcements and not entity_id:
             raise PermissionDenied  # MFA cannot be verified without an entity
         factors = parse_request_headers(request.headers) if enforcements else {}
@@ -82,7 +83,7 @@ class LoginProcessor:
             )
             requirement = {
                 "mfa_request_id": request_id,
-                "mfa_constraints": self.mfa_validator.describe_requirement(enforcements, entity_id),
+                "mfa_constraints": await self.mfa_validator.describe_requirement(enforcements, entity_id),
             }
             response.auth = Auth(mfa_requirement=requirement)
             response.warn(MFA_REQUIRED)
@@ -114,7 +115,8 @@ class LoginProcessor:
         generation = pending_login.entity_generation
         scope = ChallengeScope(Purpose.LOGIN, login_id)
         user = LoginUser(self._require_identity(entity_id), pending_login.address, scope, pending_login.new_secrets)
-        method_ids = await self.mfa_validator.validate(self._find_enforcements(mount, entity_id), user, factors)
+        enforcements = await self._find_enforcements(mount, entity_id)
+        method_ids = await self.mfa_validator.validate(enforcements, user, factors)
         if await self._pending_logins.consume(login_id) is None:
             raise BadRequest("invalid request ID")
         if entity_id and not components.identity.is_current(entity_id, generation):
@@ -171,16 +173,16 @@ class LoginProcessor:
             raise PermissionDenied
         return entity_id
 
-    def _find_enforcements(self, mount: Mount, entity_id: str) -> list[Enforcement]:
+    async def _find_enforcements(self, mount: Mount, entity_id: str) -> list[Enforcement]:
         identity = self._components.identity
-        enforcements = identity.mfa.list_enforcements()
-        if not enforcements:
+        if not identity.mfa.has_enforcements():
             return []
-        entity = identity.get_entity(entity_id)
-        if entity is None:
-            return match_enforcements(enforcements, mount, ())
-        direct_ids, inherited_ids = identity.list_group_ids(entity.id)
-        return match_enforcements(enforcements, mount, (entity.id, *entity.merged_ids, *direct_ids, *inherited_ids))
+        identity_ids: frozenset[str] = frozenset()
+        entity = identity.resolve(entity_id)
+        if (context := entity.context) is not None:
+            identity_ids = frozenset([context.id, *entity.merged_ids, *[group.id for group in context.groups]])
+        scan = await identity.mfa.scan_enforcements(select=partial(matches_login, mount, identity_ids))
+        return list(scan.finish().values())
 
     def _require_identity(self, entity_id: str) -> IdentityContext:
         context = self._components.identity.get_template_context(entity_id)

@@ -11,6 +11,7 @@ from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.expiration.worker import ExpirationWorker
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation, Request
@@ -64,7 +65,7 @@ class CoreTokenSupport:
             has_canonicalizer=lambda path: self._router.find_canonicalizer(path) is not None,
             is_in_child_namespace=self._mounts.is_in_child_namespace,
         )
-        for policy, pattern in patterns:
+        async for policy, pattern in iter_time_sliced(patterns):
             if policy not in inherited_policies and access.may_access(pattern):
                 raise BadRequest(
                     f'policy "{policy}" requires approval or MFA on "{pattern}"; a new token that may have access '

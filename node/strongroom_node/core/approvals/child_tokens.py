@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Final
 
 from strongroom_node.core.authorizer import Authorizer
@@ -11,7 +12,7 @@ from strongroom_node.policy.visibility import get_folder
 _WILDCARD: Final = re.compile(r"[*+]")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class ChildTokenAccess:
     """Estimates where a new token has access. If in doubt, it assumes access.
 
@@ -28,7 +29,7 @@ class ChildTokenAccess:
         """Return whether the token, or a token that it creates, may have access to a path that a pattern matches."""
         literal_prefix = _WILDCARD.split(pattern, 1)[0]
         directory = get_folder(literal_prefix)
-        if self._may_create_tokens():  # with a token role or sudo, it can create tokens with any policy
+        if self._may_create_tokens:  # with a token role or sudo, it can create tokens with any policy
             return True
         if directory and self.is_in_child_namespace(directory):
             # The token can gain access that this ACL does not show, through its entity's groups in the child namespace
@@ -38,6 +39,7 @@ class ChildTokenAccess:
             return self._has_capabilities(pattern.removesuffix("/"), pattern.removesuffix("/") + "/")
         return not directory or self.authorizer.may_grant_below(directory)
 
+    @cached_property
     def _may_create_tokens(self) -> bool:
         may_use_token_role = self.authorizer.may_grant_below("auth/token/create/")
         return may_use_token_role or self._has_capabilities("auth/token/create", "auth/token/create-orphan")

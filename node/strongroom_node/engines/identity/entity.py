@@ -146,7 +146,7 @@ async def _delete_entities(engine: IdentityEngine, ids: list[str]) -> None:
             if entity is not None:
                 scim.check_entity_change(tx, entity, None)
                 entities.delete(tx, entity)
-                engine.store.mfa.delete_for_entity(tx, entity_id)
+        engine.store.mfa.delete_for_entities(tx, list(filter(keys.is_id, ids)))
     await tx.commit()
 
 

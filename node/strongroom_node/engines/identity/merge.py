@@ -32,7 +32,8 @@ async def merge(engine: IdentityEngine, request: Request) -> Response | None:
                 # Otherwise permission to merge would be enough to re-enable a disabled user.
                 raise BadRequest("an entity to merge from is disabled: enable or delete it first")
             sources.append(source)
-            engine.store.mfa.merge_entities(tx, target_id, source_id, keep_target_secrets=request.get("force", False))
+        merged_ids = [source.id for source in sources]
+        engine.store.mfa.merge_entities(tx, target_id, merged_ids, keep_target_secrets=request.get("force", False))
         for entity in (target, *sources):
             scim.check_entity_change(tx, entity, None)
         entities.merge(tx, target, sources, alias_ids_to_keep, engine.store.now())

@@ -15,12 +15,12 @@ _PASSCODE_PREFIX: Final = "passcode="
 
 def parse_headers(values: Iterable[str]) -> Factors:
     """Parse `X-Vault-MFA: method[:passcode]` headers, each of which may be a comma-separated list (RFC 9110, 5.3)."""
-    factors: dict[str, tuple[str, ...]] = {}
+    factors: dict[str, list[str]] = {}
     for value in ",".join(values).split(","):
         method, _, passcode = value.strip().partition(":")
         if method:
-            factors[method] = (*factors.get(method, ()), *([passcode] if passcode else []))
-    return factors
+            factors.setdefault(method, []).extend([passcode] if passcode else [])
+    return {method: tuple(passcodes) for method, passcodes in factors.items()}
 
 
 def parse_request_headers(headers: Any) -> Factors:

@@ -1,6 +1,6 @@
 """The store of MFA methods, login enforcements and users' secrets, for the API and for logins."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final, TypeVar
 
 from msgspec.structs import replace
@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from strongroom_node.identity.keys import encode_name, is_id
 from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.records import Enforcement, MFAMethod, WebAuthnSettings
+from strongroom_node.sdk.concurrency._record_scan import RecordScan
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_uuid
@@ -15,6 +16,9 @@ from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 
 T = TypeVar("T")
+
+METHODS_MAX: Final = 1000
+"""Methods per namespace, which usually has fewer than ten. Transactions read them all, which takes up to 15 ms."""
 
 _DELETE_BATCH_SIZE: Final = 5000
 """Number of secrets that one transaction deletes when their method is deleted."""
@@ -41,8 +45,16 @@ class MFAStore:
 
     def find_method(self, name: str) -> MFAMethod | None:
         """Return the method with this ID or name, or None."""
-        named_methods = (method for method in self.list_methods() if name and method.name == name)
-        return self.get_method(name) or next(named_methods, None)
+        return self.find_methods([name]).get(name)
+
+    def find_methods(self, names: Collection[str]) -> dict[str, MFAMethod]:
+        """Map each ID or name to its method, and omit the unknown ones. The methods are listed at most once."""
+        methods = {name: method for name in names if (method := self.get_method(name)) is not None}
+        if remaining_names := set(names) - methods.keys() - {""}:
+            for method in self.list_methods():
+                if method.name in remaining_names:
+                    methods.setdefault(method.name, method)
+        return methods
 
     def list_methods(self) -> list[MFAMethod]:
         """Return all methods, sorted by ID."""
@@ -51,10 +63,11 @@ class MFAStore:
     async def put_method(self, method_id: str, name: str, settings: records.MethodSettings) -> str:
         """Update the method with this ID or name, or create a method. Return its ID.
 
-        Raises BadRequest if no method of this type has the ID, or if another method has the name.
+        Raises BadRequest if no method of this type has the ID, if another method has the name, or at the limit.
         """
         with self.view.transaction() as tx:
-            same_name_method = next((method for method in self._read_methods(tx) if name and method.name == name), None)
+            methods = self._read_methods(tx) if name else ()
+            same_name_method = next((method for method in methods if method.name == name), None)
             existing = self._read_method(tx, method_id) if method_id else same_name_method
             if method_id and (existing is None or existing.type != records.get_method_type(settings)):
                 raise BadRequest(f'no MFA method of this type has the ID "{method_id[:64]}"')
@@ -64,6 +77,8 @@ class MFAStore:
                 or existing.type != records.get_method_type(settings)
             ):
                 raise BadRequest("MFA method name is already in use")
+            if existing is None and len(tx.list_page(records.METHOD_PREFIX)) >= METHODS_MAX:
+                raise BadRequest(f"a namespace can have at most {METHODS_MAX} MFA methods; delete one first")
             if isinstance(settings, WebAuthnSettings):
                 settings = self._prepare_webauthn_settings(tx, settings, existing)
             updated = MFAMethod(
@@ -94,13 +109,15 @@ class MFAStore:
         """Delete a method with all its secrets. Raise BadRequest if an enforcement still uses the method."""
         if not is_id(method_id):
             return
+        users = await self.scan_enforcements(select=lambda enforcement: method_id in enforcement.mfa_method_ids)
         has_more = True
         while has_more:
             with self.view.transaction() as tx:
                 method = self._read_method(tx, method_id)
                 if method is None or method.type != method_type:
                     return
-                self._require_unused(tx, method_id)
+                if user := next(iter(users.finish(tx).values()), None):
+                    raise BadRequest(f"methodID is still used by an enforcement configuration with ID: {user.id}")
                 has_more = any(
                     tx.delete_tree(prefix + method_id, _DELETE_BATCH_SIZE) == _DELETE_BATCH_SIZE
                     for prefix in records.ENTITY_PREFIXES
@@ -108,12 +125,6 @@ class MFAStore:
                 if not has_more:
                     tx.delete(records.METHOD_PREFIX + method_id)
             await tx.commit()
-
-    def _require_unused(self, tx: Transaction, method_id: str) -> None:
-        for name in tx.list_page(records.ENFORCEMENT_PREFIX):
-            stored = tx.get_cached(records.ENFORCEMENT_PREFIX + name, records.decode_enforcement)
-            if stored is not None and method_id in stored.mfa_method_ids:
-                raise BadRequest(f"methodID is still used by an enforcement configuration with ID: {stored.id}")
 
     def _read_method(self, tx: Transaction, method_id: str) -> MFAMethod | None:
         return tx.get_cached(records.METHOD_PREFIX + method_id, records.decode_method) if is_id(method_id) else None
@@ -128,9 +139,15 @@ class MFAStore:
         """Return the enforcement with this name, or None."""
         return self.view.get_cached(records.ENFORCEMENT_PREFIX + encode_name(name), records.decode_enforcement)
 
-    def list_enforcements(self) -> list[Enforcement]:
-        """Return all enforcements, sorted by name."""
-        return list(self.iter_enforcements())
+    def has_enforcements(self) -> bool:
+        """Return whether any enforcement exists."""
+        return bool(self.view.list_page(records.ENFORCEMENT_PREFIX, limit=1))
+
+    async def scan_enforcements(self, *, select: Callable[[Enforcement], bool]) -> RecordScan[Enforcement]:
+        """Read the enforcements in time slices. The result's `finish` returns the selected ones, sorted by name."""
+        scan = RecordScan(self.view, records.ENFORCEMENT_PREFIX, records.decode_enforcement, select=select)
+        await scan.load()
+        return scan
 
     def iter_enforcements(self) -> Iterator[Enforcement]:
         """Yield all enforcements, sorted by name, reading each one lazily."""
@@ -145,7 +162,7 @@ class MFAStore:
         with self.view.transaction() as tx:
             before = tx.get_cached(path, records.decode_enforcement)
             updated = build(before or Enforcement(id=random_uuid(), name=name, mfa_method_ids=()))
-            if any(self._read_method(tx, method_id) is None for method_id in updated.mfa_method_ids):
+            if any(self._read_method(tx, method_id) is None for method_id in set(updated.mfa_method_ids)):
                 raise BadRequest("one of the provided method ids doesn't exist")
             tx.put(path, records.encode(updated))
         await tx.commit()
@@ -190,37 +207,52 @@ class MFAStore:
             _delete_entity_records(tx, method_id, entity_id)
         await tx.commit()
 
-    def delete_for_entity(self, tx: Transaction, entity_id: str) -> None:
-        """Delete all secrets and failed attempts of an entity that is being deleted, in the caller's transaction."""
+    def delete_for_entities(self, tx: Transaction, entity_ids: Collection[str]) -> None:
+        """Delete all secrets and failed attempts of entities that are being deleted, in the caller's transaction."""
         mfa_tx = tx.for_view(self.view)
-        for method_id in mfa_tx.list_page(records.METHOD_PREFIX):
-            _delete_entity_records(mfa_tx, method_id, entity_id)
+        for prefix in records.ENTITY_PREFIXES:
+            for method_id, entity_id in _iter_entity_records(mfa_tx, prefix, entity_ids):
+                mfa_tx.delete(f"{prefix}{method_id}/{entity_id}")
 
-    def merge_entities(self, tx: Transaction, target_id: str, source_id: str, *, keep_target_secrets: bool) -> None:
-        """Move the source entity's secrets and passkeys to the target entity, in the caller's transaction.
+    def merge_entities(
+        self, tx: Transaction, target_id: str, source_ids: Collection[str], *, keep_target_secrets: bool
+    ) -> None:
+        """Move the source entities' secrets and passkeys to the target entity, in the caller's transaction.
 
-        If both entities have a secret for the same method, keep the target's secret if `keep_target_secrets` is set,
-        and raise BadRequest otherwise.
+        If two entities have a secret for the same method, keep that of the target or else of the first source if
+        `keep_target_secrets` is set, and raise BadRequest otherwise.
         """
         mfa_tx = tx.for_view(self.view)
-        for method_id in mfa_tx.list_page(records.METHOD_PREFIX):
-            source_secret = mfa_tx.get(f"{records.SECRET_PREFIX}{method_id}/{source_id}")
-            if source_secret is not None and mfa_tx.get(f"{records.SECRET_PREFIX}{method_id}/{target_id}") is not None:
-                if not keep_target_secrets:
-                    raise BadRequest(
-                        f"both entities have a secret for MFA method {method_id}: "
-                        "set 'force' to keep the secret of to_entity_id"
-                    )
-            elif source_secret is not None:
+        for method_id, source_id in _iter_entity_records(mfa_tx, records.SECRET_PREFIX, source_ids):
+            if mfa_tx.get(f"{records.SECRET_PREFIX}{method_id}/{target_id}") is None:
                 for prefix in (records.SECRET_PREFIX, records.ATTEMPTS_PREFIX):
                     record = mfa_tx.get(f"{prefix}{method_id}/{source_id}")
                     if record is not None:
                         mfa_tx.put(f"{prefix}{method_id}/{target_id}", record)
-            _delete_entity_records(mfa_tx, method_id, source_id)
+            elif not keep_target_secrets:
+                raise BadRequest(
+                    f"both entities have a secret for MFA method {method_id}: "
+                    "set 'force' to keep the secret of to_entity_id"
+                )
+        self.delete_for_entities(tx, source_ids)
 
     def _iter_records(self, prefix: str, decode: Callable[[bytes], T]) -> Iterator[T]:
         stored = (self.view.get_cached(prefix + key, decode) for key in self.view.list_page(prefix))
         return (record for record in stored if record is not None)
+
+
+def _iter_entity_records(tx: Transaction, prefix: str, entity_ids: Collection[str]) -> Iterator[tuple[str, str]]:
+    """Yield the method ID and the entity ID of the entities' records, in the entities' order for each method.
+
+    Each method costs the smaller of its records and the entities, so the total is not the product of both counts.
+    """
+    positions = {entity_id: position for position, entity_id in enumerate(entity_ids)}
+    for directory in tx.list_page(prefix):
+        stored_ids = tx.list_page(prefix + directory, limit=len(positions) + 1)
+        if len(stored_ids) > len(positions):
+            stored_ids = [entity_id for entity_id in positions if tx.get(prefix + directory + entity_id) is not None]
+        for entity_id in sorted(positions.keys() & stored_ids, key=positions.__getitem__):
+            yield directory.removesuffix("/"), entity_id
 
 
 def _delete_entity_records(tx: Transaction, method_id: str, entity_id: str) -> None:

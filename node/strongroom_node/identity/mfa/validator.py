@@ -1,7 +1,7 @@
 """Decide whether a login requires MFA, and validate the second factors of logins and other requests."""
 
 import math
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -11,7 +11,7 @@ from strongroom_node.identity.mfa.factors import Factors, get_passcode
 from strongroom_node.identity.mfa.passkeys.challenges import ChallengeScope
 from strongroom_node.identity.mfa.passkeys.store import EntityPasskeys
 from strongroom_node.identity.mfa.records import Enforcement, MFAAttempts, MFAMethod, TOTPSettings, WebAuthnSettings
-from strongroom_node.identity.mfa.self_enrollment import may_self_enroll
+from strongroom_node.identity.mfa.self_enrollment import select_self_enrollable
 from strongroom_node.identity.mfa.services import load_validator
 from strongroom_node.identity.mfa.services.service import (
     PUSH_APPROVAL_TIMEOUT_SECONDS,
@@ -21,6 +21,7 @@ from strongroom_node.identity.mfa.services.service import (
 )
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.policy.template import IdentityContext, render_template
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import PermissionDenied, format_multierror
 from strongroom_node.sdk.mount import Mount
@@ -43,20 +44,16 @@ class LoginUser:
     """See `PendingLogin.new_secrets`."""
 
 
-def match_enforcements(
-    enforcements: Collection[Enforcement], mount: Mount, identity_ids: Collection[str]
-) -> list[Enforcement]:
-    """Return the enforcements that match a login by mount, mount type, entity or group.
+def matches_login(mount: Mount, identity_ids: frozenset[str], enforcement: Enforcement) -> bool:
+    """Return whether an enforcement matches a login by mount, mount type, entity or group.
 
     `identity_ids` holds the IDs of the entity, of the entities merged into it, and of its groups.
     """
-    return [
-        enforcement
-        for enforcement in enforcements
-        if mount.accessor in enforcement.auth_method_accessors
+    return (
+        mount.accessor in enforcement.auth_method_accessors
         or mount.type in enforcement.auth_method_types
-        or not set(identity_ids).isdisjoint((*enforcement.identity_entity_ids, *enforcement.identity_group_ids))
-    ]
+        or not identity_ids.isdisjoint((*enforcement.identity_entity_ids, *enforcement.identity_group_ids))
+    )
 
 
 class MFAValidator:
@@ -67,20 +64,23 @@ class MFAValidator:
         self._store = store
         self._environment = environment
 
-    def describe_requirement(self, enforcements: Collection[Enforcement], entity_id: str) -> dict[str, object]:
+    async def describe_requirement(self, enforcements: Collection[Enforcement], entity_id: str) -> dict[str, object]:
         """Describe the enforcements for a login response. Each one is satisfied by any one of its methods."""
-        return {
-            enforcement.name: {"any": self._describe_methods(enforcement, entity_id)} for enforcement in enforcements
+        method_ids: set[str] = set()
+        listed_count = 0
+        async for enforcement in iter_time_sliced(enforcements):
+            method_ids.update(enforcement.mfa_method_ids)
+            listed_count += len(enforcement.mfa_method_ids)
+        enrollable_ids = await select_self_enrollable(self._store, method_ids, entity_id)
+        summaries = {
+            method.id: method.summarize() | ({"self_enrollment_enabled": True} if method.id in enrollable_ids else {})
+            for method in filter(None, map(self._store.get_method, method_ids))
         }
-
-    def _describe_methods(self, enforcement: Enforcement, entity_id: str) -> list[dict[str, object]]:
-        methods = (self._store.get_method(method_id) for method_id in dict.fromkeys(enforcement.mfa_method_ids))
-        return [
-            method.summarize()
-            | ({"self_enrollment_enabled": True} if may_self_enroll(self._store, method, entity_id) else {})
-            for method in methods
-            if method is not None
-        ]
+        constraints: dict[str, object] = {}
+        async for enforcement in iter_time_sliced(enforcements):
+            methods = [summaries[each] for each in dict.fromkeys(enforcement.mfa_method_ids) if each in summaries]
+            constraints[enforcement.name] = pre_encode_if_many_records({"any": methods}, listed_count)
+        return constraints
 
     async def validate(self, enforcements: Collection[Enforcement], user: LoginUser, factors: Factors) -> set[str]:
         """Validate one method of each enforcement. A method that is in several enforcements is validated once.
@@ -88,17 +88,17 @@ class MFAValidator:
         Returns the IDs of the validated methods. Raises PermissionDenied with the reasons for the failure.
         """
         validated_method_ids: set[str] = set()
-        for enforcement in enforcements:
+        async for enforcement in iter_time_sliced(enforcements):
             if validated_method_ids.isdisjoint(enforcement.mfa_method_ids):
                 validated_method_ids.add(await self._satisfy_enforcement(enforcement, user, factors))
         return validated_method_ids
 
-    async def validate_all(self, names: Iterable[str], user: LoginUser, factors: Factors) -> None:
+    async def validate_all(self, names: Collection[str], user: LoginUser, factors: Factors) -> None:
         """Validate every method, given by name or ID. Raises PermissionDenied with the reason.
 
         No passcode is consumed and no push is sent unless the caller has sent credentials for all methods.
         """
-        methods = {method.id: method for method in map(self._require_method, names)}
+        methods = self._require_methods(names)
         if missing := [method for method in methods.values() if _find_passcodes(method, factors) is None]:
             hints = map(_format_header_hint, missing)
             raise PermissionDenied(
@@ -111,15 +111,19 @@ class MFAValidator:
                 name = method.name or method.id
                 raise PermissionDenied(f'permission denied: MFA method "{name}" failed: {error}') from None
 
-    def _require_method(self, name: str) -> MFAMethod:
-        method = self._store.find_method(name)
-        if method is None:
-            raise PermissionDenied(f'permission denied: this path requires MFA method "{name}", which does not exist')
-        return method
+    def _require_methods(self, names: Collection[str]) -> dict[str, MFAMethod]:
+        methods = self._store.find_methods(names)
+        for name in names:
+            if name not in methods:
+                raise PermissionDenied(
+                    f'permission denied: this path requires MFA method "{name}", which does not exist'
+                )
+        return {methods[name].id: methods[name] for name in names}
 
     async def _satisfy_enforcement(self, enforcement: Enforcement, user: LoginUser, factors: Factors) -> str:
         reasons: list[str] = []
-        for method_id in dict.fromkeys(enforcement.mfa_method_ids):  # a duplicate must not cost another attempt
+        method_ids = dict.fromkeys(enforcement.mfa_method_ids)  # a duplicate must not cost another attempt
+        async for method_id in iter_time_sliced(method_ids):
             method = self._store.get_method(method_id)
             passcodes = None if method is None else _find_passcodes(method, factors)
             if method is None or passcodes is None:

@@ -1,6 +1,7 @@
 """`sys/mfa/webauthn/`: challenges, and the paths with which people manage their own passkeys."""
 
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.identity.mfa.factors import Factors, get_passcode, parse_payload
@@ -11,6 +12,7 @@ from strongroom_node.identity.mfa.records import WEBAUTHN_RESPONSE_CHARACTERS_MA
 from strongroom_node.identity.mfa.services.service import FactorRejected, ServiceEnvironment
 from strongroom_node.identity.mfa.validator import LoginUser, MFAValidator
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import AnyValue, Field, StringList, Text
 from strongroom_node.sdk.names._equivalents import Reach
@@ -33,13 +35,18 @@ _OPERATIONS: Final = ("read", "list", "scan", "update", "patch", "delete")
 _LOGIN_PURPOSES: Final = (Purpose.LOGIN, Purpose.CREATE, Purpose.ENROLL)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class _Caller:
     """A person with a token or a pending login. `identity` is the store of the namespace that has their entity."""
 
     identity: IdentityStore
     user: LoginUser
     session: str
+
+    @cached_property
+    def has_passkey(self) -> bool:
+        """Return whether the caller has a passkey for any method."""
+        return self.identity.mfa.has_passkey(self.user.identity.id)
 
     def open_passkeys(self, method_name: str) -> EntityPasskeys:
         """Return the caller's passkeys for a method, given by ID or name. Raises BadRequest."""
@@ -57,7 +64,7 @@ class _Caller:
         mfa = self.identity.mfa
         method_ids = () if passkeys.list_all() else passkeys.settings.enrollment_method_ids
         methods = [method for method in map(mfa.get_method, method_ids) if method is not None]
-        if mfa.has_passkey(self.user.identity.id):
+        if self.has_passkey:
             return [method for method in methods if isinstance(method.settings, WebAuthnSettings)]
         return methods
 
@@ -91,8 +98,13 @@ def _require_field(request: Request, name: str) -> str:
 async def list_passkeys(engine: "SystemEngine", request: Request) -> Response:
     """Return each WebAuthn method with the caller's passkeys."""
     caller = await _authorize_caller(engine, request, ignores_conditions=True)
-    methods = (method for method in caller.identity.mfa.list_methods() if isinstance(method.settings, WebAuthnSettings))
-    return Response(data={"methods": [_describe_method(caller, caller.open_passkeys(each.id)) for each in methods]})
+    mfa = caller.identity.mfa
+    methods = [
+        _describe_method(caller, EntityPasskeys(mfa, method, caller.user.identity.id))
+        async for method in iter_time_sliced(mfa.list_methods())
+        if isinstance(method.settings, WebAuthnSettings)
+    ]
+    return Response(data={"methods": methods})
 
 
 def _describe_method(caller: _Caller, passkeys: EntityPasskeys) -> dict[str, Any]:

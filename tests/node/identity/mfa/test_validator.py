@@ -9,7 +9,7 @@ from support.harness.mounted import build_mount
 
 from strongroom_node.identity.mfa.records import DuoSettings, Enforcement
 from strongroom_node.identity.mfa.services.service import PUSH_APPROVAL_TIMEOUT_SECONDS, ServiceEnvironment
-from strongroom_node.identity.mfa.validator import SERVICE_ATTEMPTS_MAX, MFAValidator, match_enforcements
+from strongroom_node.identity.mfa.validator import SERVICE_ATTEMPTS_MAX, MFAValidator, matches_login
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.web import WebRequestFailed
@@ -49,8 +49,8 @@ async def push(mfa):
     ],
 )
 def test_enforcement_matches_by_mount_type_entity_or_group(targets, is_required):
-    matched = match_enforcements([build_enforcement("m", **targets)], LDAP, ("ann", "merged", "group"))
-    assert bool(matched) is is_required
+    matched = matches_login(LDAP, frozenset({"ann", "merged", "group"}), build_enforcement("m", **targets))
+    assert matched is is_required
 
 
 async def test_passcode_is_single_use(validator, user, phone, clock):

@@ -36,6 +36,11 @@ def pauses():
 
 async def count_most_calls(request):
     """Await a request, and return the most function calls in one event loop iteration."""
+    return max(await count_calls(request))
+
+
+async def count_calls(request):
+    """Await a request, and return the function calls of each event loop iteration."""
     loop, calls = asyncio.get_running_loop(), [0]
 
     def count_call(_frame, event, _argument):
@@ -55,4 +60,4 @@ async def count_most_calls(request):
         sys.setprofile(None)
         gc.enable()
         handle.cancel()
-    return max(calls)
+    return calls

@@ -38,9 +38,9 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             raise BadRequest("missing method ids")
         if not any(getattr(after, field) for field in _TARGET_FIELDS):
             raise BadRequest(f"One of {', '.join(_TARGET_FIELDS)} must be specified")
-        _validate_targets(engine, lists_by_field)
         return after
 
+    await _validate_targets(engine, lists_by_field)
     await engine.store.mfa.put_enforcement(name, apply_fields)
     mounts = filter(None, map(engine.find_mount, lists_by_field["auth_method_accessors"]))
     targets_token_auth = _TOKEN_AUTH_TYPE in lists_by_field["auth_method_types"] or any(
@@ -49,7 +49,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     return Response(warnings=[_TOKEN_WARNING]) if targets_token_auth else None
 
 
-def _validate_targets(engine: IdentityEngine, targets_by_field: Mapping[str, tuple[str, ...]]) -> None:
+async def _validate_targets(engine: IdentityEngine, targets_by_field: Mapping[str, tuple[str, ...]]) -> None:
     """Raise BadRequest for an unknown target, because a misspelled one would protect nothing."""
     store = engine.store
     mounts = [engine.find_mount(accessor) for accessor in targets_by_field["auth_method_accessors"]]
@@ -57,10 +57,12 @@ def _validate_targets(engine: IdentityEngine, targets_by_field: Mapping[str, tup
         raise BadRequest("one of the auth method accessors provided is invalid")
     if not {_TOKEN_AUTH_TYPE, *engine.auth_types()}.issuperset(targets_by_field["auth_method_types"]):
         raise BadRequest("one of the auth method types provided is invalid")
-    if any(store.get_group(group_id) is None for group_id in targets_by_field["identity_group_ids"]):
-        raise BadRequest("one of the provided group ids doesn't exist")
-    if any(store.get_entity(entity_id) is None for entity_id in targets_by_field["identity_entity_ids"]):
-        raise BadRequest("one of the provided entity ids doesn't exist")
+    async for group_id in iter_time_sliced(targets_by_field["identity_group_ids"]):
+        if store.get_group(group_id) is None:
+            raise BadRequest("one of the provided group ids doesn't exist")
+    async for entity_id in iter_time_sliced(targets_by_field["identity_entity_ids"]):
+        if store.get_entity(entity_id) is None:
+            raise BadRequest("one of the provided entity ids doesn't exist")
 
 
 async def delete(engine: IdentityEngine, request: Request) -> Response | None:

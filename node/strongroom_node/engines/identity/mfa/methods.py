@@ -48,7 +48,7 @@ async def _list_methods(method_type: str, engine: IdentityEngine, request: Reque
 async def _write_method(method_type: str, engine: IdentityEngine, request: Request) -> Response | None:
     """Create a method or replace its settings. Omitted fields get their defaults, except `username_format`."""
     name, method_id = validate_name(request.get("method_name", "")), request.get("method_id", "")
-    for method in engine.store.mfa.list_methods():
+    for method in engine.store.mfa.list_methods() if name or method_id else ():
         is_target_method = method.id == method_id if method_id else name and method.name == name
         if is_target_method and (template := getattr(method.settings, "username_format", "")):
             request.fields.setdefault("username_format", template)

@@ -5,7 +5,7 @@ from typing import Final, cast
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.identity.mfa.pending import PendingLogins
 from strongroom_node.identity.mfa.records import MFAMethod, TOTPSettings
-from strongroom_node.identity.mfa.self_enrollment import may_self_enroll
+from strongroom_node.identity.mfa.self_enrollment import select_self_enrollable
 from strongroom_node.identity.mfa.services.service import FactorRejected
 from strongroom_node.identity.mfa.validator import check_passcode
 from strongroom_node.identity.records import Entity
@@ -41,7 +41,7 @@ async def self_enroll(engine: IdentityEngine, request: Request) -> Response:
         raise BadRequest("invalid request ID")
     method = _require_totp_method(engine, request, "mfa_method_id")
     entity, settings = require_entity(engine, pending.entity_id), cast("TOTPSettings", method.settings)
-    if not may_self_enroll(mfa, method, entity.id):
+    if not await select_self_enrollable(mfa, [method.id], entity.id):
         raise PermissionDenied(
             "permission denied: self-enrollment is disabled for this method, or would bypass another second factor"
         )
