@@ -130,7 +130,7 @@ test: $(READY) ## Run the unit, property and integration tests (about fifteen mi
 .PHONY: coverage
 coverage: $(READY) ## List the branches that the tests do not take (TESTS=tests/node/sites); see also `make guards`
 	@$(BIN)/coverage erase
-	@$(BIN)/coverage run -m pytest -m "not slow" $(ARGS) $(TESTS)
+	@$(BIN)/coverage run -m pytest --real-exec -m "not slow" $(ARGS) $(TESTS)
 	@$(BIN)/coverage combine --quiet
 	@$(BIN)/coverage report
 

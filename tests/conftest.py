@@ -17,6 +17,7 @@ from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
 from support.pytest_plugins import request_observer, teardown_timeout
 from support.pytest_plugins.cost_report import CostReport
+from support.pytest_plugins.fork_server import ForkServer
 from support.pytest_plugins.process_tracker import ProcessTracker
 from support.servers.databases.mariadb import MariaDB, running_mariadb
 from support.servers.databases.postgres import Postgres, running_postgres
@@ -50,6 +51,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--quick", action="store_true", help="fail a test that starts a process; use few Hypothesis examples"
     )
     parser.addoption("--in-process", action="store_true", help="skip a test when it starts a foreground process")
+    parser.addoption("--real-exec", action="store_true", help="do not fork `strongroom` from a preloaded parent")
     parser.addoption("--costs", metavar="FILE", help="append each test's CPU time to FILE; list the costliest files")
 
 
@@ -58,6 +60,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(tracker)
     if config.option.costs:
         config.pluginmanager.register(CostReport(config, tracker))
+    if sys.platform == "linux" and not config.option.real_exec:
+        config.pluginmanager.register(ForkServer())
     config.pluginmanager.register(teardown_timeout)
     config.pluginmanager.register(request_observer)
     if config.option.quick:

@@ -11,7 +11,7 @@ from support.fakes.vault import running_fake
 from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, read_steps, run_on_dev_server, run_steps
 from support.servers.server import BINARY, running_dev
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
+pytestmark = [pytest.mark.slow, pytest.mark.real_exec, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
 
 ENVIRONMENT = {"PATH": os.pathsep.join([str(BINARY.parent), os.environ["PATH"]]), "no_proxy": "127.0.0.1"}
 STORE_SECRET = Step("""

@@ -13,7 +13,7 @@ from support.servers.server import BINARY
 
 TUTORIALS = PROJECT / "docs" / "tutorials"
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
+pytestmark = [pytest.mark.slow, pytest.mark.real_exec, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
 
 
 def build_environment(*tools: str, debian: str | None = None) -> dict[str, str]:

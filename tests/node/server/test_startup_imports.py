@@ -5,7 +5,7 @@ import re
 import pytest
 from support.harness.clusters.cluster import running_cluster
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.real_exec]
 
 IN_USE = {
     "engines": {"registry", "cubbyhole", "identity", "kv"},  # two are always mounted, and tools below sys/ build on KV
