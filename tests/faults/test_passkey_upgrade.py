@@ -50,6 +50,8 @@ def check_mixed_cluster(cluster, new, old, token):
     cluster.activate(old)
     assert not log_in(cluster)["client_token"]
     payload = {totp_id: [Authenticator(url, time.time).passcode()]}
+    assert call(cluster, "sys/mfa/validate", mfa_request_id=login_id, mfa_payload=payload).status == 400
+    login_id = log_in(cluster)["mfa_requirement"]["mfa_request_id"]
     assert call(cluster, "sys/mfa/validate", mfa_request_id=login_id, mfa_payload=payload).status == 403
     call(cluster, "sys/policies/acl/people", cluster.token, policy=policy)
     for node in (old, new):

@@ -80,6 +80,7 @@ class LoginProcessor:
                 address=request.remote_address,
                 record_indexes=record_indexes,
                 entity_generation=generation,
+                enforcements=enforcements,
             )
             requirement = {
                 "mfa_request_id": request_id,

@@ -1,9 +1,15 @@
 """Logins that are waiting for MFA validation.
 
-They are stored, so that the validation request may reach another node or a new active node.
+They are stored, so that the validation request may reach another node or a new active node. The request ID proves
+the first factor, and storage keys are not encrypted, so a login is stored under the hash of its ID.
+
+Nodes before storage format 6 look a login up by the ID itself. While one of them may become active, a login is stored
+that way if its ID is useless without a passcode or a passkey. Any other login must be repeated after such a failover.
 """
 
+import hashlib
 import math
+from collections.abc import Iterable
 from typing import Any, Final
 
 import msgspec
@@ -16,12 +22,15 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_storage.crypto.entropy import random_uuid
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 PENDING_TTL_SECONDS: Final = 300.0
 """TTL of a pending login, as in Vault. It is long enough for the user to fetch a phone."""
 _EXPIRED_DELETIONS_MAX: Final = 16
 """Number of expired logins that each new login deletes, so that no background cleanup is needed."""
 _MILLISECONDS_PER_SECOND: Final = 1000
+_HASHED_ID_FORMAT: Final = 6
 
 
 class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,10 +74,11 @@ _decode: Final = msgspec.msgpack.Decoder(PendingLogin).decode
 
 
 class PendingLogins:
-    """Store of pending logins, keyed by the MFA request ID that the caller received."""
+    """Store of pending logins, which are found by the MFA request ID that the caller received."""
 
     def __init__(self, store: MFAStore) -> None:
         """Use the storage view and the clock of the MFA store."""
+        self._store = store
         self._view, self._now = store.view, store.now
 
     async def store(
@@ -81,9 +91,12 @@ class PendingLogins:
         address: str,
         record_indexes: dict[str, int],
         entity_generation: int = 0,
+        enforcements: Iterable[records.Enforcement] = (),
     ) -> str:
-        """Store a pending login and return its ID."""
+        """Store a login that must still satisfy `enforcements`, and return its ID."""
         request_id, now = random_uuid(), self._now()
+        is_hashed = self._view.is_format_readable(_HASHED_ID_FORMAT) or self._may_id_suffice(enforcements)
+        name = _hash_id(request_id) if is_hashed else request_id
         auth = {
             **msgspec.structs.asdict(login.token),
             **{name: getattr(login, name) for name in _STORED_FIELDS},
@@ -104,39 +117,65 @@ class PendingLogins:
                 if int(expiry_key.partition("/")[0], 16) <= now * _MILLISECONDS_PER_SECOND:
                     tx.delete(records.LOGIN_EXPIRY_PREFIX + expiry_key)
                     tx.delete(records.LOGIN_PREFIX + expiry_key.partition("/")[2])
-            tx.put(records.LOGIN_PREFIX + request_id, _encode(pending))
-            tx.put(_build_expiry_key(request_id, pending), b"")
+            tx.put(records.LOGIN_PREFIX + name, _encode(pending))
+            tx.put(_build_expiry_key(name, pending), b"")
         await tx.commit()
         return request_id
 
+    def _may_id_suffice(self, enforcements: Iterable[records.Enforcement]) -> bool:
+        """Return whether the ID alone could enroll a factor, or prompt the user through an external service."""
+        method_ids = {method_id for enforcement in enforcements for method_id in enforcement.mfa_method_ids}
+        return any(
+            method.settings.enable_self_enrollment
+            if isinstance(method.settings, records.TOTPSettings)
+            else not isinstance(method.settings, records.WebAuthnSettings)
+            for method in filter(None, map(self._store.get_method, method_ids))
+        )
+
     def get(self, login_id: str) -> PendingLogin | None:
         """Return a pending login, or None if it is unknown or has expired."""
-        return self._decode_if_unexpired(self._view.get(records.LOGIN_PREFIX + login_id)) if is_id(login_id) else None
+        return self._find_login(self._view, login_id)[1]
 
     async def add_new_secret(self, login_id: str, method_id: str, secret: TOTP) -> None:
-        """Attach a TOTP secret to a pending login, in place of an earlier one. Raises BadRequest if it is gone."""
+        """Attach a TOTP secret to a pending login, in place of an earlier one.
+
+        Raises BadRequest if the login is gone, or if a reader of the storage could know its ID.
+        """
         with self._view.transaction() as tx:
-            pending = self._decode_if_unexpired(tx.get(records.LOGIN_PREFIX + login_id))
+            name, pending = self._find_login(tx, login_id)
             if pending is None:
                 raise BadRequest("invalid request ID")
+            if name == login_id:
+                raise BadRequest("invalid request ID for self-enrollment: log in again")
             pending = msgspec.structs.replace(pending, new_secrets={**pending.new_secrets, method_id: secret})
-            tx.put(records.LOGIN_PREFIX + login_id, _encode(pending))
+            tx.put(records.LOGIN_PREFIX + name, _encode(pending))
         await tx.commit()
 
     async def consume(self, login_id: str) -> PendingLogin | None:
         """Remove and return an unexpired pending login. Only the first of several callers receives it."""
         with self._view.transaction() as tx:
-            pending = self._decode_if_unexpired(tx.get(records.LOGIN_PREFIX + login_id))
+            name, pending = self._find_login(tx, login_id)
             if pending is not None:
-                tx.delete(records.LOGIN_PREFIX + login_id)
-                tx.delete(_build_expiry_key(login_id, pending))
+                tx.delete(records.LOGIN_PREFIX + name)
+                tx.delete(_build_expiry_key(name, pending))
         await tx.commit()
         return pending
 
-    def _decode_if_unexpired(self, record: bytes | None) -> PendingLogin | None:
-        pending = None if record is None else _decode(record)
-        return pending if pending is not None and self._now() < pending.expire_time else None
+    def _find_login(self, reader: StorageView | Transaction, login_id: str) -> tuple[str, PendingLogin | None]:
+        """Return the name under which an unexpired login is stored, and the login."""
+        if not is_id(login_id):  # in every release, this rejects a hash that was copied from the storage
+            return "", None
+        for name in (_hash_id(login_id), login_id):
+            record = reader.get(records.LOGIN_PREFIX + name)
+            if record is not None and self._now() < (pending := _decode(record)).expire_time:
+                return name, pending
+        return "", None
 
 
-def _build_expiry_key(login_id: str, pending: PendingLogin) -> str:
-    return f"{records.LOGIN_EXPIRY_PREFIX}{math.ceil(pending.expire_time * _MILLISECONDS_PER_SECOND):016x}/{login_id}"
+def _hash_id(login_id: str) -> str:
+    """Hash a request ID. The server generates its 122 random bits, so a salt would add nothing."""
+    return hashlib.sha256(login_id.encode()).hexdigest()
+
+
+def _build_expiry_key(name: str, pending: PendingLogin) -> str:
+    return f"{records.LOGIN_EXPIRY_PREFIX}{math.ceil(pending.expire_time * _MILLISECONDS_PER_SECOND):016x}/{name}"

@@ -3,10 +3,15 @@
 import asyncio
 
 import msgspec
+import pytest
 
+from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.pending import PENDING_TTL_SECONDS, PendingLogins
+from strongroom_node.sdk.crypto.totp import TOTP
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.login import Login
 from strongroom_node.sdk.token_fields import TokenParams
+from strongroom_storage.view import StorageView
 
 RECORDED = bytes.fromhex(
     "85a461757468de0019a8706f6c696369657392a161a162ac646973706c61795f6e616d65a86c6461702d616e6ea86d6574616461746181a8"
@@ -22,6 +27,42 @@ RECORDED = bytes.fromhex(
 """A pending login as commit 3d9ad31 stored it."""
 
 CONTEXT = {"path": "auth/ldap/login/ann", "accessor": "a", "address": "10.0.0.1", "record_indexes": {"config": 7}}
+
+
+@pytest.fixture
+def set_format(monkeypatch):
+    return lambda latest: monkeypatch.setattr(StorageView, "is_format_readable", lambda _view, number: number <= latest)
+
+
+@pytest.mark.parametrize(
+    ("storage_format", "settings", "is_hashed"),
+    [
+        (6, records.TOTPSettings(issuer="i"), True),
+        (5, records.TOTPSettings(issuer="i", enable_self_enrollment=True), True),
+        (5, records.OktaSettings(org_name="shop", api_token="t"), True),
+        (5, records.TOTPSettings(issuer="i"), False),
+    ],
+)
+async def test_storage_keys_have_no_usable_id_unless_older_nodes_need_it_and_it_cannot_suffice(
+    mfa, set_format, storage_format, settings, is_hashed
+):
+    set_format(storage_format)
+    logins = PendingLogins(mfa)
+    enforcement = records.Enforcement(id="e", name="all", mfa_method_ids=(await mfa.put_method("", "m", settings),))
+    request_id = await logins.store(Login(records=()), "e", **CONTEXT, enforcements=[enforcement])
+    segments = {segment for key in mfa.view.walk() for segment in key.split("/")}
+    assert any(map(logins.get, segments)) != is_hashed
+    set_format(6)
+    assert await logins.consume(request_id) is not None
+    assert mfa.view.walk("login") == mfa.view.walk("due") == []
+
+
+async def test_login_that_is_stored_under_its_id_cannot_enroll(mfa, set_format):
+    set_format(5)
+    logins = PendingLogins(mfa)
+    request_id = await logins.store(Login(records=()), "e", **CONTEXT)
+    with pytest.raises(BadRequest, match="log in again"):
+        await logins.add_new_secret(request_id, "method", TOTP(secret=b"s" * 20))
 
 
 async def test_pending_login_can_be_consumed_only_once(mfa):
@@ -42,8 +83,9 @@ async def test_pending_login_can_be_consumed_only_once(mfa):
     assert mfa.view.walk() == []
 
 
-async def test_stored_record_is_compatible_with_the_first_release(mfa, clock):
+async def test_stored_record_is_compatible_with_the_first_release(mfa, clock, set_format):
     """During an upgrade, one node can start a login and a node of the other release complete it."""
+    set_format(1)
     logins = PendingLogins(mfa)
     token = TokenParams(policies=("a", "b"), ttl=60, num_uses=5, bound_cidrs=("10.0.0.0/8",), type="batch")
     login = Login(
@@ -69,7 +111,8 @@ async def test_pending_logins_expire_and_are_deleted(mfa, clock):
     assert logins.get(old[0]) is None
     assert await logins.consume(old[0]) is None
     new = await logins.store(Login(records=()), "", **CONTEXT)
-    assert mfa.view.list_page("login") == [new]
+    assert len(mfa.view.list_page("login")) == 1
+    assert logins.get(new) is not None
 
 
 def test_pending_login_lookup_returns_none_for_an_invalid_request_id(mfa):
