@@ -34,6 +34,7 @@ from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo
 from strongroom_node.sdk.token import TokenEntry
+from strongroom_node.tokens.creation import CREATORS_MAX
 from strongroom_node.tokens.policies import CONTROL_GROUP_POLICY, RESPONSE_WRAPPING_POLICY
 from strongroom_node.tokens.record import LAST_USE
 from strongroom_node.tokens.store import TokenStore
@@ -161,13 +162,26 @@ class ResponseWrapper:
         is_jwt = request.wrap_format == "jwt" and request.path != WRAP_PATH
         key = await self._ensure_signing_key() if is_jwt else None
         with self._tokens.view.transaction() as tx:
-            info, entry = self._store_response(tx, record, body, _identify_creator(request, response))
+            info, entry = self._store_response(tx, record, body, self._list_owners(request, response))
         await tx.commit()
         if key is not None:
             info.token = self._sign_jwt(key, info.token, entry, accessor)
             if not self._api_address():
                 response.warn(NO_ADDRESS_WARNING)
         return info
+
+    def _list_owners(self, request: Request, response: Response | None = None) -> _Creators:
+        """Return the entities whose offboarding withdraws a new wrapping token: the caller's, and that of a login.
+
+        The wrapping token has no parent, and may outlive the caller's token, so it must record them itself.
+        """
+        owners = () if request.auth is None else self._tokens.list_owners(request.auth)
+        if response is None or response.auth is None or not response.auth.entity_id:
+            return owners
+        is_login = response.login is not None or request.auth is None  # the second step with MFA has no `login`
+        return (
+            (*owners, (request.resolved_namespace.token_namespace_id, response.auth.entity_id)) if is_login else owners
+        )
 
     def _store_response(
         self, tx: Transaction, record: WrapRecord, body: bytes, creators: _Creators = ()
@@ -211,16 +225,21 @@ class ResponseWrapper:
             for key in closed_keys:
                 self._shares.remove(tx, share.sender, key)
             # The holder can look up the creation path, so it must not be the secret's.
-            info, _ = self._store_response(tx, WrapRecord(share.shared_at, ttl, WRAP_PATH, share=share), body)
+            record = WrapRecord(share.shared_at, ttl, WRAP_PATH, share=share)
+            info, _ = self._store_response(tx, record, body, self._list_owners(request))
         await tx.commit()
         return info
 
     def list_shares(self, sender: str) -> list[tuple[TokenEntry, Share]]:
         """Return a sender's links that can still be opened, oldest first."""
         entries = filter(None, map(self._tokens.lookup_key, self._shares.list_token_keys(sender)))
-        records = [(entry, self._cubbyholes.get_cached(f"{entry.key}/wrapinfo", decode_record)) for entry in entries]
-        shares = [(entry, record.share) for entry, record in records if record and record.share]
+        shares = [(entry, share) for entry in entries if (share := self.find_share(entry)) is not None]
         return sorted(shares, key=lambda pair: pair[1].shared_at)
+
+    def find_share(self, entry: TokenEntry) -> Share | None:
+        """Return the origin of a link's token, or None for any other token."""
+        record = self._cubbyholes.get_cached(f"{entry.key}/wrapinfo", decode_record)
+        return None if record is None else record.share
 
     async def withdraw_share(self, sender: str, accessor: str) -> Share:
         """Revoke one of a sender's open links. Raises BadRequest, with the same message for another sender's link."""
@@ -255,15 +274,19 @@ class ResponseWrapper:
         await tx.commit()
         return body, record.share
 
-    async def rewrap(self, token: str) -> Response:
-        """Replace a wrapping token with a new one that has the same TTL and creation path. Raises BadRequest."""
+    async def rewrap(self, token: str, new_owners: _Creators = ()) -> Response:
+        """Replace a wrapping token with a new one that has the same TTL and creation path. Raises BadRequest.
+
+        An offboarding of one of `new_owners` withdraws it, like that of an earlier owner.
+        """
         if (other_wrapper := self._find_namespace_wrapper(token)) is not None:
-            return await other_wrapper.rewrap(token)
+            return await other_wrapper.rewrap(token, new_owners)
         with self._tokens.view.transaction() as tx:
             entry = self._lookup_wrapping_entry(self.extract_token(token))
             record, body = self._consume_token(tx, token)
             renewed_record = msgspec.structs.replace(record, creation_time=self._now())
-            info, _ = self._store_response(tx, renewed_record, body, () if entry is None else entry.creators)
+            owners = () if entry is None else entry.creators[: CREATORS_MAX + 1]  # as many as one token can have
+            info, _ = self._store_response(tx, renewed_record, body, tuple(dict.fromkeys((*owners, *new_owners))))
         await tx.commit()
         return Response(wrap_info=info, source=record.share and record.share.build_event("rewrap-share"))
 
@@ -363,15 +386,6 @@ class ResponseWrapper:
         except (*JSON_ERRORS, ValueError, InvalidSignature):
             return token
         return str(claims["jti"]) if claims.get("type") == "wrapping" and isinstance(claims.get("jti"), str) else token
-
-
-def _identify_creator(request: Request, response: Response) -> _Creators:
-    """Return the entity whose offboarding withdraws a wrapped response: the caller's, or that of a login."""
-    if request.auth is not None and request.auth.entity_id:
-        return ((request.auth.namespace, request.auth.entity_id),)
-    if response.login is not None and response.auth is not None and response.auth.entity_id:
-        return ((request.resolved_namespace.token_namespace_id, response.auth.entity_id),)
-    return ()
 
 
 def _locate_response(entry: TokenEntry, record: WrapRecord) -> str:

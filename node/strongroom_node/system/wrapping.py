@@ -37,7 +37,8 @@ async def unwrap_response(engine: "SystemEngine", request: Request) -> Response 
 
 async def rewrap_response(engine: "SystemEngine", request: Request) -> Response:
     """Move a wrapped response to a new wrapping token."""
-    return await engine.components.wrapping.rewrap(request.get("token", "") or request.token)
+    owners = () if request.auth is None else engine.components.tokens.list_owners(request.auth)
+    return await engine.components.wrapping.rewrap(request.get("token", "") or request.token, owners)
 
 
 async def lookup_wrapping_token(engine: "SystemEngine", request: Request) -> Response:

@@ -19,6 +19,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens import batch, ids, vault_tokens
+from strongroom_node.tokens.policies import RESPONSE_WRAPPING_POLICY
 from strongroom_node.tokens.record import (
     LAST_USE,
     AccessorEntry,
@@ -38,6 +39,9 @@ from strongroom_storage.view import StorageView
 
 LAST_USE_SECONDS_MAX: Final = 300.0
 """A token whose last use was interrupted by a crash is revoked after this time; no request runs longer."""
+
+ANCESTORS_MAX: Final = 32
+"""How many ancestors of a token are read to find its owners. A chain can have any length; real ones have a few."""
 
 OMITTED_EXPIRED_TOKENS_MAX: Final = 256
 """Maximum number of expired tokens omitted from an accessor list. More exist only while revocation is delayed."""
@@ -153,6 +157,23 @@ class TokenStore:
     def get_stored(self, key: str) -> TokenEntry | None:
         """Return the entry with this salted ID regardless of its state, for expiration and lease handling."""
         return self._entries.get_cached(key, decode_entry)
+
+    def list_owners(self, entry: TokenEntry) -> tuple[tuple[str, str], ...]:
+        """Return the namespace ID and ID of each entity whose offboarding revokes a token.
+
+        These are its own entity and those of its ancestors. Unlike `creators`, they exclude the creator of an orphan.
+        """
+        owners = [creator for creator in entry.creators if creator[1]]
+        if owners and entry.policies != (RESPONSE_WRAPPING_POLICY,):
+            lineage = [entry]
+            while (
+                (key := lineage[-1].parent) and len(lineage) <= ANCESTORS_MAX and (parent := self._lookup_parent(key))
+            ):
+                lineage.append(parent)
+            if not lineage[-1].parent:  # otherwise any creator may have an ancestor
+                entities = {(each.namespace, each.entity_id) for each in lineage}
+                owners = [creator for creator in owners if creator in entities]
+        return (*owners, (entry.namespace, entry.entity_id)) if entry.entity_id else tuple(owners)
 
     def list_accessors(self, after: str = "", limit: int = 1000) -> tuple[list[str], str]:
         """Return a page of accessors and the cursor of the next page, which is empty after the last page.

@@ -111,8 +111,9 @@ async def find_holdings(stores: NamespaceStores, person: Person) -> Holdings:
     async for lease in _iter_records(stores.scope.view("lease/id/"), person, decode_lease):
         if _is_batch_lease_of(person, stores.namespace, lease) and lease.issue_time <= person.until:
             holdings.batch_leases.append(lease)
-    async for sender in iter_time_sliced((*person.entity_ids, *person.token_keys)):
-        shares = stores.wrapping.list_shares(sender)
+    found_keys = {entry.key for entry, _ in holdings.shares}
+    async for sender in iter_time_sliced((*person.entity_ids, *person.token_keys)):  # links of 0.5.0 have no creators
+        shares = [pair for pair in stores.wrapping.list_shares(sender) if pair[0].key not in found_keys]
         holdings.shares += [(entry, share) for entry, share in shares if share.shared_at <= person.until]
     store = stores.approvals.store
     async for key in iter_time_sliced(store.list_keys()):
@@ -134,8 +135,12 @@ async def _find_tokens(stores: NamespaceStores, person: Person, holdings: Holdin
             continue
         elif entry.policies != (RESPONSE_WRAPPING_POLICY,):
             created_tokens.append(entry)
-        elif entry.creation_time <= person.until:
+        elif entry.creation_time > person.until:
+            continue
+        elif (share := stores.wrapping.find_share(entry)) is None:
             holdings.wrapping_tokens.append(entry)
+        elif stores.tokens.lookup_key(entry.key) is not None:
+            holdings.shares.append((entry, share))
     person.token_keys.update(entry.key for entry in holdings.tokens)
     children_by_parent: dict[str, list[TokenEntry]] = {}
     for entry in created_tokens:

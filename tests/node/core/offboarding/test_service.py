@@ -115,6 +115,58 @@ async def test_shares_and_wrapped_responses_are_withdrawn_in_all_namespaces(peop
     assert list(map(people.is_stored, links + other_links)) == [False] * 5 + [True] * 5
 
 
+async def wrap_read(people, token, path="team/kv/data/db"):
+    return (await people.node.request("read", path, token, wrap=600)).wrap_info.token
+
+
+async def share_secret(people, token):
+    return await people.share(token, "team/")
+
+
+async def wrap_twice(people, token):
+    return await wrap_read(people, await wrap_read(people, token), "team/cubbyhole/response")
+
+
+async def rewrap_foreign_response(people, token):
+    body = {"token": await wrap_read(people, "root")}
+    return (await people.node.request("update", "team/sys/wrapping/rewrap", token, body)).wrap_info.token
+
+
+@pytest.mark.parametrize("create_link", [share_secret, wrap_read, wrap_twice, rewrap_foreign_response])
+@pytest.mark.parametrize("kind", ["child", "grandchild", "batch child", "other entity", "long chain"])
+async def test_link_of_a_descendant_token_is_withdrawn_after_that_token_is_gone(people, monkeypatch, create_link, kind):
+    await people.write("auth/token/roles/apps", allowed_entity_aliases=["*"])
+    if kind == "long chain":
+        monkeypatch.setattr("strongroom_node.tokens.store.ANCESTORS_MAX", 1)
+    links = []
+    for login in (people.ann.client_token, people.bob.client_token):
+        if kind == "other entity":
+            token = await people.create_token(login, "auth/token/create/apps", entity_alias="app")
+        else:
+            token = await people.create_token(login, "team/auth/token/create")
+        if kind not in {"child", "other entity"}:
+            token_type = "batch" if kind == "batch child" else "service"
+            token = await people.create_token(token, "team/auth/token/create", type=token_type)
+        links.append(await create_link(people, token))
+        await people.write("auth/token/revoke-self", login)
+    await offboard(people, people.ann)
+    assert list(map(people.is_stored, links)) == [False, True]
+
+
+async def test_share_that_an_older_release_stored_without_creators_is_withdrawn(people, monkeypatch):
+    monkeypatch.setattr(people.node.core.components.tokens, "list_owners", lambda _entry: ())
+    link = await people.share(people.ann.client_token)
+    await offboard(people, people.ann)
+    assert not people.is_stored(link)
+
+
+async def test_link_of_an_orphans_child_survives_like_that_token(people):
+    orphan = await people.create_token(people.ann.client_token, "auth/token/create-orphan")
+    link = await wrap_read(people, await people.create_token(orphan))
+    await offboard(people, people.ann)
+    assert people.is_stored(link)
+
+
 async def test_orphan_token_without_the_entity_survives_with_its_share(people):
     orphan = await people.create_token(people.ann.client_token, "auth/token/create-orphan")
     link = await people.share(orphan)
