@@ -4,7 +4,8 @@ It validates the token, loads the ACL, routes the path, canonicalizes names, and
 and the restrictions of equivalent requests. No other module obtains a caller's ACL.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from dataclasses import replace
 from enum import Enum
 from typing import Any, Final, TypeVar
 
@@ -21,6 +22,7 @@ from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.query import (
     Query,
+    add_equivalent_conditions,
     decide,
     find_blocking_equivalent,
     find_permission,
@@ -31,7 +33,7 @@ from strongroom_node.policy.rules import ListFilter
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.policy.visibility import SecretFilter
 from strongroom_node.sdk.concurrency.pacing import Pacer
-from strongroom_node.sdk.errors import PermissionDenied
+from strongroom_node.sdk.errors import PermissionDenied, PolicyDenied
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
@@ -102,6 +104,27 @@ class Authorizer:
         if "//" in "/" + query.path:  # the pipeline rejects it, because some handlers would trim the slashes
             return _DENIED
         return decide(self._acl, query, query.operations[0])
+
+    async def require_equivalents(
+        self, request: Request, equivalents: Iterable[Query], *, needs_grants: bool = True
+    ) -> None:
+        """Raise PolicyDenied if equivalents that a handler has found restrict its request, as declared ones would.
+
+        A handler cannot defer a request, so a condition that the request has not met denies it too. Without
+        `needs_grants`, only a `deny` or a condition does.
+        """
+        operation = request.operation
+        routed = (route_query(self.find_route(each.path), each, finds_equivalents=False).query for each in equivalents)
+        query = replace(self.route(operation, request.path, request.data).query, equivalents=tuple(routed))
+        await _compile_rules(self._resolver, self._acl, query)
+        if needs_grants:
+            is_blocked = find_blocking_equivalent(self._acl, query, operation) is not None
+        else:
+            is_blocked = is_denied(self._acl, query)
+        decision = add_equivalent_conditions(self._acl, query, Decision(allowed=True))
+        if is_blocked or not decision.is_allowed_with(request.met_conditions):
+            request.is_allowed = False
+            raise PolicyDenied
 
     def route(
         self,
@@ -193,7 +216,7 @@ class Authorizer:
         return self._acl.may_grant_below(prefix)
 
     def has_same_rules_for_children(self, folder: str) -> bool:
-        """Return True only if the same rule applies to all direct children of a KV folder."""
+        """Return True only if the same rule applies to all direct children of a folder."""
         return self._acl.has_same_rules_for_children(folder)
 
     def create_secret_filter(

@@ -149,7 +149,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, authorizers, expiration)
     plugins.register(build_token_engine_type(tokens, support))
-    offboarding = _register_identity_engine(node, deps, plugins, services, identity, tokens)
+    offboarding = _register_identity_engine(node, deps, plugins, services, identity, tokens, authorizers)
     return Components(
         namespace=namespace,
         scope=scope,
@@ -196,6 +196,7 @@ def _register_identity_engine(
     services: EngineServices,
     identity: IdentityStore,
     tokens: TokenStore,
+    authorizers: Authorizers,
 ) -> OffboardingService:
     """Register the type of `identity/`, and return the service with which it and `sys/` offboard entities."""
     mounts = services.mounts
@@ -214,6 +215,7 @@ def _register_identity_engine(
             tokens.lookup_access_grant,
             offboarding,
             services.policies,
+            partial(Authorizers.load, weakref.proxy(authorizers)),  # weak, as in `_build_engine_services`
         )
     )
     return offboarding

@@ -99,8 +99,9 @@ def find_blocking_equivalent(acl: ACL, query: Query, operation: Operation) -> Qu
 
     A `deny` always does. A wildcard that also covers an equivalent's path may have been written without knowledge of
     the route, so every equivalent that this wildcard does not decide needs a grant. Examples are a read-only
-    `ssh/config/*` beside `ssh/*`, and another key than that of `transit/+/mine`. A rule that covers no equivalent was
-    written for the route itself, and needs no second grant.
+    `ssh/config/*` beside `ssh/*`, and another key than that of `transit/+/mine`. So does one that has other parameters
+    than the query, or that alone needs `sudo`. A rule that covers no equivalent was written for the route itself, and
+    needs no second grant.
     """
     own = find_permission(acl, replace(query, operations=(operation,))) if query.equivalents else None
     if own is None:
@@ -116,6 +117,7 @@ def find_blocking_equivalent(acl: ACL, query: Query, operation: Operation) -> Qu
             return equivalent
         # The pattern alone does not identify a rule, because a guest has rules in several namespaces.
         is_own_rule = permission is not None and (permission.pattern, permission.bits) == (own.pattern, own.bits)
+        is_own_rule &= query.needs_sudo >= equivalent.needs_sudo and query.parameters == equivalent.parameters
         if needs_grants and not (is_own_rule and (operation in LISTS or equivalent.operations[0] not in LISTS)):
             decision = decide(acl, equivalent, equivalent.operations[0])
             if decision.list_filters or not (is_own_rule or decision.is_granted):  # the route would bypass a filter

@@ -205,7 +205,7 @@ class Path:
     """Whether the web UI omits links to the path, because it duplicates another path or is meant for programs."""
     shown_once: bool = False
     """Whether the secret fields of the response cannot be read again. A response with a lease needs no declaration."""
-    reaches: tuple[Equivalent, ...] | Reach | None = None
+    reaches: tuple[Equivalent | Reach, ...] | Reach | None = None
     """For a built-in route that Vault lacks: the ordinary requests that it equals, whose restrictions then apply."""
     equivalents: tuple[Equivalent, ...] = field(init=False, repr=False, compare=False)
     """The requests that `reaches` lists."""
@@ -244,7 +244,8 @@ class Path:
                 f"{self.pattern} must declare `streams` for an upload, and a streaming path must have no placeholder"
             )
         object.__setattr__(self, "needs_policy", not (self.unauthenticated or self.any_token))
-        object.__setattr__(self, "equivalents", self.reaches if isinstance(self.reaches, tuple) else ())
+        reaches = self.reaches if isinstance(self.reaches, tuple) else ()
+        object.__setattr__(self, "equivalents", tuple(each for each in reaches if isinstance(each, Equivalent)))
         if self.setting and not (self.read and self.update):
             raise ValueError(f"{self.pattern} needs read and update handlers to be a setting")
         if self.setting:

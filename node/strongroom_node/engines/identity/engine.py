@@ -1,12 +1,13 @@
 """The identity engine, and the validation and formatting that its paths share."""
 
-from collections.abc import Callable, Collection
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Collection, Iterable
+from typing import Any, Final, Protocol
 
 from strongroom_node.identity.keys import encode_name, lowercase_name, unpack_pair
 from strongroom_node.identity.offboarding import Offboarder
 from strongroom_node.identity.records import Alias, Entity, Group
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.policy.query import Query
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import Engine, MountContext
@@ -28,6 +29,25 @@ FindVaultGrant = Callable[[str], tuple[str, str, str, tuple[str, ...]] | None]
 """Returns the provider, client ID, entity ID and scopes of a valid access token that Vault issued, or None."""
 
 
+class EquivalentAuthorizer(Protocol):
+    """The part of the core's `Authorizer` that applies the restrictions of equivalent requests."""
+
+    @property
+    def is_root(self) -> bool:
+        """Return whether the caller has the root policy."""
+
+    def has_same_rules_for_children(self, folder: str) -> bool:
+        """Return True only if the same rule applies to all direct children of a folder."""
+
+    async def require_equivalents(
+        self, request: Request, equivalents: Iterable[Query], *, needs_grants: bool = True
+    ) -> None:
+        """Raise PolicyDenied if the rules for an equivalent restrict the request."""
+
+
+LoadAuthorizer = Callable[[Request], Awaitable[EquivalentAuthorizer]]
+
+
 class IdentityName(Text):
     """The name of an entity or group. It is case-insensitive, and responses preserve its original case."""
 
@@ -47,6 +67,7 @@ class IdentityEngine(Engine):
         find_vault_grant: FindVaultGrant,
         offboarder: Offboarder | None,
         policies: PolicyStore | None,
+        load_authorizer: LoadAuthorizer | None,
     ) -> None:
         """Keep the store and the callbacks that query mounts and tokens."""
         super().__init__(context)
@@ -56,6 +77,13 @@ class IdentityEngine(Engine):
         self.find_vault_grant = find_vault_grant
         self._offboarder = offboarder
         self._policies = policies
+        self._load_authorizer = load_authorizer
+
+    async def load_authorizer(self, request: Request) -> EquivalentAuthorizer:
+        """Return the authorizer of a request's caller."""
+        if self._load_authorizer is None:
+            raise Internal("the identity engine runs without an authorizer")
+        return await self._load_authorizer(request)
 
     @property
     def policies(self) -> PolicyStore:

@@ -12,7 +12,9 @@ class Reach(Enum):
     OWN_OBJECTS = "own"
     """No other path leads to the route's objects."""
     CHECKED_BY_HANDLER = "handler"
-    """The handler finds the objects at run time, and passes each one's ordinary requests to the authorizer."""
+    """The handler finds the objects at run time, and passes each one's ordinary requests to the authorizer.
+
+    It may also stand beside a route's fixed equivalents."""
 
 
 class Equivalent(NamedTuple):

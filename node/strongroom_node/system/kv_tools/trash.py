@@ -10,7 +10,7 @@ from strongroom_node.core.mounts.trash import TrashedMount
 from strongroom_node.core.task_backup import delete_scheduled_task_backup, restore_scheduled_tasks
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, MountPath, Text
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names._equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
@@ -127,7 +127,7 @@ PATHS: Final = (
         delete=erase_mount,
         sudo=True,
         in_namespaces=True,
-        reaches=(Equivalent(Operation.DELETE, "mounts/{path}"),),
+        reaches=(Equivalent(Operation.DELETE, "mounts/{path}"), Reach.CHECKED_BY_HANDLER),
         help="Restore a disabled secrets engine, or delete it permanently.",
         description="A restore also needs `update` on the target's path below sys/mounts, and permission to "
         "remount if the path differs. Leases stay revoked.",

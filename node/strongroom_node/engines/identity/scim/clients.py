@@ -6,14 +6,14 @@ from typing import Any, Final, Literal
 import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.engines.identity.scim import groups, users
+from strongroom_node.engines.identity.scim import access, groups, users
 from strongroom_node.identity import entities, scim
 from strongroom_node.identity.scim import SCIMClient
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Ignored, Name, Text, Unsupported
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names._equivalents import Equivalent, Reach
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.crypto.entropy import random_uuid
@@ -52,6 +52,9 @@ async def write_client(engine: IdentityEngine, request: Request) -> Response | N
     view = engine.store.view
     if not view.is_format_readable(_SCIM_FORMAT):
         raise BadRequest(view.explain_format_wait("SCIM", _SCIM_FORMAT))
+    stored = scim.get_client(view, request.fields["client_name"])
+    if stored is not None and request.has("access_grant_principal"):
+        await access.authorize_new_principal(engine, request, stored)
     with view.transaction() as tx:
         before = scim.get_client(tx, request.fields["client_name"])
         base = before or _build_client(engine, request)
@@ -90,6 +93,8 @@ def _check_principal(tx: Transaction, client: SCIMClient) -> None:
 async def delete_client(engine: IdentityEngine, request: Request) -> Response | None:
     """Delete a client. If it has resources, reject its requests from now on and release them in the background."""
     deletion = _parse_deletion(request)
+    if deletion and (stored := scim.get_client(engine.store.view, request.fields["client_name"])):
+        await access.authorize_release(engine, request, stored, deletes=deletion == "delete")
     with engine.store.view.transaction() as tx:
         client = scim.get_client(tx, request.fields["client_name"])
         if client is None:
@@ -197,7 +202,11 @@ PATHS = (
             "deleting": Bool("Whether the client's resources are being released."),
         },
         keeps_omitted_fields=True,
-        reaches=Reach.OWN_OBJECTS,
+        reaches=(
+            *(Equivalent(Operation.UPDATE, path) for path in ("entity", "entity-alias", "group")),
+            *(Equivalent(Operation.UPDATE, path, applies_to=Operation.DELETE) for path in ("entity", "group")),
+            Reach.CHECKED_BY_HANDLER,
+        ),
         help="Create, read, update or delete a SCIM client.",
         title="SCIM client",
     ),

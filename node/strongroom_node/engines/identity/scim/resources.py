@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.engines.identity.scim import groups, users
+from strongroom_node.engines.identity.scim import access, groups, users
 from strongroom_node.engines.identity.scim.documents import Directory, build_location
 from strongroom_node.engines.identity.scim.messages import PAGE_SIZE_MAX, Change, Document
 from strongroom_node.identity import entities, scim
@@ -149,6 +149,7 @@ async def _try_write(directory: Directory, request: Request) -> SCIMWrite | None
     with engine.store.view.transaction() as tx:
         state = _require_state(tx, client, kind, resource_id) if resource_id else None
     change = await _parse_change(engine, request, kind, state)
+    await access.authorize_write(engine, request, client, kind, change)
     request.stores_input = change.active is False  # a namespace that is at its `max_bytes` must still offboard
     if kind == "group":
         await _precheck_group(directory, state, change)
@@ -204,7 +205,11 @@ async def delete_resource(kind: Kind, engine: IdentityEngine, request: Request) 
     """Offboard a user, or delete a group."""
     resource_id = request.fields["id"]
     with engine.store.view.transaction() as tx:
-        is_deactivated = scim.is_deactivated_by(tx, require_client(tx, request), resource_id)
+        client = require_client(tx, request)
+        is_deactivated = scim.is_deactivated_by(tx, client, resource_id)
+        is_managed = scim.get_resource(tx, client, kind, resource_id) is not None
+    if is_managed:  # a denial for any other ID would reveal that its entity or group exists
+        await access.authorize_deletion(engine, request, client, kind)
     if is_deactivated:  # a client that retries takes the 404 for an acknowledgement
         await _await_offboarding(engine, resource_id)
     is_deleted = False

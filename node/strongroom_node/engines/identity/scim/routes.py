@@ -9,9 +9,9 @@ from strongroom_node.engines.identity.scim.documents import build_location
 from strongroom_node.identity.scim import Kind
 from strongroom_node.sdk.errors import CodedError, NotFound
 from strongroom_node.sdk.fields import Field, Int, Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names._equivalents import Equivalent, Reach, declare_alias
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 
 _PASSWORD_FIELDS: Final = frozenset({"password", "urn:ietf:params:scim:schemas:core:2.0:user:password", "operations"})
@@ -95,6 +95,9 @@ def _declare_discovery_paths(endpoint: str, noun: str) -> tuple[Path, ...]:
 
 def _declare_resource_paths(kind: Kind, body_bytes_max: int, unaudited_fields: frozenset[str]) -> tuple[Path, ...]:
     write = partial(resources.write_resource, kind)
+    base_path = "entity" if kind == "user" else "group"
+    record_path = f"{base_path}/id/{{id}}"
+    deletion = Operation.UPDATE if kind == "user" else Operation.DELETE  # a deleted user's entity stays, disabled
     declare = partial(
         _declare_path,
         update=write,
@@ -107,6 +110,11 @@ def _declare_resource_paths(kind: Kind, body_bytes_max: int, unaudited_fields: f
             f"scim/v2/{kind.title()}s",
             fields=_QUERY_FIELDS,
             read=partial(resources.query_resources, kind),
+            reaches=(
+                Equivalent(Operation.LIST, f"{base_path}/id/", applies_to=Operation.READ),
+                Equivalent(Operation.UPDATE, base_path),
+                Reach.CHECKED_BY_HANDLER,
+            ),
             help=f"Query or create the {kind}s of the caller's SCIM client.",
         ),
         declare(
@@ -115,6 +123,12 @@ def _declare_resource_paths(kind: Kind, body_bytes_max: int, unaudited_fields: f
             read=partial(resources.read_resource, kind),
             patch=write,
             delete=partial(resources.delete_resource, kind),
+            reaches=(
+                *declare_alias(record_path, Operation.READ, Operation.UPDATE),
+                Equivalent(Operation.UPDATE, record_path, applies_to=Operation.PATCH),
+                Equivalent(deletion, record_path, applies_to=Operation.DELETE),
+                Reach.CHECKED_BY_HANDLER,
+            ),
             help=f"Read, replace, patch or delete a {kind} of the caller's SCIM client.",
         ),
     )

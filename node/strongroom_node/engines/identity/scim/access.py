@@ -1,0 +1,126 @@
+"""Apply a caller's restrictions on single entities, aliases and groups to the SCIM requests that reach them.
+
+The routes declare the equivalent requests that are known in advance. Those here depend on stored objects.
+"""
+
+from collections.abc import AsyncIterator
+from typing import Any, Final
+
+from strongroom_node.engines.identity.engine import EquivalentAuthorizer, IdentityEngine
+from strongroom_node.engines.identity.scim.messages import Change
+from strongroom_node.identity import entities, groups, scim
+from strongroom_node.identity.records import Entity, Group
+from strongroom_node.identity.scim import Kind, SCIMClient
+from strongroom_node.policy.query import Query
+from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.request import Operation, Request
+
+_PAGE_SIZE: Final = 1000
+_KINDS: Final[tuple[Kind, ...]] = ("user", "group")
+_BASE_PATHS: Final = {"user": "identity/entity", "group": "identity/group"}
+_ALIAS_PATH: Final = "identity/entity-alias"
+_OFFBOARD_PREFIX: Final = "sys/offboard/"
+_OBJECT_PREFIXES: Final = {
+    "user": ("identity/entity/id/", "identity/entity/name/", f"{_ALIAS_PATH}/id/", _OFFBOARD_PREFIX),
+    "group": ("identity/group/id/", "identity/group/name/"),
+}
+_ANY_CHANGE: Final = Change(WILDCARD_ONLY_NAME, {}, active=False, members={WILDCARD_ONLY_NAME: True})
+"""Sets everything that a principal can set, to values that no `allowed_parameters` lists."""
+
+
+async def authorize_write(
+    engine: IdentityEngine, request: Request, client: SCIMClient, kind: Kind, change: Change
+) -> None:
+    """Raise PolicyDenied if the caller's policies restrict this change of the request's user or group."""
+    authorizer = await engine.load_authorizer(request)
+    record = _get_record(engine, kind, request.fields.get("id", ""))
+    await authorizer.require_equivalents(request, _list_writes(client, kind, record, change))
+
+
+async def authorize_deletion(engine: IdentityEngine, request: Request, client: SCIMClient, kind: Kind) -> None:
+    """Raise PolicyDenied if the caller's policies restrict the deletion of the request's user or group."""
+    authorizer = await engine.load_authorizer(request)
+    if (record := _get_record(engine, kind, request.fields["id"])) is not None:
+        await authorizer.require_equivalents(request, _list_deletions(client, kind, record))
+
+
+async def authorize_new_principal(engine: IdentityEngine, request: Request, client: SCIMClient) -> None:
+    """Raise PolicyDenied if the caller's policies restrict anything that a principal can do to the client's objects.
+
+    Offboarding needs no grant, so that an administrator of `identity/` can replace a provider's entity.
+    """
+    authorizer = await engine.load_authorizer(request)
+    async for kind, record in _iter_distinct_records(engine, authorizer, client):
+        await authorizer.require_equivalents(request, _list_writes(client, kind, record, _ANY_CHANGE))
+        removals = [_build_offboarding(record)] if kind == "user" else _list_deletions(client, kind, record)
+        await authorizer.require_equivalents(request, removals, needs_grants=False)
+
+
+async def authorize_release(engine: IdentityEngine, request: Request, client: SCIMClient, *, deletes: bool) -> None:
+    """Raise PolicyDenied if the caller's policies restrict the deletion or unlinking of a client's objects."""
+    authorizer = await engine.load_authorizer(request)
+    async for kind, record in _iter_distinct_records(engine, authorizer, client):
+        if not deletes:
+            queries = _list_writes(client, kind, record, Change(record.name, {}))
+        elif kind == "user":
+            queries = [*_list_deletions(client, kind, record), _build_offboarding(record)]
+        else:
+            queries = _list_deletions(client, kind, record)
+        await authorizer.require_equivalents(request, queries)
+
+
+async def _iter_distinct_records(
+    engine: IdentityEngine, authorizer: EquivalentAuthorizer, client: SCIMClient
+) -> AsyncIterator[tuple[Kind, Entity | Group]]:
+    """Yield a client's entities and groups. If the same rules apply to all of a kind, one stands for the others."""
+    for kind in () if authorizer.is_root else _KINDS:
+        has_same_rules = all(map(authorizer.has_same_rules_for_children, _OBJECT_PREFIXES[kind]))
+        is_represented = False
+        prefix = scim.build_resource_prefix(client, kind)
+        after = ""
+        while page := engine.store.view.list_page(prefix, after, _PAGE_SIZE):
+            after = page[-1]
+            async for record_id in iter_time_sliced(page):
+                record = _get_record(engine, kind, record_id)
+                if record is not None and (not is_represented or "/" in record.name):  # which is no direct child
+                    is_represented |= has_same_rules and "/" not in record.name
+                    yield kind, record
+
+
+def _get_record(engine: IdentityEngine, kind: Kind, record_id: str) -> Entity | Group | None:
+    with engine.store.view.transaction() as tx:  # sees the writes in flight, as the request's own transaction will
+        return entities.get(tx, record_id) if kind == "user" else groups.get(tx, record_id)
+
+
+def _list_writes(client: SCIMClient, kind: Kind, record: Entity | Group | None, change: Change) -> list[Query]:
+    """List the ordinary requests that make a change, on each path that leads to the record."""
+    base_path = _BASE_PATHS[kind]
+    parameters: dict[str, Any] = {} if record is not None and record.name == change.name else {"name": change.name}
+    if kind == "user" and change.active is not None:
+        parameters["disabled"] = not change.active
+    if kind == "group" and (change.members or change.replaces_members):
+        parameters["member_entity_ids"] = [member for member, is_added in change.members.items() if is_added]
+    writes = {base_path: parameters, f"{base_path}/name/{change.name}": parameters}
+    if record is not None:
+        writes |= dict.fromkeys(_list_record_paths(kind, record), parameters)
+        writes[base_path] = {**parameters, "id": record.id}
+    if kind == "user" and client.alias_mount_accessor and "name" in parameters:
+        writes[_ALIAS_PATH] = {"name": change.name, "mount_accessor": client.alias_mount_accessor}
+        if isinstance(record, Entity) and (alias := record.get_alias(client.alias_mount_accessor)):
+            writes[f"{_ALIAS_PATH}/id/{alias.id}"] = writes[_ALIAS_PATH]
+    return [Query((Operation.UPDATE,), path, data) for path, data in writes.items()]
+
+
+def _list_deletions(client: SCIMClient, kind: Kind, record: Entity | Group) -> list[Query]:
+    if kind == "user":  # the entity stays, disabled
+        return _list_writes(client, kind, record, Change(record.name, {}, active=False))
+    return [Query((Operation.DELETE,), path) for path in _list_record_paths(kind, record)]
+
+
+def _list_record_paths(kind: Kind, record: Entity | Group) -> list[str]:
+    return [f"{_BASE_PATHS[kind]}/id/{record.id}", f"{_BASE_PATHS[kind]}/name/{record.name}"]
+
+
+def _build_offboarding(record: Entity | Group) -> Query:
+    return Query((Operation.UPDATE,), _OFFBOARD_PREFIX + record.id)
