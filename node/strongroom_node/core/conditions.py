@@ -62,3 +62,4 @@ class ConditionChecker:
         scope = build_request_scope(entry, request.operation, self._components.namespace.path + request.path)
         user = LoginUser(context, request.remote_address, scope)
         await validator.validate_all(method_names, user, parse_request_headers(request.headers))
+        self._components.takeover_hold.catch_up.require_not_running()  # its state may lack the used passcode

@@ -95,6 +95,7 @@ class LoginProcessor:
                 await self.mfa_validator.validate(enforcements, user, factors)
             except PermissionDenied:
                 raise PermissionDenied from None  # as in Vault, only a two-phase login gives the reasons
+            self._components.takeover_hold.catch_up.require_not_running()  # its state may lack the used passcode
             if not self._components.identity.is_current(entity_id, generation):  # it may change during an MFA push
                 raise PermissionDenied
             require_unchanged(record_indexes, self._get_record_indexes(mount, record_indexes))

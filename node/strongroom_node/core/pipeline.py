@@ -183,7 +183,8 @@ class Pipeline:
         """Count a use of a limited-use token, even for a denied request, unless the path needs no policy."""
         needs_policy = request.declaration is None or request.declaration.needs_policy
         if request.auth is not None and needs_policy:
-            request.auth = await self._components.acl_resolver.get_token_store(request.auth).consume_use(request.auth)
+            tokens = self._components.acl_resolver.get_token_store(request.auth)
+            request.auth = await self._held_requests.consume_token_use(tokens, request.auth)
 
     def _resolve_create_or_update(self, request: Request, route: Route | None) -> None:
         """Turn an update of a missing resource into a create, because policies may allow only one of the two."""

@@ -155,6 +155,10 @@ class EngineType:
     """Response headers that the engine needs, which are allowed even if `allowed_response_headers` omits them."""
     announce_unmount: Callable[[Any], Awaitable[None]] | None = None
     """Emits the events of a mount that is being disabled or moved, once it rejects requests. It may run repeatedly."""
+    has_disposable_login_writes: bool = False
+    """Whether no credential works again if the records that logins write are lost.
+
+    Otherwise, a login that writes during the hold after a takeover makes the next catch-up ask for consent."""
 
     @property
     def has_external_secrets(self) -> bool:

@@ -2,7 +2,8 @@
 
 Under `token/`, `id/<salted id>` holds the entry, `accessor/<salted accessor>` points to it, and
 `parent/<parent>/<child>` indexes the tree. `salt` is generated once, and `batch-key` at each rekey. The token itself is
-never stored. After a takeover, `vault-batch-keys` decrypts the old cluster's batch tokens.
+never stored. After a takeover, `vault-batch-keys` decrypts the old cluster's batch tokens, and `retained-batch` is
+the entry of the one batch token that outlives the key which a catch-up has replaced: its caller's.
 
 A token's `key` is its salted ID. Its `due` is the time at which the expiration manager revokes it.
 """
@@ -39,6 +40,8 @@ from strongroom_storage.view import StorageView
 
 LAST_USE_SECONDS_MAX: Final = 300.0
 """A token whose last use was interrupted by a crash is revoked after this time; no request runs longer."""
+
+RETAINED_BATCH_PATH: Final = "retained-batch"
 
 ANCESTORS_MAX: Final = 32
 """How many ancestors of a token are read to find its owners. A chain can have any length; real ones have a few."""
@@ -105,6 +108,7 @@ class TokenStore:
         return {
             self._view.prefix + "batch-key": batch.generate_key(),
             self._view.prefix + vault_tokens.VAULT_BATCH_KEYS_PATH: None,
+            self._view.prefix + RETAINED_BATCH_PATH: None,
         }
 
     async def delete_expired_vault_batch_keys(self) -> None:
@@ -206,12 +210,17 @@ class TokenStore:
         key = self._get_batch_key()
         if key is None or not (self._salt or self._reload_salt()):
             return None
-        entry = batch.decrypt_token(key, token, ids.hash_token(self._salt, token), self._token_namespace_id)
+        token_key = ids.hash_token(self._salt, token)
+        entry = batch.decrypt_token(key, token, token_key, self._token_namespace_id) or self._get_retained(token_key)
         if entry is None or not is_alive(entry, self.now()):
             return None
         if entry.parent and self._lookup_parent(entry.parent) is None:
             return None
         return entry
+
+    def _get_retained(self, token_key: str) -> TokenEntry | None:
+        entry = self._view.get_cached(RETAINED_BATCH_PATH, decode_entry)
+        return entry if entry is not None and hmac.compare_digest(entry.key, token_key) else None
 
     def _lookup_signed(self, stored_token: str) -> TokenEntry | None:
         """Look up the ID embedded in a signed `hvs.` token, but only if Vault issued that token in signed form.

@@ -12,6 +12,7 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login",
     has_stateless_login=True,
+    has_disposable_login_writes=True,  # a catch-up also replaces the key of the OAuth states
     response_headers=tuple(pages.HEADERS),
     get_login_role=oidc.resolve_login_role,
     renew_login=login.renew,

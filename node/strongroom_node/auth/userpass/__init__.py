@@ -12,6 +12,7 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login/{username}",
     get_login_alias=login.resolve_login_alias,
+    has_disposable_login_writes=True,  # a login only rehashes the password
     renew_login=login.renew,
     help="This method stores users and their password hashes. Usernames are not case-sensitive.",
 )

@@ -14,7 +14,9 @@ from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.sdk.path import Handler, Path
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.treatment import NamespaceFrom, OnSecondary
+from strongroom_node.tokens.store import TokenStore
 
 _READS = frozenset({Operation.READ, Operation.HEAD, *LISTS})
 
@@ -40,12 +42,22 @@ class HeldRequests:
             return handler
         return partial(self._run_and_record_write, handler, route, declaration)
 
+    async def consume_token_use(self, tokens: TokenStore, entry: TokenEntry) -> TokenEntry:
+        """Consume one use of a token, and record that as a write if a catch-up would restore the use."""
+        ledger = self._hold.catch_up
+        if not (entry.is_carried and ledger.is_possible()):
+            return await tokens.consume_use(entry)
+        ledger.require_not_running()
+        entry = await tokens.consume_use(entry)
+        await ledger.record_write(f"{tokens.namespace.path}auth/token/")
+        return entry
+
     def _is_exempt(self, request: Request, route: Route, declaration: Path) -> bool:
         """Return whether a request changes only what a catch-up preserves, or only a credential issued on hold."""
         if OnSecondary.LOCAL in declaration.on_secondary or request.path.startswith("sys/takeover/"):
             return True  # the site's own records are preserved
-        if route.mount.is_auth and declaration.unauthenticated:
-            return True  # a step of a login
+        if _is_login_step(route, declaration):
+            return route.type.has_disposable_login_writes
         if declaration.namespace_from in {NamespaceFrom.LEASE, NamespaceFrom.LEASE_IN_URL}:
             lease_ids = [name for name in (request.fields.get("url_lease_id"), request.data.get("lease_id")) if name]
             leases = [self._leases.get_stored(str(lease_id)) for lease_id in lease_ids]
@@ -57,7 +69,7 @@ class HeldRequests:
     async def _run_and_record_write(
         self, handler: Handler, route: Route, declaration: Path, engine: Any, request: Request
     ) -> Response | None:
-        if request.operation not in _READS:
+        if request.operation not in _READS and not _is_login_step(route, declaration):  # most logins write nothing
             self._hold.catch_up.require_not_running()
         count_before = _count_writes()
         response = await handler(engine, request)
@@ -70,6 +82,10 @@ class HeldRequests:
             area = declaration.pattern.partition("/")[0] + "/" if route.mount.path == "sys/" else ""
             await self._hold.catch_up.record_write(request.resolved_namespace.path + route.mount.path + area)
         return response
+
+
+def _is_login_step(route: Route, declaration: Path) -> bool:
+    return route.mount.is_auth and declaration.unauthenticated
 
 
 async def _issue_own_credentials(handler: Handler, engine: Any, request: Request) -> Response | None:

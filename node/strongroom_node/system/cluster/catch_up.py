@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 
 _WRITES_PATH: Final = "sys/takeover/writes/"
 _WRITES_REASON: Final = (
-    "a client or a plugin on trial has written here, and the catch-up would discard that: repeat the writes on the"
-    " source (the audit log lists a client's), or accept their loss"
+    "a client or a plugin on trial has written here, or used a credential whose uses are limited, and the catch-up"
+    " would discard that: repeat the writes on the source (the audit log lists a client's), or accept their loss"
 )
 _TOKENS_WARNING: Final = (
     "a catch-up discards the tokens that this cluster has issued, except the caller's, and its renewals of tokens"
@@ -94,9 +94,10 @@ class _CatchUp:
         )
 
     def _encode_own_token(self) -> bytes:
-        """Return the caller's stored token if this cluster issued it. Only the snapshot decides about the source's."""
-        caller = self._request.auth
-        entry = self._components.tokens.get_stored(caller.key) if caller is not None and caller.key else None
+        """Return the caller's token entry if this cluster issued it. Only the snapshot decides about the source's."""
+        entry = self._request.auth if self._request.inline_entry is None else None  # that ends with its request
+        if entry is not None and entry.type != "batch":
+            entry = self._components.tokens.get_stored(entry.key) if entry.key else None
         if entry is None or entry.is_carried:
             return b""
         entity = self._components.identity.get_entity(entry.entity_id) if entry.entity_id else None

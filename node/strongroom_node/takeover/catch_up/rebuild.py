@@ -26,6 +26,7 @@ from strongroom_node.ha.catch_up.process import CatchUpResult, CatchUpTask, Node
 from strongroom_node.ha.snapshots.verdict import Verdict
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.takeover.catch_up.changes import copy_changed_records, iter_batches, select_intact_items
+from strongroom_node.takeover.catch_up.mfa_attempts import Attempts, read_attempts, restore_attempts
 from strongroom_node.takeover.context import Conversion
 from strongroom_node.takeover.errors import TakeoverFailed
 from strongroom_node.takeover.manifest import ManifestWriter, ReusableItem, read_manifest
@@ -38,6 +39,7 @@ from strongroom_node.takeover.source_settings import SourceSettings
 from strongroom_node.takeover.sources.snapshot import SnapshotReader
 from strongroom_node.takeover.target import TargetStore
 from strongroom_node.tokens.record import decode_entry
+from strongroom_node.tokens.store import RETAINED_BATCH_PATH
 from strongroom_node.verification.boot import boot_mounts
 from strongroom_node.verification.checks import list_namespace_ids, load_mounts
 from strongroom_node.verification.scratch import RejectingLog, ScratchStore
@@ -46,8 +48,10 @@ from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import INDEX, KEYRING_KEY, read_record_index
 
-_INHERITED_KEYS: Final = frozenset({KEYRING_KEY, b"token/salt", b"token/batch-key"})
-"""The copied records are encrypted with this keyring, and the copied tokens are stored under hashes with this salt."""
+_INHERITED_KEYS: Final = frozenset({KEYRING_KEY, b"token/salt"})
+"""The copied records are encrypted with this keyring, and the copied tokens are stored under hashes with this salt.
+
+The batch key is not inherited: only a new key invalidates the batch tokens that were issued on hold."""
 
 _CONSENT_BYTES_MAX: Final = 64 << 20
 """A million paths of 64 bytes."""
@@ -72,13 +76,14 @@ def rebuild_state(task: CatchUpTask) -> CatchUpResult:
         barrier.unseal(task.root_key)
         items, fingerprints = read_manifest(barrier.view(CATCH_UP_PREFIX))
         audit_devices = DeviceTable(barrier).all()
+        attempts = read_attempts(barrier)
         barrier.seal()
         items = select_intact_items(items, live, task.now)
         while True:  # each repetition has fewer items
             Path(task.scratch_directory).mkdir(mode=0o700)
             try:
                 with closing(ScratchDirectory(Path(task.scratch_directory))) as scratch, asyncio.Runner() as runner:
-                    result = _Rebuild(task, live, scratch, runner).run(items, fingerprints, audit_devices)
+                    result = _Rebuild(task, live, scratch, runner).run(items, fingerprints, audit_devices, attempts)
             except _MountsChanged as changed:
                 items = [item for item in items if item.mount_path not in changed.paths]
                 shutil.rmtree(task.scratch_directory)
@@ -99,7 +104,11 @@ class _Rebuild:
         self._store = SourceStore(scratch, self._report)
 
     def run(
-        self, candidates: Sequence[ReusableItem], fingerprints: dict[str, bytes], audit_devices: Devices
+        self,
+        candidates: Sequence[ReusableItem],
+        fingerprints: dict[str, bytes],
+        audit_devices: Devices,
+        attempts: Attempts,
     ) -> CatchUpResult:
         task = self._task
         accepted_omissions, source, reused = self._read_upload(candidates)
@@ -128,6 +137,7 @@ class _Rebuild:
             manifest.finish(new_fingerprints, task.index)
             self._runner.run(DeviceTable(target.barrier).update(partial(_keep_audit_devices, audit_devices)))
             _keep_callers_token(target, task.token)
+            restore_attempts(target.barrier, attempts)
             stored_source = msgspec.structs.replace(task.source, raft_index=source.raft_index)
             self._runner.run(target.namespaces.node.takeover_hold.catch_up.store_source(stored_source))
             self._runner.run(target.barrier.keyring.persist_counts())
@@ -241,7 +251,10 @@ def _keep_callers_token(target: TargetStore, packed_token: bytes) -> None:
             entry.parent and not components.tokens.is_stored(tx, entry.parent)
         ):
             return
-        components.tokens.import_in_transaction(tx, entry)
+        if entry.type == "batch":
+            tx.put(RETAINED_BATCH_PATH, packed_token)
+        else:
+            components.tokens.import_in_transaction(tx, entry)
 
 
 def _renumber_records(state: LMDBBackend, final_indexes: dict[int, int], index: int) -> None:
