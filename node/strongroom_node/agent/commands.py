@@ -11,6 +11,7 @@ import structlog
 
 from strongroom_node.agent.config.schema import CommandConfig, CommandEnvironment
 from strongroom_node.agent.errors import describe_error
+from strongroom_node.agent.process_start import complete_start
 from strongroom_node.agent.runtime import Runtime
 
 _log = structlog.get_logger("agent.command")
@@ -54,12 +55,13 @@ class CommandRunner:
     async def _run_command(self, command: CommandConfig) -> str:
         """Run a command, and return the reason for its failure or "". A timeout kills its whole process group."""
         try:
-            process = await asyncio.create_subprocess_exec(
+            start = asyncio.create_subprocess_exec(
                 *command.command,
                 stdin=asyncio.subprocess.DEVNULL,
                 env=build_command_environment(command.env, self._environ),
                 start_new_session=True,
             )
+            process = await complete_start(start)
         except OSError as error:
             return describe_error(error)
         try:

@@ -12,6 +12,7 @@ import structlog
 
 from strongroom_node.agent.config.schema import ExecConfig, Wait
 from strongroom_node.agent.errors import AgentFailed, describe_error
+from strongroom_node.agent.process_start import complete_start
 from strongroom_node.agent.runtime import Runtime
 from strongroom_node.agent.schedule import Burst, extend_burst
 
@@ -36,6 +37,8 @@ class Supervisor:
         self._wake = asyncio.Event()
         self._child: asyncio.subprocess.Process | None = None
         self._runs_in_shell = False
+        self._deferred_signals: list[int] | None = None
+        """A list during a start, when the child may already run but its process ID is not known yet."""
 
     def update(self, variables: Mapping[str, str]) -> None:
         """Set the values of all variables."""
@@ -46,7 +49,9 @@ class Supervisor:
 
     def forward_signal(self, signal_number: int) -> None:
         """Send a signal to the current child, if there is one. For a shell, signal its whole process group."""
-        if self._child is not None and self._child.returncode is None:
+        if self._deferred_signals is not None:
+            self._deferred_signals.append(signal_number)
+        elif self._child is not None and self._child.returncode is None:
             with suppress(ProcessLookupError):
                 (os.killpg if self._runs_in_shell else os.kill)(self._child.pid, signal_number)
 
@@ -55,7 +60,7 @@ class Supervisor:
         await self._wake.wait()
         while True:
             variables, self._burst = self._variables, None
-            child = self._child = await self._start_child(variables)
+            child = await self._start_child(variables)
             exit_task = asyncio.create_task(child.wait())
             exit_task.add_done_callback(lambda _: self._wake.set())
             try:
@@ -74,17 +79,23 @@ class Supervisor:
         self._runs_in_shell = len(command) == 1 and len(command[0].split()) > 1 and shutil.which(command[0]) is None
         if self._runs_in_shell:
             command = ("sh", "-c", _build_traps(self._config.restart_stop_signal) + command[0])
+        deferred_signals = self._deferred_signals = []
         try:
             with ExitStack() as files:
-                child = await asyncio.create_subprocess_exec(
+                start = asyncio.create_subprocess_exec(
                     *command,
                     process_group=0 if self._runs_in_shell else None,
                     env={**self._environ, **variables},
                     stdout=_open_output(self._config.child_process_stdout, files),
                     stderr=_open_output(self._config.child_process_stderr, files),
                 )
+                child = self._child = await complete_start(start)
         except OSError as error:
             raise AgentFailed(f"cannot start the child process: {describe_error(error)}") from None
+        finally:
+            self._deferred_signals = None
+        for signal_number in deferred_signals:
+            self.forward_signal(signal_number)
         _log.info("child process started", pid=child.pid)
         return child
 

@@ -40,6 +40,9 @@ class ChildProcess:
         self._process: subprocess.Popen[bytes] | None = None
         self._original_mask: set[int] = set()
         self._stop_signal = 0
+        self._is_starting = False
+        self._deferred_signals: list[int] = []
+        self._lock = threading.RLock()  # on Windows, a signal handler may interrupt the thread that holds it
 
     def capture_signals(self, on_termination: Callable[[int], None]) -> None:
         """Handle signals for the rest of this process's life. Call it before any other thread starts.
@@ -49,9 +52,15 @@ class ChildProcess:
         terminating_signals = {
             number for number in _find_signals(_TERMINATING_NAMES) if signal.getsignal(number) != signal.SIG_IGN
         }
+
+        def handle_signal(number: int, *, is_from_terminal: bool) -> None:
+            if number in terminating_signals:
+                on_termination(number)
+            self._forward_signal(number, is_from_terminal=is_from_terminal, terminates=number in terminating_signals)
+
         if sys.platform == "win32":  # the console sends Ctrl-C and Ctrl-Break to the child too
             for number in terminating_signals:
-                signal.signal(number, lambda received, _frame: on_termination(received))
+                signal.signal(number, lambda received, _frame: handle_signal(received, is_from_terminal=True))
             return
         signals = _find_signals((*_TERMINATING_NAMES, *_OTHER_NAMES, _CHILD_STOPPED_NAME))
         signals.update(_list_realtime_signals())
@@ -68,18 +77,28 @@ class ChildProcess:
                     continue
                 if number in {signal.SIGTSTP, signal.SIGCONT}:
                     is_suspending = number == signal.SIGTSTP
-                if number in terminating_signals:
-                    on_termination(number)
-                if not is_from_terminal:
-                    self.send_signal(number)
+                handle_signal(number, is_from_terminal=is_from_terminal)
 
         threading.Thread(target=forward_signals, daemon=True).start()
+
+    def _forward_signal(self, number: int, *, is_from_terminal: bool, terminates: bool) -> None:
+        """Send a signal now, or defer it until `start` has the process ID: the program runs before `Popen` returns.
+
+        A request to exit is deferred whenever there is no program, even from the terminal, which may have missed it.
+        """
+        with self._lock:
+            if self._process is not None and self._process.returncode is None:
+                if not is_from_terminal:
+                    self.send_signal(number)
+            elif terminates or (self._is_starting and not is_from_terminal):
+                self._deferred_signals.append(number)
 
     def start(self, environment: Mapping[str, str]) -> None:
         """Start the program. Call it on the main thread, whose end kills the child on Linux. Raises CommandFailed."""
         is_windows = sys.platform == "win32"
+        self._is_starting = True
         try:
-            self._process = subprocess.Popen(  # noqa: S603 -- the user's own command line, without a shell
+            process = subprocess.Popen(  # noqa: S603 -- the user's own command line, without a shell
                 [self._program.path, *self._program.arguments[1:]] if is_windows else self._program.arguments,
                 executable=None if is_windows else self._program.path,
                 env=environment if is_windows else encode_environment(environment),
@@ -88,6 +107,11 @@ class ChildProcess:
             )
         except OSError as error:
             raise self._program.build_start_error(error) from error
+        with self._lock:
+            self._process = process
+            self._is_starting = False
+            while self._deferred_signals:
+                self.send_signal(self._deferred_signals.pop(0))
 
     def _build_preparation(self) -> Callable[[], None]:
         prctl = None

@@ -114,8 +114,6 @@ class _Supervisor:
         while True:
             environment = build_environment()
             self._child.start(environment)
-            if self._termination_signal:  # it arrived when there was no child to forward it to
-                self._child.send_signal(self._termination_signal)
             # Only now is it certain that no program uses the replaced credentials.
             tasks += [
                 asyncio.create_task(layer.revoke(lease_ids))
