@@ -53,7 +53,7 @@ class AgentMetrics:
             counter.tick()
 
     def collect(self) -> Iterator[MetricFamily]:
-        """Yield every metric, for `exposition.render_prometheus` or `exposition.render_json_summary`."""
+        """Yield every metric, for `prometheus.render_prometheus` or `exposition.render_json_summary`."""
         for name, counter in self._counters.items():
             point = MetricPoint(value=counter.value, interval=counter.interval)
             yield MetricFamily(self._prefix + name, "counter", COUNTERS[name], [point])

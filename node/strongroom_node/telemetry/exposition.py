@@ -1,8 +1,4 @@
-"""Metrics in the Prometheus text format and in Vault's JSON format. No I/O.
-
-prometheus-client appends `_total` to counter names and does not support quantiles. To keep Vault's names, this module
-writes the text format itself. The library provides only the process metrics.
-"""
+"""The collected metrics, their Prometheus names, and Vault's JSON format. `prometheus.py` has the text format."""
 
 import json
 import math
@@ -12,7 +8,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from strongroom_node.telemetry.series import INTERVAL_SECONDS, QUANTILES, IntervalStats, Labels
+from strongroom_node.telemetry.series import INTERVAL_SECONDS, IntervalStats, Labels
 
 _INVALID_CHARACTERS: Final = re.compile(r"[^a-zA-Z0-9_:]")
 
@@ -42,25 +38,6 @@ def to_prometheus_name(name: str) -> str:
     """Convert a name such as `vault.core.unsealed` to a valid Prometheus metric name."""
     sanitized = _INVALID_CHARACTERS.sub("_", name)
     return f"_{sanitized}" if sanitized[:1].isdigit() else sanitized
-
-
-def render_prometheus(families: Iterable[MetricFamily]) -> str:
-    """Render metrics in the Prometheus text format 0.0.4."""
-    lines: list[str] = []
-    for family in sorted(families, key=lambda family: family.name):
-        name = to_prometheus_name(family.name)
-        lines += [f"# HELP {name} {_escape_help(family.help)}", f"# TYPE {name} {family.kind}"]
-        for point in family.points:
-            if family.kind != "summary":
-                lines.append(f"{name}{_format_labels(point.labels)} {_format_number(point.value)}")
-                continue
-            for quantile, value in zip(QUANTILES, point.quantiles, strict=True):
-                lines.append(
-                    f"{name}{_format_labels((*point.labels, ('quantile', f'{quantile}')))} {_format_number(value)}"
-                )
-            lines.append(f"{name}_sum{_format_labels(point.labels)} {_format_number(point.value)}")
-            lines.append(f"{name}_count{_format_labels(point.labels)} {point.count}")
-    return "\n".join(lines) + "\n"
 
 
 def render_json_summary(families: Iterable[MetricFamily], unix_time: float) -> bytes:
@@ -101,30 +78,7 @@ def _format_aggregate(name: str, interval: IntervalStats, labels: dict[str, str]
     }
 
 
-def _format_labels(labels: Labels) -> str:
-    if not labels:
-        return ""
-    pairs = ",".join(f'{_INVALID_CHARACTERS.sub("_", name)}="{_escape_label_value(value)}"' for name, value in labels)
-    return f"{{{pairs}}}"
-
-
-def _escape_label_value(value: str) -> str:
-    return value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")
-
-
-def _escape_help(text: str) -> str:
-    return text.replace("\\", r"\\").replace("\n", r"\n")
-
-
 def _convert_to_json_number(value: float) -> float | int | None:
     if math.isnan(value) or math.isinf(value):
         return None
     return int(value) if value == int(value) else value
-
-
-def _format_number(value: float) -> str:
-    if math.isnan(value):
-        return "NaN"
-    if math.isinf(value):
-        return "+Inf" if value > 0 else "-Inf"
-    return str(int(value)) if value == int(value) and abs(value) < 1e15 else repr(value)

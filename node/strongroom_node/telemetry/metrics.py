@@ -16,17 +16,10 @@ from typing import Final
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.telemetry.declared import DECLARED
-from strongroom_node.telemetry.exposition import (
-    MetricFamily,
-    MetricPoint,
-    render_json_summary,
-    render_prometheus,
-    to_prometheus_name,
-)
-from strongroom_node.telemetry.processes import render_process_metrics
+from strongroom_node.telemetry.exposition import MetricFamily, MetricPoint, render_json_summary, to_prometheus_name
+from strongroom_node.telemetry.processes import collect_process_metrics
 from strongroom_node.telemetry.series import BoundedSeries, CallbackCounter, Counter, DelegatingSummary, Labels, Summary
 
-PROMETHEUS_CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _DECLARATIONS_BY_NAME: Final = {declaration.name: declaration for declaration in DECLARED}
 TENANT_MOUNT_LABEL: Final = "sys/namespaces/"
 """The mount label of all mounts outside the root namespace. Tenants could otherwise create any number of series."""
@@ -234,8 +227,10 @@ class Metrics:
         if requested_format == "prometheus":
             if not self.settings.prometheus_retention_seconds:
                 return EncodedResponse(400, b"prometheus is not enabled", "text/plain")
-            text = render_prometheus(self.collect_families()) + render_process_metrics(self._pids())
-            return EncodedResponse(200, text.encode(), PROMETHEUS_CONTENT_TYPE)
+            from strongroom_node.telemetry import prometheus  # noqa: PLC0415 -- loads prometheus-client
+
+            text = prometheus.render_prometheus(self.collect_families(), collect_process_metrics(self._pids()))
+            return EncodedResponse(200, text, prometheus.CONTENT_TYPE)
         if requested_format:
             quoted_format = json.dumps(requested_format[:64])
             return EncodedResponse(400, f"metric response format {quoted_format} unknown".encode(), "text/plain")

@@ -2,9 +2,9 @@
 
 import os
 import resource
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric
@@ -27,36 +27,24 @@ def read_memory_bytes(pids: Iterable[int]) -> tuple[int, int]:
     return virtual_bytes, resident_bytes
 
 
-def render_process_metrics(pids: Iterable[int]) -> str:
-    """Render the Prometheus `process_*` metrics: CPU seconds, memory and open files. The first PID is the parent.
+def collect_process_metrics(pids: Iterable[int]) -> list["Metric"]:
+    """Collect the Prometheus `process_*` metrics: CPU seconds, memory and open files. The first PID is the parent.
 
     The CPU time of exited children is included, because a decrease would look like a counter reset.
     """
-    from prometheus_client import CollectorRegistry, generate_latest  # noqa: PLC0415 -- costs 40 ms
+    from prometheus_client import ProcessCollector  # noqa: PLC0415 -- costs 40 ms
 
-    registry = CollectorRegistry()
-    registry.register(_SummingProcessCollector(pids))
-    return generate_latest(registry).decode()
-
-
-class _SummingProcessCollector:
-    def __init__(self, pids: Iterable[int]) -> None:
-        self._pids = pids
-
-    def collect(self) -> Iterator["Metric"]:
-        from prometheus_client import ProcessCollector  # noqa: PLC0415 -- as above
-
-        families: dict[str, Any] = {}
-        for pid in self._pids:
-            for metric in ProcessCollector(pid=lambda pid=pid: pid, registry=None).collect():  # type: ignore[misc]
-                if metric.name not in families:
-                    families[metric.name] = metric
-                elif metric.name not in _PER_PROCESS_METRICS:
-                    _add_to_samples(families[metric.name], metric.samples[0].value)
-        if "process_cpu_seconds" in families:
-            children_usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-            _add_to_samples(families["process_cpu_seconds"], children_usage.ru_utime + children_usage.ru_stime)
-        yield from families.values()
+    families: dict[str, Metric] = {}
+    for pid in pids:
+        for metric in ProcessCollector(pid=lambda pid=pid: pid, registry=None).collect():  # type: ignore[misc]
+            if metric.name not in families:
+                families[metric.name] = metric
+            elif metric.name not in _PER_PROCESS_METRICS:
+                _add_to_samples(families[metric.name], metric.samples[0].value)
+    if "process_cpu_seconds" in families:
+        children_usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+        _add_to_samples(families["process_cpu_seconds"], children_usage.ru_utime + children_usage.ru_stime)
+    return list(families.values())
 
 
 def _add_to_samples(metric: "Metric", value: float) -> None:

@@ -7,9 +7,9 @@ from strongroom_node.telemetry.exposition import (
     MetricFamily,
     MetricPoint,
     render_json_summary,
-    render_prometheus,
     to_prometheus_name,
 )
+from strongroom_node.telemetry.prometheus import render_prometheus
 from strongroom_node.telemetry.series import IntervalStats
 
 SPECIAL_CHARACTERS = 'a"b\\c\nd'
@@ -28,7 +28,7 @@ FAMILIES = [
 
 
 def test_prometheus_client_parses_the_exposition():
-    text = render_prometheus(FAMILIES)
+    text = render_prometheus(FAMILIES).decode()
     parsed = {family.name: family for family in text_string_to_metric_families(text)}
     assert parsed["vault_core_unsealed"].samples[0].labels == {"cluster": SPECIAL_CHARACTERS}
     assert parsed["vault_core_handle_request"].type == "summary"

@@ -15,7 +15,7 @@ from strongroom_node.agent.proxy.api_proxy import APIProxy
 from strongroom_node.agent.proxy.eviction import parse_cache_clear
 from strongroom_node.agent.proxy.messages import ProxyRequest, build_error_response, build_response
 from strongroom_node.agent.runtime import Runtime
-from strongroom_node.telemetry.exposition import render_json_summary, render_prometheus
+from strongroom_node.telemetry.exposition import render_json_summary
 
 _LOCAL_ROUTE: Final = re.compile(r"/(?:agent|proxy)/v1/(cache-clear|metrics|quit)")
 _METHODS: Final = {"cache-clear": ("POST", "PUT"), "metrics": ("GET",), "quit": ("POST",)}
@@ -64,7 +64,9 @@ class Router:
         families = self._runtime.metrics.collect()
         match parse_qs(request.query).get("format", [default])[0]:
             case "prometheus":
-                content_type, body = "text/plain; version=0.0.4; charset=utf-8", render_prometheus(families).encode()
+                from strongroom_node.telemetry import prometheus  # noqa: PLC0415 -- loads prometheus-client
+
+                content_type, body = prometheus.CONTENT_TYPE, prometheus.render_prometheus(families)
             case "json":
                 content_type, body = "application/json", render_json_summary(families, self._runtime.clock.time())
             case _:

@@ -21,7 +21,7 @@ from strongroom_client.sync_client import SyncClient
 from strongroom_node.agent.options import AgentOptions
 from strongroom_node.agent.plan import load_plan
 from strongroom_node.agent.service import Agent
-from strongroom_node.telemetry.exposition import render_prometheus
+from strongroom_node.telemetry.prometheus import render_prometheus
 
 WAIT_SECONDS_MAX = 90.0
 POLL_SECONDS = 0.01
@@ -133,7 +133,7 @@ class RunningAgent:
 
     @property
     def metrics(self) -> str:
-        return render_prometheus(self.agent.runtime.metrics.collect())
+        return render_prometheus(self.agent.runtime.metrics.collect()).decode()
 
     def metric(self, name: str) -> float:
         """Return the sum of a metric's series."""
