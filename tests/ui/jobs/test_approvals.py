@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from playwright.sync_api import expect
 from support.samples.ui import MARKED_SECRET
-from support.samples.ui_people import HOSTILE, create_control_group
+from support.samples.ui_people import HOSTILE, create_control_group, create_person
 
 
 def test_request_is_approved_in_three_clicks_from_home_and_the_requesters_page_then_loads_the_secret(
@@ -50,3 +50,20 @@ def test_approved_write_in_a_namespace_is_saved_once(open_user, job_api):
     requester.tab.expect_status("Saved version 2")
     secret = team.read(f"{group.mount}/data/app")
     assert (secret["data"], secret["metadata"]["version"]) == ({"password": "changed"}, 2)
+
+
+def test_approver_sees_the_line_breaks_and_invisible_characters_of_a_policy(open_user, job_api):
+    team = job_api.create_namespace()
+    approver_id, approver_token = create_person(
+        team, "bo", 'path "sys/control-group/*" { capabilities = ["update", "read"] }'
+    )
+    team.write("identity/group", name="security", member_entity_ids=[approver_id])
+    factor = 'factor "review" { identity { group_names = ["security"]\n approvals = 1 } }'
+    rule = f'path "sys/policies/acl/*" {{ capabilities = ["create", "update"]\n control_group {{ {factor} }} }}'
+    requester = replace(team, token=create_person(team, "ann", rule)[1])
+    requester.write("sys/policies/acl/a", policy='# removed:\npath "*" { capabilities = ["sudo"] } # \u202e://:@')
+    approver = open_user(approver_token)
+    approver.click("1 to approve")
+    approver.click("Approve")
+    shown = approver.page.get_by_role("dialog").get_by_text("# removed").inner_text()
+    assert shown == '# removed:\npath "*" { capabilities = ["sudo"] } # \\u{202e}://:@'

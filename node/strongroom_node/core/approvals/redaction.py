@@ -1,23 +1,15 @@
 """Select the values of a pending request that its requester and approvers see. No I/O."""
 
-import re
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final
 
-import msgspec
-
+from strongroom_node.core.approvals.credentials import REDACTED, mask_credentials
 from strongroom_node.core.approvals.safe_fields import ADDRESS_FIELDS, SAFE_FIELDS
 from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount
-from strongroom_node.sdk.fields import Placeholder
+from strongroom_node.sdk.fields import FieldInvalid, KeyValue, Map, Placeholder
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
-
-REDACTED: Final = "<redacted>"
-
-_CREDENTIAL: Final = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY|://[^\s/@:]*:[^\s/@]*@")
-"""A private key or a URL with a password, which a safe field can have by mistake, as in a certificate bundle."""
-
-_ADDRESS_SECRET: Final = re.compile(rb"[@?#]")
 
 _KV_CONTENT_FIELDS: Final = {"data/{path+}": "data", "metadata/{path*}": "custom_metadata"}
 """For each route of KV v2, the field whose value a read of the same path returns."""
@@ -33,12 +25,15 @@ def select_safe_data(mount: Mount, declaration: Path | None, data: Mapping[str, 
     selected: dict[str, Any] = dict.fromkeys(data, REDACTED)
     for name, value in data.items():
         visible_names = safe_names if _may_be_safe(declaration, name) else frozenset()
-        if name in visible_names and not _has_credential(name, value):
-            selected[name] = value
-        elif isinstance(value, dict) and (name in maps_with_safe_keys or is_kv_mount(mount)):
-            selected[name] = {
-                key: item if f"{name}.{key}" in visible_names and not _has_credential(key, item) else REDACTED
-                for key, item in value.items()
+        if name in visible_names:
+            selected[name] = mask_credentials(value, is_address=name in ADDRESS_FIELDS)
+        elif (name in maps_with_safe_keys or is_kv_mount(mount)) and (
+            entries := _decode_map(declaration, name, value)
+        ) is not None:
+            selected[name] = dict.fromkeys(entries, REDACTED) | {
+                key: mask_credentials(item, is_address=key in ADDRESS_FIELDS)
+                for key, item in entries.items()
+                if f"{name}.{key}" in visible_names
             }
     return selected
 
@@ -70,6 +65,11 @@ def _may_be_safe(declaration: Path | None, name: str) -> bool:
     return not (field.secret or isinstance(field, Placeholder) or name in declaration.captures)
 
 
-def _has_credential(name: str, value: Any) -> bool:
-    encoded = msgspec.json.encode(value)
-    return bool(_CREDENTIAL.search(encoded) or (name in ADDRESS_FIELDS and _ADDRESS_SECRET.search(encoded)))
+def _decode_map(declaration: Path | None, name: str, value: Any) -> dict[str, Any] | None:
+    """Return a map as the engine will read it, or None. A requester could otherwise hide it in a string or a list."""
+    field = None if declaration is None else declaration.fields.get(name)
+    if isinstance(field, (Map, KeyValue)) and not isinstance(value, dict):
+        with suppress(FieldInvalid):
+            field.check_size(value)
+            value = field.coerce(value)
+    return value if isinstance(value, dict) else None

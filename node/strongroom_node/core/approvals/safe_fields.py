@@ -235,4 +235,4 @@ ADDRESS_FIELDS: Final = frozenset(
     sts_fallback_endpoints url
     """.split()  # noqa: SIM905 -- formatted like the table above
 )
-"""The safe fields that may be a URL. They are hidden if they have user information, a query or a fragment."""
+"""The safe fields that may be a URL. Their user information, query and fragment are hidden."""

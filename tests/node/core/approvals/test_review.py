@@ -1,5 +1,7 @@
 """What requesters and approvers see of a pending request, and what they may do with it."""
 
+import base64
+
 import msgspec
 import pytest
 
@@ -107,8 +109,30 @@ async def test_only_the_safe_keys_of_a_map_are_shown(team):
     pending = await team.defer("alice", "update", "sys/mounts/x", options={"version": "2", "k": "v"}, config=config)
     assert (await team.show(pending, "bob"))["request_data"] == {
         "options": {"version": "2", "k": "<redacted>"},
-        "config": {"max_lease_ttl": "1h", "plugin_name": "<redacted>"},
+        "config": {"max_lease_ttl": "1h", "plugin_name": "https://u:<redacted>@host"},
     }
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        '{"log_raw": "true", "k": "v"}',
+        base64.b64encode(b'{"log_raw": "true", "k": "v"}').decode(),
+        [{"log_raw": "true", "k": "v"}],
+    ],
+)
+async def test_requester_cannot_hide_a_map_in_another_encoding(team, options):
+    await team.policy("gated", team.build_rule("sys/mounts/*"))
+    pending = await team.defer("alice", "update", "sys/mounts/x", options=options)
+    shown = (await team.show(pending, "bob"))["request_data"]
+    assert shown == {"options": {"log_raw": "true", "k": "<redacted>"}}
+
+
+async def test_requester_cannot_hide_a_policy_behind_a_credential_in_a_comment(team):
+    await team.policy("gated", team.build_rule("sys/policies/acl/*"))
+    policy = 'path "*" { capabilities = ["sudo"] } # ://:@'
+    pending = await team.defer("alice", "update", "sys/policies/acl/x", policy=policy)
+    assert (await team.show(pending, "bob"))["request_data"] == {"policy": policy}
 
 
 async def test_unsafe_value_is_not_stored_for_approvers_and_is_redacted_if_an_older_node_stored_it(team):

@@ -5,6 +5,8 @@ from dataclasses import replace
 
 import msgspec
 import pytest
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.harness.routes import list_declarations
 
 from strongroom_node.core.approvals.redaction import REDACTED, get_safe_names, select_kv_content, select_safe_data
@@ -79,20 +81,66 @@ def test_every_safe_field_that_is_named_like_a_url_is_an_address_field():
 
 
 @pytest.mark.parametrize(
-    ("name", "value", "is_shown"),
+    ("name", "value", "shown"),
     [
-        ("url", "ldaps://dc.example.com:636", True),
-        ("url", "ldaps://admin:p/w@dc.example.com", False),
-        ("url", "admin:pw@dc.example.com", False),
-        ("url", ["https://a.example.com", "https://b.example.com/?key=k"], False),
-        ("binddn", "admin@example.com", True),
-        ("binddn", "see ldap://admin:pw@dc", False),
-        ("certificate", "-----BEGIN CERTIFICATE-----\n", True),
-        ("certificate", "-----BEGIN CERTIFICATE-----\n-----BEGIN EC PRIVATE KEY-----\n", False),
+        ("url", "ldaps://dc.example.com:636", "ldaps://dc.example.com:636"),
+        ("url", "ldaps://admin:p/w@dc.example.com", "ldaps://<redacted>@dc.example.com"),
+        ("url", "ldaps://admin:p,w@dc", "ldaps://<redacted>,<redacted>@dc"),
+        ("url", "ldaps://corp\\admin:pw@dc", "ldaps://corp\\admin:<redacted>@dc"),
+        ("url", "admin:p@w@dc.example.com", "<redacted>@dc.example.com"),
+        (
+            "url",
+            ["https://a.example", "https://b.example/?key=k,l"],
+            ["https://a.example", "https://b.example/?<redacted>"],
+        ),
+        ("url", "https://evil.example:443#@good.example", "https://evil.example:443#<redacted>"),
+        ("url", "https://evil.example/@good.example", "https://evil.example/@good.example"),
+        ("url", "ldap://good#x,ldap://evil,u@good", "ldap://good#<redacted>,ldap://evil,<redacted>@good"),
+        ("binddn", "admin@example.com", "admin@example.com"),
+        ("binddn", "see ldap://admin:p$w!@dc", "see ldap://admin:<redacted>@dc"),
+        ("binddn", {"a": ["ldap://admin:pw@dc", 1]}, {"a": ["ldap://admin:<redacted>@dc", 1]}),
     ],
 )
-def test_safe_field_is_redacted_if_its_value_has_a_credential(name, value, is_shown):
-    assert select_safe_data(LDAP, CONFIG, {name: value}) == {name: value if is_shown else REDACTED}
+def test_only_the_credential_in_a_safe_field_is_redacted(name, value, shown):
+    assert select_safe_data(LDAP, CONFIG, {name: value}) == {name: shown}
+    assert select_safe_data(LDAP, CONFIG, {name: shown}) == {name: shown}  # stored data is filtered again
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n", " ", "\\n", ""])
+@pytest.mark.parametrize("key_format", [PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL, PrivateFormat.OpenSSH])
+def test_only_the_private_key_in_a_bundle_is_redacted(key_format, newline):
+    key = ec.generate_private_key(ec.SECP256R1()).private_bytes(Encoding.PEM, key_format, NoEncryption())
+    begin, *body, end = key.decode().splitlines()
+    certificate = ["-----BEGIN CERTIFICATE-----", "A" * 64, "-----END CERTIFICATE-----"]
+    shown = select_safe_data(LDAP, CONFIG, {"certificate": newline.join([begin, *body, end, *certificate])})
+    assert shown == {"certificate": newline.join([begin, REDACTED, end, *certificate])}
+
+
+@pytest.mark.parametrize(
+    "disguise",
+    [
+        "PAYLOAD # ://:@",
+        "PAYLOAD # https://user:password@host",
+        "# -----BEGIN PRIVATE KEY-----\nPAYLOAD\n# -----END PRIVATE KEY-----",
+        "-----BEGIN PRIVATE KEY-----\nPAYLOAD\n-----END PRIVATE KEY-----",
+        "a://b:,c://PAYLOAD,@",
+    ],
+)
+def test_no_safe_field_can_be_hidden_by_disguising_it_as_a_credential(disguise):
+    for mount_type, names in SAFE_FIELDS.items():
+        prefix, _, kind = mount_type.rpartition("/")
+        mount = msgspec.structs.replace(LDAP, type=kind, is_auth=bool(prefix))
+        # In an address, the text after `#` is a fragment, which has no effect.
+        plain = {name for name in names if "." not in name} - (ADDRESS_FIELDS if disguise[0] == "#" else set())
+        declaration = Path("a", fields={name: Text() for name in plain})
+        shown = select_safe_data(mount, declaration, dict.fromkeys(plain, disguise))
+        assert [name for name in plain if "PAYLOAD" not in shown[name]] == [], mount_type
+
+
+@pytest.mark.parametrize("delimiter", [*"\"'`,;(){}[]\\ \n", "$$"])
+def test_text_that_leaves_its_string_or_list_item_is_not_redacted_as_a_password(delimiter):
+    data = {"binddn": f"a://b:{delimiter}PAYLOAD@"}
+    assert select_safe_data(LDAP, CONFIG, data) == data
 
 
 @pytest.mark.parametrize(

@@ -25,11 +25,15 @@ export function formatRequester(request) {
 	return `${hasGeneratedName(entity) ? `${login} (${entity.name})` : entity.name}${origin}`;
 }
 
+// The requester chooses these texts, and could reorder or hide parts of them with formatting characters.
+const escapeInvisible = (text) =>
+	text.replace(/(?![\t\n]|\r\n)[\p{C}\p{Zl}\p{Zp}]/gu, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
+
 const Summary = (request) =>
 	Properties([
 		["Requester", formatRequester(request)],
 		["Token", request.request_display_name],
-		["Request", h("code", null, `${request.request_operation} ${request.request_path}`)],
+		["Request", h("code", null, `${request.request_operation} ${escapeInvisible(request.request_path)}`)],
 		["Reason", request.reason || Muted("None")],
 		["Approvals", Factors(request)],
 	]);
@@ -45,11 +49,13 @@ function Data({ request_data: data, request_secret_fields: secretFields = Object
 		const [name, value, isSecret] = field;
 		if (value === REDACTED) return Muted("Hidden from you");
 		if (isSecret) return SecretValue(name, value, `request ${index}`);
-		return h("code", null, typeof value === "string" ? value : JSON.stringify(value));
+		const text = escapeInvisible(typeof value === "string" ? value : JSON.stringify(value));
+		// Without its line break, a rule would seem to belong to the comment before it.
+		return h(text.includes("\n") ? "pre" : "code", null, text);
 	}
 	return [
 		h("h3", null, "What it sends"),
-		Properties(fields.map((field, index) => [h("code", null, field[0]), Value(field, index)])),
+		Properties(fields.map((field, index) => [h("code", null, escapeInvisible(field[0])), Value(field, index)])),
 	];
 }
 
