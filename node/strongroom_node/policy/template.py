@@ -1,4 +1,4 @@
-"""Identity templates in policy paths: `secret/data/{{identity.entity.name}}/*`."""
+"""Identity templates in policy paths: `secret/data/{{identity.entity.id}}/*`."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

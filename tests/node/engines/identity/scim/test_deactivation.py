@@ -1,5 +1,7 @@
 """Deactivating or deleting a user offboards the entity."""
 
+from pathlib import Path
+
 import pytest
 from support.harness.clients.scim import describe_failure, register_provider
 from support.harness.namespaces import EVERYTHING, create_namespaces
@@ -139,6 +141,20 @@ async def test_new_user_with_the_name_of_a_deleted_one_inherits_nothing(okta, no
     assert (auth.entity_id, auth.identity_policies) == (new_id, [])
     assert new_id != old_id
     assert await is_disabled(node, old_id)
+
+
+async def test_template_example_of_the_manual_gives_a_new_user_no_path_of_a_deleted_namesake(okta, node):
+    manual = (Path(__file__).parents[5] / "docs/policies.md").read_text()
+    policy = manual.partition("## Templates")[2].split("```")[1].removeprefix("hcl")
+    await node.request("update", "sys/policies/acl/home", policy=policy)
+    homes = []
+    for _ in range(2):
+        user_id = await okta.create_user("ann")
+        await node.request("update", f"identity/entity/id/{user_id}", policies=["home"])
+        acl = await node.request("read", "sys/internal/ui/resultant-acl", (await okta.log_in("ann")).client_token)
+        homes += [path for path in acl.data["glob_paths"] if path.startswith("secret/")]
+        await okta.send("DELETE", f"Users/{user_id}")
+    assert len(set(homes)) == 2
 
 
 async def test_client_cannot_take_the_name_of_a_deleted_user_that_an_administrator_enabled(okta, node):
