@@ -25,7 +25,7 @@ from strongroom_client.response import REDIRECTS, Response, extract_errors
 from strongroom_client.retry import Outcome, classify_response, parse_retry_after
 from strongroom_client.settings import Settings, is_header_value
 from strongroom_client.transports.async_transport import HeaderPairs, ResponseStream, Transport
-from strongroom_client.transports.endpoint import Endpoint, check_token, follow_redirect
+from strongroom_client.transports.endpoint import Endpoint, check_token, follow_redirect, is_same_api_request
 
 CONNECTIONS_DEFAULT: Final = 10
 """Concurrent requests of one session; the default of `max_connections_per_host` in Vault's agent."""
@@ -209,7 +209,8 @@ class Session:
         """Send a request once, as it is, and return the response whatever its status. Raises ConnectionFailed.
 
         `target` is the encoded path and query, such as `/v1/secret/a?version=1`. No token or namespace is added. Only
-        the connection-specific headers are replaced.
+        the connection-specific headers are replaced. A redirect is followed only to the same API request, such as on
+        the active node. Any other is returned, so that the caller's checks of `target` hold for the response.
         """
         async with self.forward_stream(method, target, headers, body) as stream:
             return await stream.read()
@@ -222,7 +223,7 @@ class Session:
             raise ContentInvalid("the request's target must start with a slash; nothing was sent")
         endpoint = self._endpoints[0]
         request = Request(method, endpoint.base_url + target, target.partition("?")[0], {}, body)
-        return self._open(endpoint, request, headers, self.settings.timeout_seconds)
+        return self._open(endpoint, request, headers, self.settings.timeout_seconds, is_target_fixed=True)
 
     def open_long_poll(
         self, path: str, body: Any, token: str, idle_seconds: float
@@ -274,7 +275,13 @@ class Session:
 
     @contextlib.asynccontextmanager
     async def _open(
-        self, endpoint: Endpoint, request: Request, headers: HeaderPairs, timeout_seconds: float
+        self,
+        endpoint: Endpoint,
+        request: Request,
+        headers: HeaderPairs,
+        timeout_seconds: float,
+        *,
+        is_target_fixed: bool = False,
     ) -> AsyncIterator[ResponseStream]:
         """Send a request and follow one redirect. After a failure of the node, later requests use the next address."""
         may_follow = not self.settings.disable_redirects
@@ -286,7 +293,8 @@ class Session:
                 async with self.transport.open(request, target, pairs, timeout_seconds) as stream:
                     location = next((value for name, value in stream.header_pairs if name.lower() == "location"), "")
                     is_redirect = may_follow and stream.status in REDIRECTS
-                    if not is_redirect or (redirected := follow_redirect(request, location)) is None:
+                    redirected = follow_redirect(request, location) if is_redirect else None
+                    if redirected is None or (is_target_fixed and not is_same_api_request(request.url, redirected.url)):
                         if stream.status in {502, 503, 504}:
                             self._fail_over(endpoint)
                         yield stream

@@ -104,6 +104,8 @@ def follow_redirect(request: Request, location: str) -> Request | None:
         return None
     try:
         target = urlsplit(urljoin(request.url, location))
+        if urlsplit(location).path.endswith(";") and not target.path.endswith(";"):
+            target = target._replace(path=f"{target.path};")  # `urljoin` drops it, which would name another secret
         is_usable = target.scheme in PORTS and bool(target.hostname) and target.port != 0
     except ValueError:
         is_usable = False
@@ -114,6 +116,17 @@ def follow_redirect(request: Request, location: str) -> Request | None:
     else:
         return request._replace(url=urlunsplit(target))
     raise ConnectionFailed(request.method, request.url, reason, is_retryable=False, was_sent=False)
+
+
+def is_same_api_request(url: str, other_url: str) -> bool:
+    """Return whether two URLs differ only in the server's address, percent-encoding, and empty or `.` segments."""
+    return _parse_api_request(url) == _parse_api_request(other_url)
+
+
+def _parse_api_request(url: str) -> tuple[list[str], str]:
+    parts = urlsplit(url)
+    segments = [segment for segment in unquote(parts.path).split("/") if segment not in {"", "."}]
+    return segments[segments.index("v1") :] if "v1" in segments else segments, unquote(parts.query)
 
 
 def build_basic_auth(address: SplitResult) -> str:
