@@ -285,7 +285,9 @@ async def delete_expired_vault_batch_keys(engine: TokenEngine) -> float:
 _CREATE_FIELDS: Final[dict[str, Field]] = {
     "id": Text("Custom token ID; requires root or sudo."),
     "policies": StringList(
-        "Policies of the token; defaults to the caller's.", values_from="/sys/policies/acl", common=True
+        "Policies of the token; defaults to the caller's. A child token also has those of the caller's entity.",
+        values_from="/sys/policies/acl",
+        common=True,
     ),
     "meta": KeyValue("Metadata that is written to the audit log."),
     "display_name": Text("A name for the token.", common=True),

@@ -4,6 +4,7 @@ import uuid
 
 from playwright.sync_api import expect
 from support.harness.clients.browser import API, unique
+from support.samples.ui_people import create_person
 
 
 def test_token_is_created_found_looked_up_and_revoked(open_tab, api):
@@ -58,3 +59,23 @@ def test_token_that_looks_like_an_accessor_is_not_sent_as_one(open_tab, api):
         tab.expect_title("token-old")
         tab.page.go_back()
     assert {url.rpartition("/")[2] for url, body in sent if value in body} == {"lookup"}
+
+
+def test_form_shows_the_policies_that_the_token_inherits_through_the_entity(open_tab, api):
+    entity_id, token = create_person(api, unique("ann"), 'path "auth/token/create*" { capabilities = ["update"] }')
+    tab = open_tab()
+    tab.allow("status of 403")
+    tab.log_in(token)
+    api.write("identity/group", name=unique("admins"), member_entity_ids=[entity_id], policies=["administrator"])
+    tab.go("auth/token/?view=create")
+    inherited = tab.page.get_by_role("main").get_by_text("administrator", exact=True)
+    expect(inherited).to_be_visible()
+    tab.page.get_by_label("orphan").check()
+    expect(inherited).to_have_count(0)
+    tab.page.get_by_label("orphan").uncheck()
+    tab.fill("Name", "deploy")
+    tab.click("Create")
+    tab.click("Reveal token")
+    expect(inherited.first).to_be_visible()
+    holder = API(api.address, tab.page.locator("dd pre").inner_text())
+    assert holder.read("auth/token/lookup-self")["identity_policies"] == ["administrator"]

@@ -39,6 +39,7 @@ def _create_token(context: Context) -> int:
 CREATE: Final = Command(
     "[options]",
     """Creates a token. By default, it is a child of the current token and has its policies.
+Even with -policy, a child has the policies of your entity and its groups.
 
     $ vault token create -policy=app -ttl=1h
     $ vault token create -role=ci""",

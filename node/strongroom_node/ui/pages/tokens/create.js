@@ -1,6 +1,6 @@
 // Create a token, and show it once.
 
-import { loadCapabilities, write } from "../../api.js";
+import { loadCapabilities, read, write } from "../../api.js";
 import { Button, Field, Notice } from "../../components/basics.js";
 import { createDuration } from "../../components/duration.js";
 import { JobForm, TextField } from "../../components/job_form.js";
@@ -19,7 +19,16 @@ const CHILD = `${BASE}create`;
 const ORPHAN = `${BASE}create-orphan`;
 const PARENT_NOTE = "The token is revoked when yours expires or is revoked, which a logout can do.";
 
-const Created = ({ auth, warnings }) => [
+// As in Vault, a child token keeps its creator's entity. An orphan has none.
+function IdentityNotice({ identity_policies: policies }) {
+	const text = "The token acts as you. Whatever you choose, it also has all policies of your identity and its groups";
+	return policies?.length
+		? Notice("warning", `${text}, currently: `, References(POLICIES, policies))
+		: Notice("info", `${text}, including later ones and those in other namespaces.`);
+}
+
+const Created = ({ auth, warnings }, creator) => [
+	auth.entity_id && IdentityNotice(creator),
 	warnings?.map((warning) => Notice("warning", warning)),
 	Properties([
 		["Token", SecretValue("token", auth.client_token)],
@@ -33,6 +42,8 @@ const Created = ({ auth, warnings }) => [
 
 export async function openCreate(page) {
 	const canOrphan = (await loadCapabilities([ORPHAN]))(ORPHAN, "update");
+	// The session has the policies from the time of the login.
+	const creator = await read(`${BASE}lookup-self`);
 	const state = { name: "", isOrphan: false, response: null };
 	const once = createShownOnce(page);
 	const help = "The token also gets the default policy.";
@@ -58,6 +69,7 @@ export async function openCreate(page) {
 			{ state, action: "Create", submit, others: Button({ href: link(BASE) }, "Cancel") },
 			TextField(state, "name", "Name", { required: true, help: "Shown in the list and in the audit log." }),
 			policies.view(),
+			creator.entity_id && !state.isOrphan && IdentityNotice(creator),
 			ttl.view(),
 			canOrphan
 				? Field({
@@ -75,6 +87,6 @@ export async function openCreate(page) {
 	return () =>
 		Page(
 			{ title: "Create a token", crumbs: [[BASE, BASE]], requests: () => [describe()] },
-			state.response ? [once.view(), Created(state.response)] : Form(),
+			state.response ? [once.view(), Created(state.response, creator)] : Form(),
 		);
 }
