@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_client.common.urls import is_https
 from strongroom_node.sdk import web
 
 REQUEST_TIMEOUT_SECONDS: Final = 5.0
@@ -94,7 +95,7 @@ def create_consul_agent(settings: Mapping[str, Any], environ: Mapping[str, str])
     scheme = "https" if has_tls else settings.get("scheme") or "http"
     base_url = web.parse_base_url(address if "://" in address else f"{scheme}://{address}")
     return ConsulAgent(
-        base_url, token, _build_tls_context(settings, environ) if base_url.startswith("https:") else None, token_file
+        base_url, token, _build_tls_context(settings, environ) if is_https(base_url) else None, token_file
     )
 
 

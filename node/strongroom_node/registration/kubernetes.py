@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_client.common.urls import is_https
 from strongroom_node.registration.registry import PublishFailed, ServiceEndpoint, ServiceState
 from strongroom_node.sdk import web
 
@@ -51,7 +52,7 @@ class KubernetesRegistration:
         changes = {"metadata": {"labels": {name: str(value).lower() for name, value in labels.items()}}}
         try:
             token, ca = ((self._service_account_directory / name).read_text().strip() for name in ("token", "ca.crt"))
-            tls = web.create_tls_context(ca) if self._url.startswith("https:") else None
+            tls = web.create_tls_context(ca) if is_https(self._url) else None
         except (OSError, ValueError) as error:
             raise PublishFailed(
                 f"cannot load the service account token and CA certificate from "

@@ -10,6 +10,7 @@ import msgspec
 from msgspec import msgpack
 from msgspec.structs import replace
 
+from strongroom_client.common.urls import is_https
 from strongroom_cluster.shipping.envelope import REQUEST, RESPONSE, EnvelopeInvalid
 from strongroom_cluster.shipping.session import KeyAgreement, LinkSession
 from strongroom_node.sdk.errors import Unavailable
@@ -168,7 +169,7 @@ class LinkClient:
             f"{address}/v1/{LINK_PATH}",
             headers=_HEADERS,
             body=message,
-            tls=await self._load_tls_context(link.ca_certificates) if address.startswith("https:") else None,
+            tls=await self._load_tls_context(link.ca_certificates) if is_https(address) else None,
             timeout_seconds=timeout_seconds,
             bytes_max=RESPONSE_BYTES_MAX,
         )

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from strongroom_client.common.urls import is_https
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.options import parse_prefix
 from strongroom_node.audit.sink import Sink, SinkFailed, split_lines
@@ -64,7 +65,7 @@ class HTTPSink:
         self._uri = uri
         self._prefix = prefix
         self._headers = {"Content-Type": _CONTENT_TYPE, **headers}
-        self._tls = create_tls_context(ca_cert) if uri.startswith("https:") else None
+        self._tls = create_tls_context(ca_cert) if is_https(uri) else None
         self._loop = asyncio.get_running_loop()
         self._client = WebClient()
         self._accepted_count = 0

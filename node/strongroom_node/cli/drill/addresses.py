@@ -5,6 +5,7 @@ import socket
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
+from strongroom_client.common.urls import is_https
 from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import SyncClient
 from strongroom_client.transports.endpoint import PORTS
@@ -37,7 +38,7 @@ def find_reachable_standbys(client: SyncClient, active_node: str, api_addresses:
 
     The token will be sent to these addresses, so plain HTTP addresses are skipped if the client uses TLS.
     """
-    schemes = ("https://",) if client.settings.address.startswith("https:") else ("https://", "http://")
+    schemes = ("https://",) if is_https(client.settings.address) else ("https://", "http://")
     cluster_id = _read_cluster_id(client, client.settings.address)
     return [
         address

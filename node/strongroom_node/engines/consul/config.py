@@ -5,6 +5,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from strongroom_client.common.urls import is_https
 from strongroom_node.engines.consul.engine import (
     ACCESS_CONFIG,
     INVALID_TLS_MESSAGE,
@@ -48,7 +49,7 @@ def _list_warnings(config: Config, before: Config | None) -> list[str]:
         if before is not None and before.has_certificates and _is_tls_valid(before):
             raise BadRequest(f"{INVALID_TLS_MESSAGE}; the stored certificates are valid, and were not replaced")
         return [f"{INVALID_TLS_MESSAGE}; connections with https will fail"]
-    if config.ca_cert and not config.base_url.startswith("https:"):
+    if config.ca_cert and not is_https(config.base_url):
         return ["ca_cert has no effect without scheme=https, and the connection is not encrypted"]
     return []
 

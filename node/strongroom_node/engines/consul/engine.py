@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
+from strongroom_client.common.urls import is_https
 from strongroom_node.sdk.api import (
     BadRequest,
     Engine,
@@ -55,8 +56,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Return the agent's URL. As in Consul's clients, `https://` in the address overrides `scheme`."""
         if self.address.startswith(UNIX_PREFIX):
             return "http://localhost"
-        scheme = "https" if self.address.startswith("https://") else self.scheme
-        return parse_base_url(f"{scheme}://{re.sub('^https?://', '', self.address)}")
+        scheme = "https" if is_https(self.address) else self.scheme
+        return parse_base_url(f"{scheme}://{re.sub('(?i)^https?://', '', self.address)}")
 
     @property
     def has_certificates(self) -> bool:
@@ -114,7 +115,7 @@ class ConsulEngine(Engine):
                 url,
                 headers={"X-Consul-Token": config.token} if config.token else {},
                 body=None if body is None else msgspec.json.encode(body),
-                tls=await self._get_tls_context(config) if url.startswith("https:") else None,
+                tls=await self._get_tls_context(config) if is_https(url) else None,
                 unix_socket=config.address.removeprefix(UNIX_PREFIX) if is_socket else "",
             )
         except WebRequestFailed as error:

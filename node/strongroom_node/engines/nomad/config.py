@@ -5,6 +5,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from strongroom_client.common.urls import is_https
 from strongroom_node.engines.nomad.engine import (
     ACCESS_CONFIG,
     INVALID_TLS_MESSAGE,
@@ -73,7 +74,7 @@ def _list_warnings(config: Config, before: Config | None) -> list[str]:
         if before is not None and before.has_certificates and _is_tls_valid(before):
             raise BadRequest(f"{INVALID_TLS_MESSAGE}; the stored certificates are valid, and were not replaced")
         warnings.append(f"{INVALID_TLS_MESSAGE}; connections with https will fail")
-    elif config.has_certificates and not parse_base_url(config.address).startswith("https:"):
+    elif config.has_certificates and not is_https(parse_base_url(config.address)):
         warnings.append("certificates have no effect without an https address, and the connection is not encrypted")
     if 0 < config.max_token_name_length < NAME_BYTES_MIN:
         warnings.append(

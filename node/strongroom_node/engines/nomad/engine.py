@@ -9,6 +9,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from strongroom_client.common.urls import is_https
 from strongroom_node.sdk.api import (
     BadRequest,
     Engine,
@@ -105,7 +106,7 @@ class NomadEngine(Engine):
                 url,
                 headers={"X-Nomad-Token": config.token} if config.token else {},
                 body=None if body is None else msgspec.json.encode(body),
-                tls=await self._get_tls_context(config) if url.startswith("https:") else None,
+                tls=await self._get_tls_context(config) if is_https(url) else None,
                 is_idempotent=method != "PUT",  # each PUT creates a token
             )
         except WebRequestFailed as error:

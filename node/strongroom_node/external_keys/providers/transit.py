@@ -9,6 +9,7 @@ from urllib.parse import quote
 from cryptography.hazmat.primitives.asymmetric import ed25519, mldsa
 
 from strongroom_client.common.tls import Verification, create_client_context
+from strongroom_client.common.urls import is_https
 from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
 from strongroom_node.external_keys.signatures import SigningInput, load_der_public_key
 from strongroom_node.sdk.concurrency._throttling import retry_throttled
@@ -63,7 +64,7 @@ class TransitKeyClient:
             key_name="",
             token=settings["token"],
             namespace=settings["namespace"].strip("/"),
-            tls=_build_tls_context(settings) if address.lower().startswith("https:") else None,
+            tls=_build_tls_context(settings) if is_https(address) else None,
             tls_server_name=settings["tls_server_name"],
         )
         self._mount_path = quote(mount_path)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import structlog
 
+from strongroom_client.common.urls import is_https
 from strongroom_cluster.network.join import (
     NEW_CHALLENGE_ADVICE,
     JoinCandidate,
@@ -144,7 +145,7 @@ async def _send_request(target: JoinTarget, address: str, path: str, body: dict[
 
     timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_SECONDS)
     url = f"{address.rstrip('/')}/v1/{path}"
-    tls: Any = target.create_tls_context() if address.startswith("https:") else False
+    tls: Any = target.create_tls_context() if is_https(address) else False
     try:
         async with (
             aiohttp.ClientSession(timeout=timeout) as session,
@@ -157,6 +158,7 @@ async def _send_request(target: JoinTarget, address: str, path: str, body: dict[
                 server_hostname=target.tls_server_name or None if tls else None,
                 allow_redirects=True,
                 max_redirects=2,
+                middlewares=(_require_tls,) if tls else (),
             ) as reply,
         ):
             content = await _read_body(reply)
@@ -166,6 +168,13 @@ async def _send_request(target: JoinTarget, address: str, path: str, body: dict[
     except (aiohttp.ClientError, OSError) as error:
         raise JoinUnavailable(_describe_connection_error(error)) from error
     return status, content
+
+
+async def _require_tls(request: "aiohttp.ClientRequest", send: "aiohttp.ClientHandlerType") -> "aiohttp.ClientResponse":
+    """Reject a redirect to plaintext, where any host on the network could respond as the cluster."""
+    if not request.is_ssl():
+        raise JoinUnavailable("the node redirects from HTTPS to HTTP; check the api_addr of the active node")
+    return await send(request)
 
 
 def _describe_connection_error(error: Exception) -> str:

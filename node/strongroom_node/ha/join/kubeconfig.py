@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import yaml
 
+from strongroom_client.common.urls import is_https
 from strongroom_node.sdk import web
 from strongroom_node.sdk.crypto.certificates import load_certificate
 from strongroom_node.sdk.errors import RequestError
@@ -71,7 +72,7 @@ def _load_kubeconfig(path: Path) -> KubernetesClient:
             load_certificate(tls, certificate, _read_pem(path, user, "client-key"))
         token = (path.parent / user["tokenFile"]).read_text() if user.get("tokenFile") else user.get("token") or ""
         base_url = build_base_url(cluster["server"])
-        if not base_url.startswith("https:"):  # as in client-go, credentials are sent only over TLS
+        if not is_https(base_url):  # as in client-go, credentials are sent only over TLS
             return KubernetesClient(base_url, "", str(path), None)
         return KubernetesClient(base_url, token.strip(), str(path), tls)
     except (yaml.YAMLError, KeyError, TypeError, AttributeError, ValueError):

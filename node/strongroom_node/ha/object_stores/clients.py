@@ -25,7 +25,7 @@ from strongroom_node.ha.object_stores.buckets import (
     S3Bucket,
     find_node_endpoint,
 )
-from strongroom_node.ha.object_stores.cloud import CLIENT_OPTIONS, RETRY_CONFIG, CloudObjectStore
+from strongroom_node.ha.object_stores.cloud import RETRY_CONFIG, CloudObjectStore, build_client_options
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host
 from strongroom_node.sdk.cloud.azure.client import find_environment
 from strongroom_node.sdk.cloud.gcp.client import GCPClient, ServiceAccountKey, parse_key_file
@@ -154,7 +154,7 @@ def _create_client(
 ) -> tuple[S3Store | AzureStore | GCSStore, str]:
     prefix = prefix.strip("/")
     url = f"{scheme}://{bucket}/{prefix}".rstrip("/")
-    options: dict[str, Any] = {**CLIENT_OPTIONS, "allow_http": True}  # only an endpoint with http:// uses it
+    options = build_client_options(config, os.environ)
     if scheme == "s3" and (ca_file := os.environ.get("AWS_CA_BUNDLE")):
         try:
             options["root_certificate"] = Path(ca_file).read_bytes()

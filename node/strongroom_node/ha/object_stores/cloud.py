@@ -1,7 +1,7 @@
 """An object store in S3, Azure Blob Storage or Google Cloud Storage. Importing it needs the extra `backup`."""
 
 import re
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
@@ -30,7 +30,7 @@ _CONCURRENT_PARTS_MAX: Final = 2
 _READ_CHUNK_BYTES: Final = 1 << 20
 _LIST_PAGE_OBJECTS: Final = 1000
 
-CLIENT_OPTIONS: Final["ClientConfig"] = {
+_CLIENT_OPTIONS: Final["ClientConfig"] = {
     "connect_timeout": timedelta(seconds=5),
     "read_timeout": timedelta(seconds=120),  # covers sending a part, at 140 KB/s or more
     "timeout": timedelta(hours=12),  # covers a whole download
@@ -41,6 +41,9 @@ RETRY_CONFIG: Final["RetryConfig"] = {
     "backoff": {"init_backoff": timedelta(seconds=0.1), "max_backoff": timedelta(seconds=2), "base": 2},
 }
 
+_ADDRESS_VARIABLE: Final = re.compile(
+    r"AWS_ENDPOINT(_URL(_S3)?)?|AZURE_(STORAGE_)?(ENDPOINT|AUTHORITY_HOST)|GOOGLE_BASE_URL"
+)
 _STATUS: Final = re.compile(r"status code: (\d{3})")
 _ERROR_CODE: Final = re.compile(r'(?:<Code>|"(?:error|reason)": ?")([A-Za-z][A-Za-z._]{0,63})[<"]')
 _IDENTITY_LOOKUP: Final = re.compile(
@@ -58,6 +61,16 @@ _TRANSPORT_FAILURES: Final = (
     ("TimedOut", SystemUnreachable, "it did not respond in time"),
 )
 """Texts in obstore's errors that have no HTTP status, with their class and our description."""
+
+
+def build_client_options(config: Mapping[str, object], environ: Mapping[str, str]) -> "ClientConfig":
+    """Return the options of a client, which allow plaintext only if the operator has configured such an address.
+
+    obstore follows redirects, and would otherwise leave TLS for one. Its requests for the host's identity are exempt.
+    """
+    settings = [*config.values(), *(value for name, value in environ.items() if _ADDRESS_VARIABLE.fullmatch(name))]
+    has_plaintext_address = any(str(value).strip().lower().startswith("http:") for value in settings)
+    return {**_CLIENT_OPTIONS, "allow_http": has_plaintext_address or "AZURE_STORAGE_USE_EMULATOR" in environ}
 
 
 class CloudObjectStore:

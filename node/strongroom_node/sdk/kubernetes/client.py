@@ -7,6 +7,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.urls import is_https
 from strongroom_node.sdk import web
 from strongroom_node.sdk.deprecation import renamed_fields, renamed_parameters
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
@@ -53,7 +54,7 @@ def create_client(
         bearer = bearer or _read_pod_file("token")
         ca_cert = ca_cert or _read_pod_file("ca.crt")
     base_url, tls = build_base_url(host), None
-    if base_url.startswith("https:"):
+    if is_https(base_url):
         try:
             tls = get_tls_context(ca_cert)
         except ValueError as error:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from strongroom_client.common.tls import Verification, create_client_context
+from strongroom_client.common.urls import is_https
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.crypto.certificates import trust_certificates
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_parameters
@@ -129,7 +130,7 @@ class WebClient:
             await import_in_thread("strongroom_node.sdk.web.transport")
             from strongroom_node.sdk.web import transport  # noqa: PLC0415  -- loaded by now
 
-            if tls is None and url[:6].lower() == "https:":
+            if tls is None and is_https(url):
                 tls = await _load_system_tls_context()
             if self._is_pooled and self._pool is None:
                 self._pool = transport.open_pooled_session()

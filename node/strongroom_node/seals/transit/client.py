@@ -80,7 +80,7 @@ class TransitClient:
                 response = await self._send(url, body)
                 if response.status in _REDIRECT_STATUSES:  # e.g. standby to active; followed once, with the same scheme
                     target = response.headers.get("location", "")
-                    if not target.startswith(url.partition("://")[0] + "://"):
+                    if not target.lower().startswith(url.partition("://")[0].lower() + "://"):
                         raise SealUnavailable("a redirect must be an absolute URL with the same scheme")
                     response = await self._send(target, body)
         except TimeoutError:

@@ -6,6 +6,7 @@ from typing import Final
 from urllib.parse import quote, urlsplit
 
 from strongroom_client.common.tls import Verification, create_client_context
+from strongroom_client.common.urls import is_https
 from strongroom_node.sdk.crypto.certificates import load_certificate_files, trust_file
 from strongroom_node.seals.stanza import SealStanza
 
@@ -51,7 +52,7 @@ def read_settings(stanza: SealStanza) -> TransitSettings:
         namespace=namespace,
         key_id_prefix=stanza.get_string("key_id_prefix"),
         is_renewal_enabled=not stanza.get_boolean("disable_renewal"),
-        tls=_build_tls_context(stanza) if address.startswith("https:") else None,
+        tls=_build_tls_context(stanza) if is_https(address) else None,
         tls_server_name=stanza.get_string("tls_server_name"),
     )
 

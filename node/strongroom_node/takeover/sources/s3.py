@@ -15,13 +15,13 @@ from obstore import exceptions
 from obstore.store import S3Store
 
 from strongroom_node.ha.object_stores.buckets import HEADER_VALUE
-from strongroom_node.ha.object_stores.cloud import CLIENT_OPTIONS, RETRY_CONFIG, classify_error
+from strongroom_node.ha.object_stores.cloud import RETRY_CONFIG, build_client_options, classify_error
 from strongroom_node.takeover.errors import TakeoverFailed
 from strongroom_node.takeover.sources.snapshot import RECORD_BYTES_MAX
 
 if TYPE_CHECKING:
     from obstore import ObjectMeta
-    from obstore.store import ClientConfig, S3Config
+    from obstore.store import S3Config
 
 _CONCURRENT_READS_MAX: Final = 64
 _BATCH_BYTES_MAX: Final = 16 << 20
@@ -69,7 +69,7 @@ def read_s3(
     """Yield the records, and then check that none has changed since it was listed. Raises TakeoverFailed."""
     config = build_client_config(settings, environ)
     prefix = str(settings.get("path") or "").strip("/")
-    options: ClientConfig = {**CLIENT_OPTIONS, "allow_http": True}  # only an endpoint with http:// uses it
+    options = build_client_options(config, environ)
     if ca_file := environ.get("AWS_CA_BUNDLE"):
         options["root_certificate"] = Path(ca_file).read_bytes()
     try:

@@ -116,6 +116,16 @@ async def test_azure_uses_the_selected_managed_identity_and_reports_its_absence(
     assert server.requests[-1].get_header("Authorization") == "Bearer managed"
 
 
+@pytest.mark.parametrize("cloud", ["aws", "azure"])
+async def test_host_identity_is_requested_in_plaintext_although_the_bucket_needs_tls(server, monkeypatch, cloud):
+    for name in ("AWS_ENDPOINT_URL", "AZURE_STORAGE_ENDPOINT"):
+        monkeypatch.setenv(name, server.address.replace("http:", "https:"))
+    container = AzureContainer(azure_container_name="backups", azure_account_name="shop", azure_auth_mode="managed")
+    with pytest.raises(SystemRejected, match="own identity is not available"):
+        await (open_s3() if cloud == "aws" else open_bucket(container, "")).create("a", b"x")
+    assert server.requests
+
+
 async def test_google_endpoint_gets_the_token_of_a_configured_key_but_never_the_nodes(gcp, monkeypatch):
     gcp.host_account = gcp.iam.add_account("node")
     account = gcp.iam.add_account("backup")
@@ -140,6 +150,7 @@ async def test_google_cloud_storage_itself_gets_the_nodes_token(gcp, monkeypatch
         create_client = clients._CLIENT_TYPES["gs"]
 
         def redirect_to_fake(bucket, *, config, **options):
+            options["client_options"]["allow_http"] = True
             return create_client(bucket, config={**config, "base_url": gcs.address}, **options)
 
         monkeypatch.setitem(clients._CLIENT_TYPES, "gs", redirect_to_fake)

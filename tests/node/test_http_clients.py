@@ -1,0 +1,202 @@
+"""Every HTTP client sends the request that was checked, however its address is spelled and wherever it is redirected."""
+
+import asyncio
+import os
+import re
+import ssl
+import string
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+import trustme
+from support.fakes.scripted_http import ScriptedServer, respond
+from support.servers.loopback import HOST
+from yarl import URL
+
+from strongroom_client.common.urls import is_https
+from strongroom_client.errors import ClientError
+from strongroom_client.request import Request
+from strongroom_client.session import Session
+from strongroom_client.settings import Settings
+from strongroom_client.sync_client import SyncClient
+from strongroom_client.transports.endpoint import follow_redirect
+from strongroom_node.ha.join.client import JoinUnavailable, request_seal_status
+from strongroom_node.ha.join.targets import JoinTarget
+from strongroom_node.ha.object_stores.buckets import S3Bucket
+from strongroom_node.ha.object_stores.clients import open_bucket
+from strongroom_node.sdk import web
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.seals.stanza import SealStanza
+from strongroom_node.seals.transit.client import TransitClient
+from strongroom_node.seals.transit.settings import read_settings
+from strongroom_node.system.events.webhooks import validate_url
+from strongroom_node.takeover.sources.s3 import read_s3
+from strongroom_storage.seal.errors import SealError
+
+PROJECT = Path(__file__).parents[2]
+PATH = "sys/seal-status"
+FAILURES = (ClientError, JoinUnavailable, SealError, web.WebRequestFailed)
+
+
+async def call_session(address, ca_file):
+    session = Session(Settings(address, ca_cert_pem=ca_file.read_text(), retries_max=0))
+    try:
+        await session.request("GET", PATH)
+    finally:
+        await session.close()
+
+
+async def call_sync_client(address, ca_file):
+    client = SyncClient(Settings(address, ca_cert_pem=ca_file.read_text(), retries_max=0))
+    await asyncio.to_thread(client.call, "GET", PATH)
+
+
+async def call_join(address, ca_file):
+    await request_seal_status(JoinTarget(address, ca_certificate=ca_file.read_text()).validate())
+
+
+async def call_transit(address, ca_file):
+    fields = {"address": address, "mount_path": "t", "key_name": "k", "token": "t", "tls_ca_cert": str(ca_file)}
+    await TransitClient(read_settings(SealStanza("transit", fields))).get(PATH)
+
+
+async def call_web(address, ca_file):
+    await web.send_request("GET", f"{address}/v1/{PATH}", tls=web.create_tls_context(ca_file.read_text()))
+
+
+async def list_backups(address):
+    keys = {"aws_access_key_id": "a", "aws_secret_access_key": "s"}
+    store = open_bucket(S3Bucket(aws_s3_bucket="bucket", aws_s3_region="r", aws_s3_endpoint=address, **keys), "")
+    return [entry async for entry in store.list("")]
+
+
+async def list_old_storage(address):
+    settings = {"bucket": "bucket", "endpoint": address, "access_key": "a", "secret_key": "s"}
+    await asyncio.to_thread(list, read_s3(settings, os.environ, None))
+
+
+CLIENTS = {
+    "strongroom_client/session.py": call_session,
+    "strongroom_client/sync_client.py": call_sync_client,
+    "strongroom_node/ha/join/client.py": call_join,
+    "strongroom_node/sdk/web/transport.py": call_web,
+    "strongroom_node/seals/transit/client.py": call_transit,
+}
+BUCKET_CLIENTS = {
+    "strongroom_node/ha/object_stores/clients.py": list_backups,
+    "strongroom_node/takeover/sources/s3.py": list_old_storage,
+}
+OTHER_REDIRECT_READERS = {
+    "strongroom_client/response.py": "only quotes the location in an error",
+    "strongroom_node/engines/pki/acme/challenges.py": "sends no credential, and test_acme.py checks each hop's address",
+}
+HTTPS_PREFIX_CHECKS = {
+    "strongroom_node/auth/azure/tenant.py",
+    "strongroom_node/engines/identity/mfa/settings.py",
+    "strongroom_node/engines/pki/acme/accounts.py",
+    "strongroom_node/ha/object_stores/buckets.py",
+}
+"""The modules whose check only rejects input or warns, and selects no TLS settings."""
+
+every_client = pytest.mark.parametrize("call", CLIENTS.values())
+every_spelling = pytest.mark.parametrize("scheme", ["https", "HTTPS"])
+
+
+def find_modules(*patterns):
+    expressions = [re.compile(pattern) for pattern in patterns]
+    sources = {path: path.read_text() for path in PROJECT.glob("[cns]*/strongroom_*/**/*.py")}
+    matches = (path for path, source in sources.items() if any(each.search(source) for each in expressions))
+    return {"/".join(path.relative_to(PROJECT).parts[1:]) for path in matches}
+
+
+@pytest.fixture
+def ca_file(tmp_path):
+    return tmp_path / "ca.pem"
+
+
+@pytest.fixture
+async def secured(ca_file):
+    ca = trustme.CA()
+    ca.cert_pem.write_to_path(ca_file)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    ca.issue_cert(HOST).configure_cert(context)
+    async with ScriptedServer(ssl=context) as server:
+        server.script(PATH, respond(Connection="close"))
+        yield server
+
+
+def test_every_module_that_can_follow_a_redirect_is_tested_here():
+    followers = find_modules(
+        r"ClientSession\(",
+        r"client_options=",
+        r"urlopen\(",
+        r"build_opener\(",
+        r"= follow_redirect\(",
+        r'== b?"location"',
+        r'header(s\.get)?\("[Ll]ocation"',
+        r'headers\["[Ll]ocation"\](?! =)',
+    )
+    assert followers == CLIENTS.keys() | BUCKET_CLIENTS.keys() | OTHER_REDIRECT_READERS.keys()
+
+
+def test_no_module_selects_tls_settings_by_the_prefix_of_an_address():
+    assert find_modules(r'startswith\("https') <= HTTPS_PREFIX_CHECKS, "use is_https"
+
+
+@every_client
+@every_spelling
+async def test_redirect_to_plaintext_is_not_followed(call, scheme, secured, ca_file):
+    async with ScriptedServer() as plaintext:
+        for status in (301, 302, 303, 307, 308):
+            secured.script(PATH, respond(status, Location=f"{plaintext.address}/v1/{PATH}", Connection="close"))
+            with suppress(*FAILURES):
+                await call(f"{scheme}://{HOST}:{secured.port}", ca_file)
+    assert (len(secured.requests), plaintext.accepted) == (5, 0)
+
+
+@every_client
+@every_spelling
+async def test_server_without_a_certificate_of_the_configured_ca_gets_no_request(call, scheme, secured, ca_file):
+    await call(f"{scheme}://{HOST}:{secured.port}", ca_file)
+    trustme.CA().cert_pem.write_to_path(ca_file)
+    with pytest.raises(FAILURES):
+        await call(f"{scheme}://{HOST}:{secured.port}", ca_file)
+    assert len(secured.requests) == 1
+
+
+@pytest.mark.parametrize("call", BUCKET_CLIENTS.values())
+async def test_redirect_of_a_bucket_to_plaintext_is_not_followed(call, secured, ca_file, monkeypatch):
+    monkeypatch.setenv("AWS_CA_BUNDLE", str(ca_file))
+    async with ScriptedServer() as plaintext:
+        secured.script("", respond(307, Location=f"{plaintext.address}/bucket", Connection="close"))
+        with pytest.raises(Exception, match="s3://bucket"):
+            await call(f"https://{HOST}:{secured.port}")
+    assert secured.requests
+    assert plaintext.accepted == 0
+
+
+@pytest.mark.parametrize("origin", ["", "https://active.example"])
+def test_redirect_keeps_every_character_of_the_path(origin):
+    request = Request("GET", "https://standby.example/v1/a", "a", {}, None)
+    for character in set(string.punctuation) - set("?#/"):
+        for target in (f"/v1/a{character}", f"/v1/a{character * 2}", f"/v1/a{character}/b", f"/v1/a{character}?c=d"):
+            assert follow_redirect(request, origin + target).url == (origin or "https://standby.example") + target
+
+
+@pytest.mark.parametrize("url", ["https://a", "hTTps://a", " https://a", "ht\ttps://a", "http://https:1", "https", ""])
+def test_scheme_is_read_as_the_transport_reads_it(url):
+    assert is_https(url) == (URL(url).scheme == "https")
+
+
+def test_plaintext_webhook_url_has_a_loopback_host_for_the_transport_too():
+    """Compare only the two parsers; nothing is sent."""
+    separators = ["", *string.punctuation, *(f"{character}@" for character in string.punctuation)]
+    hosts = set()
+    for loopback in ("localhost", "127.0.0.1", "[::1]"):
+        for separator in separators:
+            for url in (f"http://a.example{separator}{loopback}/", f"http://{loopback}{separator}a.example/"):
+                with suppress(BadRequest, ValueError):
+                    validate_url(url)
+                    hosts.add(URL(url).host)
+    assert hosts == {"localhost", "127.0.0.1", "::1"}
